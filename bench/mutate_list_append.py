@@ -55,7 +55,7 @@ MUTANTS = [
 ]  # fmt: skip
 
 KERNELS, EDGES, GRAPH = "list_append/kernels.py", "list_append/edge_kernels.py", "transactions/graph_kernels.py"
-SELECTED, SWIFT, SCAN = "list_append/selected.py", "list_append/fast.py", "../harness/history/txn_kernels.py"
+SELECTED, SWIFT = "list_append/selected.py", "list_append/fast.py"
 WHOLE = "transactions/whole_graph.py"
 OF_ARRAYS = [
     (KERNELS, "length[m] = 0 if outcome[t] == OK else -1", "length[m] = -1"),
@@ -91,6 +91,7 @@ OF_ARRAYS = [
     (EDGES, "t, WR, -1, a, m)", "t, WR, a, a, m)"),
     (EDGES, "at = offset[k + 1] - offset[k] + j - begin[k]", "at = 0"),
     (GRAPH, "latest[v] >= ret[v]", "latest[v] > ret[v] + 1"),
+    (KERNELS, "doubtful[key[m]] = True", "pass"),
     (GRAPH, "latest[w] = max(latest[w], latest[v])", "latest[w] = latest[v]"),
     (GRAPH, "return end == count", "return True"),
     (GRAPH, "                sealed = False\n", ""),
@@ -110,22 +111,6 @@ OF_ARRAYS = [
     (SELECTED, "bool(orders.place[proof] < 0)", "False"),
     (SELECTED, "if not counts and not orders.observed:", "if not orders.observed:"),
     (SELECTED, "(int(calls[w]), int(calls[r]), int(lists", "(int(calls[r]), int(calls[w]), int(lists"),
-    (SCAN, "(same == size or d[base + same] == separator)", "True"),
-    (SCAN, "same == size and d[at + same] == separator", "d[at + same] == separator"),
-    (SCAN, "if start + length != counts[ELEMENTS]:", "if False:"),
-    (SCAN, "return at + same + 1, -1, before + 1", "return at + same + 1, -1, before"),
-    (SCAN, "if past >= 0 and longest[3] == 0:", "if past >= 0:"),
-    (SCAN, "past - 1 if plain else at, start", "past - 1, start"),
-    (SCAN, "    if not plain:\n        return past, start, length + more", "    if False:\n        return past, start, length + more"),
-    (SCAN, "seen & (1 << field)", "False"),
-    (SCAN, "row[7] != base + i)", "False)"),
-    (SCAN, "seen & NEEDED == NEEDED", "True"),
-    (SCAN, "(row[6] ^ fields) & ONCE", "False"),
-    (SCAN, "if separator != BLANK:  # between", "if True:  # between"),
-    (SCAN, "counts[MOPS] = mops_before\n            odd", "odd"),
-    (SCAN, "if kind[i] == 1 or (kind[i] == 3 and count[i] >= 0):", "if kind[i] == 1:"),
-    (SCAN, "        if kind[i] != 3:\n            ret", "        if True:\n            ret"),
-    (SCAN, "        if count[source[t]] < 0:\n            return -1\n", "        pass\n"),
 ]  # fmt: skip
 
 UNORDERED = [

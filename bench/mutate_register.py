@@ -101,7 +101,7 @@ MUTANTS = [
     ("fast.py", "(high[back] < ends[outer])", "(high[back] < starts[outer])"),
     ("fast.py", "(keys[outer] == key[back])", "(keys[outer] >= 0)"),
     ("fast.py", "(keys[1:] == keys[:-1]) &", ""),
-    ("fast.py", "int(there.sum())", "columns.keys"),
+    ("fast.py", "int(np.count_nonzero(np.bincount(key)))", "keys"),
 ]  # fmt: skip
 
 if __name__ == "__main__":

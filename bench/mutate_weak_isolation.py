@@ -103,7 +103,7 @@ MUTANTS = [
     ("kernels.py", "if 2 * count >= len(table):", "if 2 * count > len(table):"),
     ("kernels.py", "final[last[k]] = False", "pass"),
     ("kernels.py", "twice[table[slot]] = True", "pass"),
-    ("kernels.py", "                if writer == t:\n                    writer = UNEXPLAINED\n", ""),
+    ("kernels.py", "if writer == of[i]:", "if False:"),
     ("kernels.py", "w_key[w - 1] > w_key[w]", "False"),
     ("kernels.py", "np.sort(w_key[w_start[t] : count])", "w_key[w_start[t] : count]"),
     ("edge_kernels.py", "if writer >= 0 and seen and r_writer[following[k]] != writer:", "if False:"),

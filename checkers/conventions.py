@@ -9,7 +9,7 @@ Source         knossos.model: "We don't know what the read was".
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -19,6 +19,7 @@ from splitbrain.harness.errors import UsageError
 from splitbrain.harness.history.columns import NULL, TYPES, Columns
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.keys import has_named_key, is_pair
+from splitbrain.harness.history.session_columns import SessionColumns, session_columns
 from splitbrain.harness.judge.conventions import as_option
 from splitbrain.harness.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.verdict import Anomaly, Verdict
@@ -91,11 +92,17 @@ def _found_first(history: History, anomalies: Sequence[Anomaly], initial: Any = 
         and not columns.result.any()
         and (initial is None or type(initial) is int)
     ):
-        return _not_written(columns, asked, initial, nil)
+        return _not_written(columns, dict(zip(asked, columns.rows(list(asked.values())).tolist(), strict=True)), initial, nil)
     at, last = 0, max(asked.values(), default=-1)
     keyed = any(anomaly.key is not None for anomaly in anomalies)
     written, confirmed = set[str](), 0
     known = None if nil == "unknown" and initial is None else _json(initial)
+    if history.by_sessions:
+        for pair, op in _writes_of(history, asked.copy(), keyed):
+            if pair in asked and (op.index < asked[pair] or op.process != history.ops[asked[pair]].process):
+                del asked[pair]  # another session's write may have come first, wherever it stands in the file
+        if asked and (sessions := session_columns(history)) is not None:
+            return list(asked) if known is None or _confirmed(sessions, initial, last) <= len(asked) else []
     while at <= last and asked:
         for op in history.ops[at : min(at + BLOCK, last)]:
             if op.is_client and op.type in (INVOKE, OK):
@@ -110,8 +117,30 @@ def _found_first(history: History, anomalies: Sequence[Anomaly], initial: Any = 
     return list(asked) if confirmed <= len(asked) else []
 
 
+def _writes_of(history: History, pairs: Collection[tuple[str, str]], keyed: bool) -> Iterator[tuple[tuple[str, str], Op]]:
+    """The invocations that write one of these (key, value)."""
+    sessions = session_columns(history)
+    for op in history.ops if sessions is None else sessions.writing([tuple(map(msgspec.json.decode, pair)) for pair in pairs]):
+        if op.is_client and op.type == INVOKE:
+            yield from (((key, value), op) for f, key, value in _micro(op, _key_of(op.value, keyed)) if f == "w" and (key, value) in pairs)
+
+
+def _confirmed(sessions: SessionColumns, initial: Any, last: int) -> int:
+    """How many reads before the op `last` found the assumed initial value in a key that nobody had begun to write."""
+    import numpy as np
+
+    size = sessions.size[: last // 2]
+    owner = np.repeat(np.arange(len(size)), size)
+    place = np.repeat(sessions.start[: len(size)] - (np.cumsum(size) - size), size) + np.arange(len(owner))
+    write, key, found = sessions.write[place], sessions.key[place], sessions.holding(initial)[place]
+    reads = np.flatnonzero(found & ~write & sessions.ok[owner])
+    writes = np.flatnonzero(write & np.isin(key, key[reads]))[::-1]
+    begun = dict(zip(key[writes].tolist(), owner[writes].tolist(), strict=True))  # the first writer of each key
+    return sum(txn < begun.get(read, last) for read, txn in zip(key[reads].tolist(), owner[reads].tolist(), strict=True))
+
+
 def _not_written(columns: Columns, asked: Mapping[tuple[str, str], int], initial: int | None, nil: str) -> list[tuple[str, str]]:
-    """The same of registers in a large history. asked: (key, value) -> the first quoted completion that found it."""
+    """The same of registers in a large history. asked: (key, value) -> the row of the first quoted completion that found it."""
     import numpy as np
 
     reads = np.isin(columns.f, [number for number, f in enumerate(columns.fs) if f == "read"])

@@ -16,8 +16,6 @@ from itertools import pairwise
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, ClassVar
 
-import msgspec
-
 from splitbrain.harness.checker import CheckContext, Phase
 from splitbrain.harness.history.columns import TYPES, Columns
 from splitbrain.harness.history.history import History
@@ -144,12 +142,14 @@ def _tally_columns(columns: Columns) -> Tally:
     named = list(zip(columns.fs, counts, strict=True))
     opened = Counter({f: int(row[0]) for f, row in named if row[0]})
     by_f = {f: Counter(dict(zip(TYPES[1:], map(int, row[1:]), strict=True))) for f, row in named if row[1:].any()}
-    texts = Counter((TYPES[columns.kind[op]], columns.data[begin:end]) for op, begin, end in columns.errors.tolist())
+    return opened, by_f, _shortened(columns.error_texts())
+
+
+def _shortened(texts: Counter[tuple[str, str]]) -> Counter[str]:
     errors: Counter[str] = Counter()
     for (type_, text), count in texts.items():
-        if type_ != INVOKE:
-            errors[f"{type_}: {str(msgspec.json.decode(text))[:120]}"] += count
-    return opened, by_f, errors
+        errors[f"{type_}: {text[:120]}"] += count
+    return errors
 
 
 def _tally_txns(txns: TxnColumns) -> Tally:
@@ -157,10 +157,7 @@ def _tally_txns(txns: TxnColumns) -> Tally:
     import numpy as np
 
     invoked, *ended = np.bincount(txns.kind[txns.process >= 0], minlength=len(TYPES)).tolist()
-    errors: Counter[str] = Counter()
-    for (type_, text), count in txns.error_texts().items():
-        errors[f"{type_}: {text[:120]}"] += count
-    return Counter({"txn": invoked}), {"txn": Counter(dict(zip(TYPES[1:], ended, strict=True)))}, errors
+    return Counter({"txn": invoked}), {"txn": Counter(dict(zip(TYPES[1:], ended, strict=True)))}, _shortened(txns.error_texts())
 
 
 def _tally_sessions(sessions: SessionColumns) -> Tally:

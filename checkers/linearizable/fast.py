@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from splitbrain.harness.compiled.threads import both, in_parts
 from splitbrain.harness.history.columns import Columns
 
 if TYPE_CHECKING:
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 MOST = 1 << 31  # positions and keys fit into one integer together
+GROUP = 1 << 16  # lines; keys are judged in groups of about so many, side by side, whose tables fit into a core's cache
 
 
 class Sifted(NamedTuple):
@@ -31,46 +33,69 @@ class Sifted(NamedTuple):
     ops: NDArray[np.int64]
 
 
+class _Group(NamedTuple):
+    """Of a group of keys: how many have relevant ops, whether any read succeeded, the invocations of ops that prove a violation."""
+
+    keys: int
+    observed: bool
+    begun: NDArray[np.int64]
+
+
 def sift(columns: Columns, keyed: str = "auto") -> Sifted | None:
     """The keys that are not linearizable, or None if the rest of the package must decide. Registers start as null."""
     import numpy as np
 
-    from splitbrain.checkers.linearizable.kernels import clusters, gather
+    from splitbrain.checkers.linearizable.kernels import count_calls, gather
 
     count = len(columns.kind)
     if count >= MOST or not set(columns.fs) <= {"read", "write"} or columns.result.any() or not _keys_are_plain(columns, keyed):
         return None
-    partner = columns.pair()
+    bits = max(1, min(columns.keys, count // GROUP)).bit_length() - 1
+    calls = np.zeros(1 << bits, np.int64)
+    partner, _ = both(columns.pair, lambda: count_calls(columns.kind, columns.key, calls), count)
     if partner is None:
         return None
-    most = count // 2 + count % 2 + int((partner < 0).sum())
-    call, ret = np.empty(most, np.int64), np.empty(most, np.int64)
-    value, null = np.empty(most, np.int64), np.empty(most, np.bool_)
-    key, write = np.empty(most, np.int64), np.empty(most, np.bool_)
-    columns_of = (columns.key, columns.value, columns.null, partner)
+    begins = np.cumsum(calls) - calls
+    ends, ops = begins.copy(), [np.empty(calls.sum(), dtype) for dtype in ("i8", "i8", "i8", "i8", "?", "?")]
     writing = columns.fs.index("write") if "write" in columns.fs else -1
-    taken = gather(columns.kind, columns.f, writing, *columns_of, call, ret, key, value, null, write)
-    call, ret, key = call[:taken], ret[:taken], key[:taken]
-    value, null, write = value[:taken], null[:taken], write[:taken]
-    writes = int(write.sum())
-    bad = np.zeros(columns.keys, np.bool_)
-    most = writes + columns.keys
+    gather(columns.kind, columns.f, writing, columns.key, columns.value, columns.null, partner, bits, ends, *ops)
+
+    def judged(low: int, high: int) -> list[_Group | None]:
+        groups = range(*np.searchsorted(begins, (low, high)))
+        return [_judged((columns.keys >> bits) + 1, *(column[begins[n] : ends[n]] for column in ops)) for n in groups]
+
+    every = [group for part in in_parts(judged, int(calls.sum())) for group in part]
+    found = [group for group in every if group is not None]
+    if len(found) < len(every) or not found:
+        return None
+    begun = np.concatenate([group.begun for group in found])
+    done = partner[begun]
+    proof = np.sort(np.concatenate((begun, done[done >= 0])))
+    bad = np.flatnonzero(np.bincount(columns.key[begun]))
+    return Sifted(sum(group.keys for group in found), bad, any(group.observed for group in found), proof)
+
+
+def _judged(
+    keys: int, call: NDArray[np.int64], ret: NDArray[np.int64], key: NDArray[np.int64], value: NDArray[np.int64],
+    null: NDArray[np.bool_], write: NDArray[np.bool_],
+) -> _Group | None:  # fmt: skip
+    """The ops of a group whose keys are numbers below `keys`; None if they are unusual."""
+    import numpy as np
+
+    from splitbrain.checkers.linearizable.kernels import clusters
+
+    writes = int(np.count_nonzero(write))
+    most = writes + keys
     low, high, of_key = np.empty(most, np.int64), np.empty(most, np.int64), np.empty(most, np.int64)
     forward = np.empty(most, np.bool_)
-    table = np.full(1 << max(4, (2 * writes).bit_length()), -1, np.int64)
-    of_zone, of_op, wrong = np.empty(most, np.int64), np.empty(taken, np.int64), np.zeros(most + 1, np.bool_)
-    row = (call, ret, key, value, null, write, writes)
-    zones = clusters(*row, table, bad, low, high, forward, of_key, of_zone, of_op, wrong)
+    table = np.full(1 << max(4, (2 * writes).bit_length()), -1, np.int32)
+    of_zone, of_op, wrong = np.empty(most, np.int64), np.empty(len(call), np.int64), np.zeros(most + 1, np.bool_)
+    zones = clusters(call, ret, key, value, null, write, writes, table, keys, low, high, forward, of_key, of_zone, of_op, wrong)
     if zones < 0:
         return None
     wrong[of_zone[_compare(low[:zones], high[:zones], forward[:zones], of_key[:zones])]] = True
     wrong[-1] = True  # the cluster of reads of what was never written
-    begun = call[wrong[of_op]]
-    bad[key[wrong[of_op]]] = True
-    done = partner[begun]
-    there = np.zeros(columns.keys, np.bool_)
-    there[key] = True
-    return Sifted(int(there.sum()), np.flatnonzero(bad), writes < taken, np.sort(np.concatenate((begun, done[done >= 0]))))
+    return _Group(int(np.count_nonzero(np.bincount(key))), writes < len(call), call[wrong[of_op]])
 
 
 def _keys_are_plain(columns: Columns, keyed: str) -> bool:

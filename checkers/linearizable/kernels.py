@@ -14,12 +14,16 @@ NEVER = 1 << 40  # the return position of an op that never returned, greater tha
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def gather(kind, f, writes, key, value, null, partner, call, ret, keys, values, nulls, write):  # type: ignore[no-untyped-def]
-    """The relevant ops in order of invocation: call, return (NEVER: unknown), key, value written or read; returns their number.
+def count_calls(kind, key, calls):  # type: ignore[no-untyped-def]
+    """The invocations of each group of keys; a key's group is its last bits."""
+    for i in range(len(kind)):
+        calls[key[i] & (len(calls) - 1)] += kind[i] == 0
 
-    writes: the number of the writing f.
-    """
-    count = 0
+
+@njit(cache=True, nogil=True, _nrt=False)
+def gather(kind, f, writes, key, value, null, partner, bits, at, call, ret, keys, values, nulls, write):  # type: ignore[no-untyped-def]
+    """The relevant ops of each group in order of invocation: call, return (NEVER: unknown), key without the group's bits, value written or
+    read. at: where each group begins, afterwards where it ends. writes: the number of the writing f."""
     for i in range(len(kind)):
         if kind[i] != 0:
             continue
@@ -27,14 +31,14 @@ def gather(kind, f, writes, key, value, null, partner, call, ret, keys, values, 
         outcome = kind[done] if done >= 0 else 3
         if outcome == 2 or (outcome == 3 and not writing):
             continue
-        seen = i if writing else done
-        call[count], keys[count], values[count], nulls[count], write[count] = i, key[i], value[seen], null[seen], writing
-        ret[count] = done if outcome == 1 else NEVER
-        count += 1
-    return count
+        seen, group = i if writing else done, key[i] & (len(at) - 1)
+        to = at[group]
+        call[to], keys[to], values[to], nulls[to], write[to] = i, key[i] >> bits, value[seen], null[seen], writing
+        ret[to] = done if outcome == 1 else NEVER
+        at[group] = to + 1
 
 
-@njit(cache=True, nogil=True)
+@njit(cache=True, nogil=True, _nrt=False)
 def slot(table, key, value, of_key, of_value):  # type: ignore[no-untyped-def]
     """The slot of (key, value), or a free one for it."""
     mask = len(table) - 1
@@ -46,11 +50,10 @@ def slot(table, key, value, of_key, of_value):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def clusters(call, ret, key, value, null, write, writes, table, bad, low, high, forward, zone_key, of_zone, of_op, wrong):  # type: ignore[no-untyped-def]
-    """Zones of all values that were observed or acknowledged; returns their number, or -1 if unusual. Keys with an impossible read are
-    marked bad. of_zone, of_op: their clusters, the initial values' last, -1 for a read of a value that was never written; wrong:
+def clusters(call, ret, key, value, null, write, writes, table, keys, low, high, forward, zone_key, of_zone, of_op, wrong):  # type: ignore[no-untyped-def]
+    """Zones of all values that were observed or acknowledged; returns their number, or -1 if unusual.
+    of_zone, of_op: their clusters, the initial values' last, -1 for a read of a value that was never written; wrong:
     clusters with a read that ended too early."""
-    keys = len(bad)
     least, most = np.full(writes + keys, NEVER, np.int64), np.full(writes + keys, -1, np.int64)
     begin = np.full(writes + keys, -1, np.int64)
     of_key, of_value = np.empty(writes + keys, np.int64), np.zeros(writes + keys, np.int64)
@@ -74,7 +77,6 @@ def clusters(call, ret, key, value, null, write, writes, table, bad, low, high, 
                 c = table[slot(table, key[i], value[i], of_key, of_value)]
             of_op[i] = c
             if c < 0 or ret[i] < begin[c]:
-                bad[key[i]] = True
                 if c >= 0:
                     wrong[c] = True
                 continue

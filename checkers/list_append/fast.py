@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from splitbrain.checkers.list_append.arrays import Lists
 from splitbrain.checkers.transactions.whole_graph import Components, Graph
+from splitbrain.harness.compiled.threads import in_parts
 
 if TYPE_CHECKING:
     import numpy as np
@@ -56,7 +57,7 @@ class Orders(NamedTuple):
     placed: Shorts
     begin: Ints
     listed: Shorts
-    place: Ints
+    place: Shorts
     observed: bool
 
 
@@ -94,8 +95,13 @@ def orders_of(lists: Lists) -> Orders | Repeated:
     kernels.agree(*row, *reads, committed, best, bad)
     offset = np.zeros(keys + 1, np.int64)
     np.cumsum(np.where(best >= 0, lists.length[best], 0), out=offset[1:])
-    placed, place = np.empty(offset[-1], np.int32), np.full(count, -1, np.int64)
-    kernels.order(lists.key, lists.value, *reads, owner, committed, table, best, bad, offset, placed, place)
+    placed, place = np.empty(offset[-1], np.int32), np.full(count, -1, np.int32)
+
+    def order(low: int, high: int) -> None:  # no two keys share an append
+        some = slice(*np.searchsorted(offset[:-1], (low, high)))
+        kernels.order(lists.key, lists.value, *reads, owner, committed, table, best[some], bad[some], offset[some], placed, place)
+
+    in_parts(order, len(placed))
     begin = np.zeros(keys + 1, np.int64)
     kernels.count_unread(*row, committed, bad, place, begin[1:])
     np.cumsum(begin, out=begin)

@@ -81,23 +81,26 @@ def note_appends(first, size, f, key, value, owner, final, table, last):  # type
 def commit(outcome, first, size, f, key, value, start, length, elements, owner, table, committed, keys):  # type: ignore[no-untyped-def]
     """Mark committed transactions: ok ones, and unknown ones read by a committed one."""
     seen_start, seen_length = np.full(keys, -1, np.int64), np.zeros(keys, np.int64)
-    waiting = np.empty(len(first), np.int64)
+    waiting, doubtful = np.empty(len(first), np.int32), np.zeros(keys, np.bool_)  # only keys that an unknown one touched matter
     count = 0
     for t in range(len(first)):
         if outcome[t] == OK:
             committed[t] = True
             waiting[count] = t
             count += 1
-    if count == len(first):
+        elif outcome[t] == INFO:
+            for m in range(first[t], first[t] + size[t]):
+                doubtful[key[m]] = True
+    if not doubtful.any():
         return
     at = 0
     while at < count:
         t = waiting[at]
         at += 1
         for m in range(first[t], first[t] + size[t]):
-            if f[m] != READ or length[m] <= 0:
-                continue
             k = key[m]
+            if not doubtful[k] or f[m] != READ or length[m] <= 0:
+                continue
             begin = seen_length[k] if seen_start[k] == start[m] else 0
             for j in range(begin, length[m]):
                 a = _find(table, key, value, k, elements[start[m] + j])
@@ -149,7 +152,7 @@ def order(key, value, start, length, elements, owner, committed, table, best, ba
         if m < 0:
             continue
         for j in range(length[m]):
-            a = _find(table, key, value, k, elements[start[m] + j])
+            a = _find(table, key, value, key[m], elements[start[m] + j])
             if a < 0 or not committed[owner[a]] or place[a] >= 0:
                 bad[k] = True
                 break

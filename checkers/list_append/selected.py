@@ -25,7 +25,8 @@ from splitbrain.checkers.transactions.cycles import Cycle, cycles
 from splitbrain.checkers.transactions.on_demand import OnDemand
 from splitbrain.checkers.transactions.region import Region
 from splitbrain.checkers.transactions.txns import APPEND, READ, Mop, Txn, show
-from splitbrain.checkers.transactions.whole_graph import Components, components_of, is_forward
+from splitbrain.checkers.transactions.whole_graph import Components, Graph, components_of, is_forward
+from splitbrain.harness.compiled.threads import both
 from splitbrain.harness.op import FAIL, INFO, OK
 from splitbrain.harness.verdict import Verdict
 
@@ -74,7 +75,6 @@ def judge_lists(lists: Lists, expected: str) -> Verdict | None:
     orders = orders_of(lists)
     if not isinstance(orders, Orders):
         return Verdict("unknown", reason=_repeated(lists, *orders), facts=facts)
-    sifted = sift(lists, orders)
     cast_, others, tied = Cast(lists), list[Other](), list[tuple[int, Tie]]()
     rotten = orders.bad.nonzero()[0]
     if len(rotten):
@@ -86,8 +86,8 @@ def judge_lists(lists: Lists, expected: str) -> Verdict | None:
         tied = [(rank_of[tie[0]], tie) for tie in ties(versions)]
         others = [(*edge, rank_of[key.name]) for key in versions.keys.values() for edge in edges_of_key(versions, key)]
     plain = [(first.number, second.number, why.kind) for first, second, why, _ in others]
-    graph = graph_of(lists, orders, plain)
-    if is_forward(graph, lists.call, lists.ret):
+    graph, sifted = both(lambda: _with_cycles(lists, orders, plain), lambda: sift(lists, orders), len(lists.call))
+    if graph is None:
         parts, found, edges = None, list[Cycle](), None
     else:
         parts = components_of(graph, lists.lines, lists.call, lists.ret, orders.committed)
@@ -121,6 +121,12 @@ def judge_lists(lists: Lists, expected: str) -> Verdict | None:
             counts[refuted.type] += 1
             anomalies.append(tell_either(refuted, versions, whys))
     return compose(counts, anomalies, expected, facts, decided, undecided)
+
+
+def _with_cycles(lists: Lists, orders: Orders, others: Sequence[tuple[int, int, int]]) -> Graph | None:
+    """The graph of dependencies; None if it has no cycle, not even with real time."""
+    graph = graph_of(lists, orders, others)
+    return None if is_forward(graph, lists.call, lists.ret) else graph
 
 
 def _repeated(lists: Lists, first: int, second: int) -> str:

@@ -68,7 +68,7 @@ class WeakIsolation(StartsAs):
         cycle."""
         expected = self.consistency or model_named(context.expected or "causal")
         first = bool(history.header.get("first_txn"))
-        judgement = _judge_large(history, first, _wanted(expected)) if self.initial is None else None
+        judgement = _judge_large(history, first, _wanted(expected), self.initial)
         judgement = judgement or judge(self.from_null(read_register_txns(history)), sessions=True, first=first)
         return self.explained(compose(judgement, expected, history.by_sessions))
 
@@ -78,9 +78,11 @@ def _wanted(expected: str) -> Level:
     return next((level for level, name in NAMES.items() if expected in implied([model_named(name)])), Level.CAUSAL)
 
 
-def _judge_large(history: History, first: bool, wanted: Level) -> Judgement | None:
+def _judge_large(history: History, first: bool, wanted: Level, initial: Any) -> Judgement | None:
     """By the fast path, or None if the history is small or too unusual for it."""
     columns = session_columns(history)
+    if columns is not None and initial is not None:
+        columns = columns.starting_as(initial)
     if columns is None:
         return None
     from splitbrain.checkers.weak_isolation.fast import judge_columns

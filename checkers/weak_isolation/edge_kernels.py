@@ -12,7 +12,7 @@ import numpy as np
 from splitbrain.harness.compiled.kernels import njit
 
 
-@njit(cache=True, nogil=True)
+@njit(cache=True, nogil=True, _nrt=False)
 def writes(w_start, w_key, t, k):  # type: ignore[no-untyped-def]
     """Whether a transaction writes a key."""
     low, high = w_start[t], w_start[t + 1]
@@ -37,16 +37,24 @@ def _room(edges, count):  # type: ignore[no-untyped-def]
     return more
 
 
+@njit(cache=True, nogil=True, _nrt=False)
+def _note(edges, count, before, after, read, premise):  # type: ignore[no-untyped-def]
+    """Store an edge if there is room; returns their number."""
+    if count < len(edges):
+        edges[count, 0], edges[count, 1], edges[count, 2], edges[count, 3] = before, after, read, premise
+    return count + 1
+
+
 @njit(cache=True, nogil=True)
-def read_committed(r_start, r_key, r_writer, w_start, w_key, keys):  # type: ignore[no-untyped-def]
-    """Edges (before, after, place of the read, place of the premise) that RC forces; how many."""
-    edges, count = np.empty((1 << 16, 4), np.int32), 0
-    n = len(r_start) - 1
+def read_committed(low, high, r_start, r_key, r_writer, w_start, w_key, keys, edges):  # type: ignore[no-untyped-def]
+    """Edges (before, after, place of the read, place of the premise) that RC forces by the reads of the transactions from low to high.
+    Returns their number; if `edges` is too small, call again with a larger one."""
+    count = 0
     by = np.full(keys, -1, np.int64)
     following = np.empty(keys, np.int64)  # the next read of a key, seen from the current position of the backward pass
-    first = np.full(n, -1, np.int64)
-    distinct = np.empty(len(r_key), np.int64)
-    for t in range(n):
+    first = np.empty(len(r_start), np.int32)
+    distinct = np.empty(keys, np.int64)
+    for t in range(low, high):
         begin, end = r_start[t], r_start[t + 1]
         if end - begin < 2:
             continue
@@ -58,30 +66,24 @@ def read_committed(r_start, r_key, r_writer, w_start, w_key, keys):  # type: ign
             k, writer = r_key[r], r_writer[r]
             seen = by[k] == t
             if writer >= 0 and seen and r_writer[following[k]] != writer:
-                edges = _room(edges, count)
-                edges[count] = writer, r_writer[following[k]], following[k], r
-                count += 1
-            if writer >= 0 and first[writer] == r:
+                count = _note(edges, count, writer, r_writer[following[k]], following[k], r)
+            if found and writer >= 0 and first[writer] == r:
                 if w_start[writer + 1] - w_start[writer] <= found:
                     for w in range(w_start[writer], w_start[writer + 1]):
                         x = w_key[w]
                         if by[x] == t and r_writer[following[x]] != writer:
-                            edges = _room(edges, count)
-                            edges[count] = writer, r_writer[following[x]], following[x], r
-                            count += 1
+                            count = _note(edges, count, writer, r_writer[following[x]], following[x], r)
                 else:
                     for j in range(found):
                         x = distinct[j]
                         if r_writer[following[x]] != writer and writes(w_start, w_key, writer, x):
-                            edges = _room(edges, count)
-                            edges[count] = writer, r_writer[following[x]], following[x], r
-                            count += 1
+                            count = _note(edges, count, writer, r_writer[following[x]], following[x], r)
             if not seen:
                 by[k] = t
                 distinct[found] = k
                 found += 1
             following[k] = r
-    return edges[:count]
+    return count
 
 
 @njit(cache=True, nogil=True)
@@ -133,6 +135,19 @@ def read_atomic(chain, r_start, r_key, r_writer, w_start, w_key, keys, sessions)
         for w in range(w_start[t], w_start[t + 1]):
             owner[w_key[w]], newest[w_key[w]] = chain[t], t
     return edges[:count]
+
+
+@njit(cache=True, nogil=True)
+def base(r_op, r_writer, of, before, source, target):  # type: ignore[no-untyped-def]
+    """Edges from each writer to its readers, then from the transaction `before` each one; returns their number."""
+    count = 0
+    for r in range(len(r_op)):
+        source[count], target[count] = r_writer[r], of[r_op[r]]
+        count += r_writer[r] >= 0
+    for t in range(len(before)):
+        source[count], target[count] = before[t], t
+        count += before[t] >= 0
+    return count
 
 
 @njit(cache=True, nogil=True)

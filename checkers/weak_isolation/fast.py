@@ -12,12 +12,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from splitbrain.checkers.transactions.whole_graph import strong
 from splitbrain.checkers.weak_isolation.cycle import STARTS, parts, shortest
 from splitbrain.checkers.weak_isolation.graph import Level, demanded
 from splitbrain.checkers.weak_isolation.levels import SHOWN, TYPES, Cycles, Judgement
 from splitbrain.checkers.weak_isolation.order import Order
 from splitbrain.checkers.weak_isolation.reading import INITIAL, Reading
 from splitbrain.checkers.weak_isolation.resolved import Resolved
+from splitbrain.harness.compiled.threads import both, in_parts
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.session_columns import SessionColumns, read_awdit, read_cobra, read_plume, session_columns
 
@@ -88,10 +90,10 @@ class _Analysis:
 
     def __init__(self, columns: SessionColumns, first: bool, wanted: Level) -> None:
         self.columns, self.n, self.wanted = columns, len(columns.ok), wanted
-        self.resolved = Resolved(columns)
+        self.resolved, self.paths = both(lambda: Resolved(columns), self._paths, self.n)
+        self.violated: dict[tuple[Level, bool], Small | None] = {}
         self.reads, self.of = self.resolved.reads, self.resolved.of
         self.first = 0 if first and columns.ok[0] else INITIAL
-        self.paths = self._paths()
 
     def _paths(self) -> _Paths:
         import numpy as np
@@ -118,12 +120,11 @@ class _Analysis:
 
     def _cycles(self, upto: Level) -> list[Cycles]:
         if upto < Level.CAUSAL:  # these edges need no order of the base
-            if not self._cyclic(self._edges(upto, sessions=True), sessions=True):
+            if self._violated(upto, sessions=True) is None:
                 return []
         elif (base := self._sorted(sessions=True)) is not None:
             self.line = base
-            self.strongest = self._edges(upto, sessions=True)
-            if not self._cyclic(self.strongest, sessions=True):
+            if self._violated(upto, sessions=True) is None:
                 return []
         asked = [level for level in Level if level <= upto]
         plain = self._weakest(asked, False)
@@ -143,12 +144,11 @@ class _Analysis:
         """Reads-from and the steps of sessions."""
         import numpy as np
 
-        known = np.flatnonzero(self.reads.writer >= 0)
-        source, target = self.reads.writer[known], self.of[self.reads.op[known]]
-        if sessions:
-            later = np.flatnonzero(self.paths.before >= 0)
-            source, target = np.r_[source, self.paths.before[later]], np.r_[target, later]
-        return source.astype(np.int32), target.astype(np.int32)
+        from splitbrain.checkers.weak_isolation.edge_kernels import base
+
+        source, target = (np.empty(len(self.reads.writer) + self.n + 1, np.int32) for _ in range(2))
+        count = base(self.reads.op, self.reads.writer, self.of, self.paths.before[: self.n * sessions], source, target)
+        return source[:count], target[:count]
 
     def _edges(self, level: Level, sessions: bool) -> Small:
         """The edges that the axiom forces: before, after, place of the read, place of the premise or -1."""
@@ -162,10 +162,23 @@ class _Analysis:
         if level == Level.DEPENDENCY:
             return np.empty((0, 4), np.int32)
         if level == Level.READ_COMMITTED:
-            return np.asarray(kernels.read_committed(*by_read, *by_write))
+            return np.concatenate(in_parts(self._read_committed, self.n))
         if level == Level.CAUSAL:
             return np.concatenate([self._causal(sessions), self._over_first()])
         return np.concatenate([kernels.read_atomic(paths.chain, *by_read, *by_write, sessions), self._over_first()])
+
+    def _read_committed(self, low: int, high: int) -> Small:
+        """The edges that the reads of these transactions force."""
+        import numpy as np
+
+        from splitbrain.checkers.weak_isolation.edge_kernels import read_committed
+
+        reads, count = self.reads, high - low
+        while True:
+            edges = np.empty((count, 4), np.int32)
+            count = read_committed(low, high, reads.start, reads.key, reads.writer, reads.w_start, reads.w_key, reads.keys, edges)
+            if count <= len(edges):
+                return edges[:count]
 
     def _causal(self, sessions: bool) -> Small:
         """For a base without a cycle."""
@@ -218,11 +231,11 @@ class _Analysis:
         import numpy as np
 
         source, target = self._base(sessions)
-        source, target = np.r_[source, edges[:, 0]], np.r_[target, np.where(edges[:, 1] < 0, self.n, edges[:, 1])]
-        late = [root for root in (self.first, self.n) if root >= 0 and (target == root).any()]
+        after = np.where(edges[:, 1] < 0, self.n, edges[:, 1])
+        late = [root for root in (self.first, self.n) if root >= 0 and ((target == root).any() or (after == root).any())]
         followers = [np.flatnonzero(self.columns.ok & (np.arange(self.n) != root)) for root in late]
         roots = [np.full(len(all_), root) for root, all_ in zip(late, followers, strict=True)]
-        return np.concatenate([source, *roots]).astype(np.int32), np.concatenate([target, *followers]).astype(np.int32)
+        return np.concatenate([source, edges[:, 0], *roots], dtype=np.int32), np.concatenate([target, after, *followers], dtype=np.int32)
 
     def _cyclic(self, edges: Small, sessions: bool) -> bool:
         import numpy as np
@@ -238,28 +251,31 @@ class _Analysis:
                 line = self._sorted(sessions=False)
                 assert line is not None, "a cycle of the base is found first"
                 self.line = line
-            edges = self._edges(level, sessions) if level < Level.CAUSAL or not sessions else self.strongest
-            if self._cyclic(edges, sessions):
+            if (edges := self._violated(level, sessions)) is not None:
                 return self._shown(level, edges, sessions)
         return None
+
+    def _violated(self, level: Level, sessions: bool) -> Small | None:
+        """The level's edges if they have a cycle with the base. Without session order they have none unless they have one with it."""
+        if (level, sessions) not in self.violated:
+            if not sessions and level < Level.CAUSAL and self._violated(level, True) is None:
+                return None
+            edges = self.violated[level, True] if not sessions and level <= Level.READ_COMMITTED else None
+            edges = self._edges(level, sessions) if edges is None else edges
+            self.violated[level, sessions] = edges if self._cyclic(edges, sessions) else None
+        return self.violated[level, sessions]
 
     def _shown(self, level: Level, edges: Small, sessions: bool) -> Cycles:
         """The strongly connected components; for the smallest few a cycle, explained by the exact rules."""
         import numpy as np
-        from scipy.sparse import coo_array
-        from scipy.sparse.csgraph import connected_components
 
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
 
         source, target = self._graph(edges, sessions)
-        graph = coo_array((np.ones(len(source), np.int8), (source, target)), shape=(self.n + 1, self.n + 1))
-        _, label = connected_components(graph.tocsr(), directed=True, connection="strong")
+        label, steps = both(lambda: strong(self.n + 1, source, target), lambda: kernels.adjacency(self.n + 1, source, target), self.n)
         sizes = np.bincount(label)
-        first = np.full(len(sizes), self.n + 1, np.int64)
-        np.minimum.at(first, label, np.arange(self.n + 1))
-        cyclic = np.flatnonzero(sizes > 1)
-        chosen = sorted(cyclic.tolist(), key=lambda part: (sizes[part], first[part]))[:SHOWN]
-        steps = kernels.adjacency(self.n + 1, source, target)
+        cyclic, first = np.unique(label[sizes[label] > 1], return_index=True)
+        chosen = cyclic[np.lexsort((first, sizes[cyclic]))][:SHOWN].tolist()
         ways = [self._cycle(edges, label == part, steps, sessions) for part in chosen]
         cycles = [self._exact(level, edges, sessions, way) for way in ways]
         return Cycles(TYPES[level] + ("-process" if sessions else ""), level, len(cyclic), cycles)

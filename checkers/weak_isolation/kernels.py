@@ -15,7 +15,7 @@ INITIAL, UNCLEAR, UNEXPLAINED = -1, -2, -3
 FEW = 32  # keys that are sorted by insertion, which allocates nothing
 
 
-@njit(cache=True, nogil=True)
+@njit(cache=True, nogil=True, _nrt=False)
 def _mix(one, other, mask):  # type: ignore[no-untyped-def]
     mixed = (np.uint64(one) * np.uint64(0x9E3779B97F4A7C15)) ^ (np.uint64(other) * np.uint64(0xC2B2AE3D27D4EB4F))
     return np.int64((mixed ^ (mixed >> np.uint64(31))) & np.uint64(mask))
@@ -72,48 +72,50 @@ def roles(ok, start, size, write, key, keys, value, null, of, final, external, w
                 wrong[i] = True
 
 
+@njit(cache=True, nogil=True, _nrt=False)
+def _slot(table, key, value, i):  # type: ignore[no-untyped-def]
+    """The slot of the write with a micro-op's key and value, or a free one; successive values of a key share a cache line."""
+    mask = len(table) - 1
+    slot = (_mix(key[i], value[i] >> 4, mask) + (value[i] & 15)) & mask
+    while table[slot] >= 0 and (key[table[slot]] != key[i] or value[table[slot]] != value[i]):
+        slot = (slot + 1) & mask
+    return slot
+
+
 @njit(cache=True, nogil=True)
 def index_writes(final, key, value, table, twice):  # type: ignore[no-untyped-def]
-    """Put the last writes into the table by key and value; `twice` marks duplicates."""
-    for i in range(len(final)):
-        if final[i]:
-            slot = _mix(key[i], value[i], len(table) - 1)
-            while table[slot] >= 0 and (key[table[slot]] != key[i] or value[table[slot]] != value[i]):
-                slot = (slot + 1) & (len(table) - 1)
-            if table[slot] >= 0:
-                twice[table[slot]] = True
-            else:
-                table[slot] = i
+    """Put the last writes (`final`: their micro-ops) into the table by key and value; `twice` marks duplicates."""
+    for i in final:
+        slot = _slot(table, key, value, i)
+        if table[slot] >= 0:
+            twice[table[slot]] = True
+        else:
+            table[slot] = i
 
 
 @njit(cache=True, nogil=True)
-def resolve(ok, start, size, key, value, null, of, external, table, twice, r_start, r_op, r_writer, odd):  # type: ignore[no-untyped-def]
-    """Per transaction its reads that have one explanation, as places of `r_op` and `r_writer`; the others into `odd`, how many of them."""
-    count = others = 0
-    for t in range(len(ok)):
+def resolve(reads, key, value, null, of, table, twice, r_writer):  # type: ignore[no-untyped-def]
+    """For each external read (`reads`: their micro-ops) the transaction whose write it saw, INITIAL, UNCLEAR or UNEXPLAINED."""
+    for r in range(len(reads)):
+        i, writer = reads[r], INITIAL
+        if not null[i]:
+            found = table[_slot(table, key, value, i)]
+            writer = UNEXPLAINED if found < 0 else UNCLEAR if twice[found] else of[found]
+            if writer == of[i]:
+                writer = UNEXPLAINED
+        r_writer[r] = writer
+
+
+@njit(cache=True, nogil=True)
+def external_reads(start, size, external, r_start, r_op):  # type: ignore[no-untyped-def]
+    """Per transaction its external reads, as places of `r_op`, which has room for one more."""
+    count = 0
+    for t in range(len(start)):
         r_start[t] = count
-        if not ok[t]:
-            continue
         for i in range(start[t], start[t] + size[t]):
-            if not external[i]:
-                continue
-            writer = INITIAL
-            if not null[i]:
-                slot = _mix(key[i], value[i], len(table) - 1)
-                while table[slot] >= 0 and (key[table[slot]] != key[i] or value[table[slot]] != value[i]):
-                    slot = (slot + 1) & (len(table) - 1)
-                found = table[slot]
-                writer = UNEXPLAINED if found < 0 else UNCLEAR if twice[found] else of[found]
-                if writer == t:
-                    writer = UNEXPLAINED
-            if writer <= UNCLEAR:
-                odd[others] = i
-                others += 1
-            else:
-                r_op[count], r_writer[count] = i, writer
-                count += 1
-    r_start[len(ok)] = count
-    return others
+            r_op[count] = i
+            count += external[i]
+    r_start[len(start)] = count
 
 
 @njit(cache=True, nogil=True)

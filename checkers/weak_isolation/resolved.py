@@ -14,6 +14,7 @@ from splitbrain.checkers.transactions.txns import READ, WRITE, Mop, Txn
 from splitbrain.checkers.weak_isolation.levels import SHOWN
 from splitbrain.checkers.weak_isolation.order import Order
 from splitbrain.checkers.weak_isolation.reading import ABORTED, FUTURE, GARBAGE, INTERMEDIATE, INTERNAL, Finding, Reading, Unclear
+from splitbrain.harness.compiled.threads import both, in_parts
 from splitbrain.harness.history.session_columns import SessionColumns
 from splitbrain.harness.op import FAIL, OK
 
@@ -54,18 +55,38 @@ class Resolved:
         self.final, self.external, self.wrong = (np.zeros(count, np.bool_) for _ in range(3))
         txns = (columns.ok, columns.start, columns.size)
         kernels.roles(*txns, columns.write, self.key, keys, columns.value, columns.null, self.of, self.final, self.external, self.wrong)
-        table = np.full(1 << max(4, (2 * int(self.final.sum())).bit_length()), -1, np.int32)
-        twice = np.zeros(count, np.bool_)
-        reads, w_key = int(self.external.sum()), np.empty(int(self.final.sum()), np.int64)
-        start, w_start = np.empty(self.n + 1, np.int64), np.empty(self.n + 1, np.int64)
-        kernels.last_writes(*txns, self.key, self.final, w_start, w_key)
-        kernels.index_writes(self.final, self.key, columns.value, table, twice)
-        op, writer, odd = (np.empty(reads, np.int64) for _ in range(3))
-        others = kernels.resolve(*txns, self.key, columns.value, columns.null, self.of, self.external, table, twice, start, op, writer, odd)
-        self.odd = odd[:others]
+        (table, twice), (start, op, w_start, w_key) = both(self._written, self._by_transaction, count)
+        writer, found = np.empty(len(op), np.int64), (self.key, columns.value, columns.null, self.of, table, twice)
+        in_parts(lambda begin, end: kernels.resolve(op[begin:end], *found, writer[begin:end]), len(op))
+        odd = np.flatnonzero(writer <= kernels.UNCLEAR)
+        self.odd = op[odd]
         self.written = self._writers_of_odd()
-        op, writer, start = self._with_odd(op[: start[-1]], writer[: start[-1]], start)
+        if len(odd):
+            op, writer, start = self._with_odd(np.delete(op, odd), np.delete(writer, odd), start - np.searchsorted(odd, start))
         self.reads = Reads(start, op, self.key[op], writer, w_start, w_key, max(1, keys))
+
+    def _written(self) -> tuple[NDArray[np.int32], NDArray[np.bool_]]:
+        """The table of last writes, and per micro-op whether another one writes the same."""
+        import numpy as np
+
+        from splitbrain.checkers.weak_isolation.kernels import index_writes
+
+        final = np.flatnonzero(self.final)
+        table, twice = np.full(1 << max(4, (2 * len(final)).bit_length()), -1, np.int32), np.zeros(len(self.key), np.bool_)
+        index_writes(final, self.key, self.columns.value, table, twice)
+        return table, twice
+
+    def _by_transaction(self) -> tuple[Ints, Ints, Ints, Ints]:
+        """Where each transaction's external reads begin, and their micro-ops; the same of the keys that it writes."""
+        import numpy as np
+
+        from splitbrain.checkers.weak_isolation.kernels import external_reads, last_writes
+
+        columns, start, w_start = self.columns, np.empty(self.n + 1, np.int64), np.empty(self.n + 1, np.int64)
+        op, w_key = np.empty(np.count_nonzero(self.external) + 1, np.int64), np.empty(np.count_nonzero(self.final), np.int64)
+        external_reads(columns.start, columns.size, self.external, start, op)
+        last_writes(columns.ok, columns.start, columns.size, self.key, self.final, w_start, w_key)
+        return start, op[:-1], w_start, w_key
 
     def _writers_of_odd(self) -> dict[tuple[int, int], list[int]]:
         """(key, value) of each read without exactly one explanation -> the micro-ops that write it."""

@@ -44,7 +44,8 @@ def compiled(kernel: Source, signature: str) -> Code:
 
 
 def _dispatcher(kernel: Source | FunctionType) -> Any:
-    """numba's dispatcher for a function; the functions it calls become dispatchers, too."""
+    """numba's dispatcher for a function; the functions it calls become dispatchers, too. Those that allocate nothing
+    (`_nrt=False`) are inlined by LLVM, unless they say `inline="never"`."""
     function, options = (kernel.function, kernel.options) if isinstance(kernel, Source) else (kernel, {})
     if function not in _dispatchers:
         known = dict(function.__globals__)
@@ -54,6 +55,8 @@ def _dispatcher(kernel: Source | FunctionType) -> Any:
         copy = FunctionType(function.__code__, known, function.__name__, function.__defaults__)
         copy.__module__ = function.__module__
         wanted = {name: value for name, value in options.items() if name != "cache"}
+        # a call passes seven numbers for each array, which takes longer than most small functions do
+        wanted["forceinline"] = wanted.pop("inline", "") != "never" and wanted.get("_nrt") is False
         _dispatchers[function] = known[function.__name__] = numba.njit(**{**wanted, **_BARE})(copy)
     return _dispatchers[function]
 

@@ -147,7 +147,7 @@ def _digest(kernel: Kernel) -> str:
 
     seen: set[int] = set()
     hashed = blake2b(digest_size=12)
-    hashed.update(f"1 {llvmlite.__version__} {binding.get_host_cpu_name()} {binding.get_host_cpu_features().flatten()}".encode())
+    hashed.update(f"2 {llvmlite.__version__} {binding.get_host_cpu_name()} {binding.get_host_cpu_features().flatten()}".encode())
     waiting: list[Any] = [kernel]
     while waiting:
         one = waiting.pop()

@@ -58,6 +58,7 @@ _RUNTIME = """
 declare i64 @malloc(i64)
 declare i64 @realloc(i64, i64)
 declare void @free(i64)
+declare i32 @madvise(i64, i64, i32)
 
 define internal void @put(i64 %header, i64 %field, i64 %value) {
   %at = add i64 %header, %field
@@ -99,7 +100,14 @@ define i64 @NRT_MemInfo_alloc_aligned(i64 %size, i32 %align) {
   %all = add i64 %size, %more
   %header = call i64 @malloc(i64 %all)
   %none = icmp eq i64 %header, 0
-  br i1 %none, label %end, label %made
+  br i1 %none, label %end, label %sized
+sized:
+  %large = icmp uge i64 %size, 4194304
+  br i1 %large, label %huge, label %made
+huge: ; pages of 2 MB (MADV_HUGEPAGE), as numpy asks for: a fault for each 4 kB takes as long as filling them
+  %page = and i64 %header, -4096
+  %refused = call i32 @madvise(i64 %page, i64 %all, i32 14)
+  br label %made
 made:
   %past = add i64 %header, %more
   %over = urem i64 %past, %to

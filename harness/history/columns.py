@@ -1,26 +1,27 @@
 """Columns of a large history of objects (registers, queues, sets, ..), straight from the bytes of its lines, JSON or EDN.
 
 Why it exists  creating a million ops as Python objects takes ten seconds; as arrays they take less than one.
-Relies on      the grammar of kernels.py. A file with any other line (nemesis ops, an incomplete end) gets no columns and goes to the
-               general reader. So nothing is repaired or guessed here.
+Relies on      the grammar of kernels.py. The nemesis's lines are decoded one by one; a file with any other line gets no columns and goes
+               to the general reader. So nothing is repaired or guessed here.
 """
 
 from __future__ import annotations
 
 import gc
-import mmap
-import os
 import re
-from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
-from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar, overload
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cached_property, reduce
+from itertools import accumulate, pairwise
+from operator import or_
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, overload
 
 import msgspec
 
-from splitbrain.harness.history.edn import forms, plain_to_json
-from splitbrain.harness.history.formats.raw import LOOSE, SECOND, Raw, ops_of
+from splitbrain.harness.compiled.threads import side_by_side
+from splitbrain.harness.history.lines import NANOSECONDS, OURS, SECONDS, client_ops, error_texts, nemesis_ops, nemesis_raws
+from splitbrain.harness.history.pieces import WINDOW, lines_of, pieces
 from splitbrain.harness.op import Op
 
 if TYPE_CHECKING:
@@ -29,45 +30,39 @@ if TYPE_CHECKING:
 
 _DECODER = msgspec.json.Decoder(Op)
 LARGE = 1_800_000  # bytes; for smaller files the general reader is faster than loading the kernels
-LEAST_PIECE = 8 << 20  # bytes; a smaller one is not worth a thread
-PIECE, NEWLINE = 1 << 18, ord("\n")  # bytes looked at together
-HUGE = 16 << 20  # bytes from which on pages of 2 MB save more time than they waste memory
 TYPES = ("invoke", "ok", "fail", "info")
 STRING, NULL = 1 << 61, -(1 << 62)  # encoding of values in transactions: integers as they are, strings as STRING + number
-OURS, NANOSECONDS, SECONDS = "ours", "ns", "s"
 INDEXED = re.compile(rb"""[^\n]{0,4000}?["':]index\b""")
-_TXN = re.compile(rb"""[^\n]{0,400}?value"?:?\s*\[\s*\[""")
-
-
-T = TypeVar("T")
+TXN = re.compile(rb""""value" *: *\[ *\[ *"(?:append|r|w)" *,|:value \[\[:(?:append|r|w) """)
 
 
 class _Piece(NamedTuple):
-    """Lines that one thread read: their place, the texts of their keys, errors, names of f; shape and fields as `parse` gives them."""
+    """Lines that one thread read: their place, the texts of their keys, errors, names of f; shapes and fields as `parse` gives them."""
 
     lines: slice
     keys: tuple[NDArray[np.int64], NDArray[np.int64]]
     errors: NDArray[np.int64]
     fs: list[str]
-    shape: int
+    shapes: int
     fields: int
 
 
 class Columns(NamedTuple):
-    """One entry per line, in order; `index` is the position.
+    """One entry, or row, for each line of a client, in order.
 
     kind     number in TYPES; f: number in `fs`; process
     key      number of the key; ops without a key share a number
     value    0 if it is not a number; null: whether it is `null`
     result   1 for true, 2 for false, 3 for [value, true], 4 for [value, false], else 0
-    line     start of each line in `data`; one more entry for the end
-    errors   (op, begin, end in `data`) of each error that is not null
+    line     start of each line in `data`, the nemesis's too; one more entry for the end
+    errors   (row, begin, end in `data`) of each error that is not null
     keys     number of keys
     fs       the names of f
     pairs    True if the values are [a, b]; whether a is a key depends on the requests
     edn      True if the lines are EDN
     clock    how the lines tell the time (clock_of)
     plain    True if ours look the same: an index, a time in ns, and no key beside the value
+    odd      the nemesis's ops by their positions in the history, ascending
     """
 
     data: bytes
@@ -86,16 +81,29 @@ class Columns(NamedTuple):
     edn: bool
     clock: str
     plain: bool
+    odd: Mapping[int, Op] = MappingProxyType({})
 
     def ops(self, numbers: NDArray[np.int64]) -> list[Op]:
-        """The ops at these positions."""
-        begins, ends = self.line[numbers].tolist(), self.line[numbers + 1].tolist()
-        lines = [self.data[begin:end] for begin, end in zip(begins, ends, strict=True)]
-        if self.edn:
-            return _edn_ops(lines)
-        return [
-            _DECODER.decode(line) if self.plain else op_of(line, at, self.clock) for line, at in zip(lines, numbers.tolist(), strict=True)
-        ]
+        """The ops of these rows."""
+        import numpy as np
+
+        odd = np.fromiter(self.odd, np.int64)
+        places = numbers + np.searchsorted(odd - np.arange(len(odd)), numbers, side="right")
+        lines = [self.data[begin:end] for begin, end in zip(self.line[places].tolist(), self.line[places + 1].tolist(), strict=True)]
+        if self.plain and not self.edn:
+            return list(map(_DECODER.decode, lines))
+        return client_ops(lines, places.tolist(), edn=self.edn, clock=self.clock)
+
+    def rows(self, places: Any) -> NDArray[np.int64]:
+        """The rows of the clients' ops at these positions of the history."""
+        import numpy as np
+
+        rows: NDArray[np.int64] = np.asarray(places, np.int64) - np.searchsorted(np.fromiter(self.odd, np.int64), places)
+        return rows
+
+    def error_texts(self) -> Counter[tuple[str, str]]:
+        """(type, the error as text) of completions -> count."""
+        return error_texts(self.data, self.errors, (TYPES[kind] for kind in self.kind[self.errors[:, 0]].tolist()), edn=self.edn)
 
     def pair(self) -> NDArray[np.int64] | None:
         """For each invocation the position of its completion and vice versa, -1 for an op still pending at the end.
@@ -114,28 +122,25 @@ class Columns(NamedTuple):
         return partner if paired >= 0 else None
 
 
-def op_of(line: bytes, at: int, clock: str) -> Op:
-    """The op of a line of another tool."""
-    return numbered(LOOSE.decode(line), at, clock)
+class AllLines:
+    """The ops of columns together with the nemesis's, by their positions in the history."""
 
+    def __init__(self, columns: Columns) -> None:
+        self.columns = columns
 
-def numbered(raw: Raw, at: int, clock: str) -> Op:
-    """The op at this position."""
-    (op,) = ops_of(Path(), [raw], 0)
-    op.index = at
-    if isinstance(raw.time, float):
-        op.time = int(raw.time * (SECOND if clock == SECONDS else 1))
-    return op
+    @cached_property
+    def kind(self) -> NDArray[np.int8]:
+        """Of each op its number in TYPES."""
+        import numpy as np
 
+        odd = self.columns.odd
+        return np.insert(self.columns.kind, self.columns.rows(list(odd)), [TYPES.index(op.type) for op in odd.values()])
 
-def _edn_ops(lines: Sequence[bytes]) -> list[Op]:
-    rewritten = plain_to_json(b"".join(lines))
-    if rewritten is not None:
-        try:
-            return _DECODER.decode_lines(rewritten)
-        except msgspec.DecodeError:
-            pass
-    return [msgspec.convert(form, Op) for line in lines for _, form in forms(line)]
+    def ops(self, numbers: NDArray[np.int64]) -> list[Op]:
+        """The ops at these positions."""
+        odd, places = self.columns.odd, numbers.tolist()
+        of_clients = iter(self.columns.ops(self.columns.rows([at for at in places if at not in odd])))
+        return [odd[at] if at in odd else next(of_clients) for at in places]
 
 
 class Decodable(Protocol):
@@ -188,57 +193,6 @@ class LazyOps(Sequence[Op]):
         return self._whole()[at]
 
 
-def room(count: int, dtype: str) -> NDArray[Any]:
-    """An array of which most may stay unused: it takes memory only where something is written, whatever its size."""
-    import numpy as np
-
-    kind = np.dtype(dtype)
-    if count * kind.itemsize < PIECE:
-        return np.empty(count, kind)
-    flags = mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS | getattr(mmap, "MAP_NORESERVE", 0x4000)  # it has the name since Python 3.12
-    pages = mmap.mmap(-1, count * kind.itemsize, flags=flags)
-    if len(pages) >= HUGE:
-        with suppress(OSError, AttributeError):  # a kernel without huge pages
-            pages.madvise(mmap.MADV_HUGEPAGE)
-    return np.ndarray(count, kind, pages)
-
-
-def shorten(array: NDArray[Any], count: int) -> None:
-    """Give back the memory of a `room` behind its first entries."""
-    start = -(-count * array.itemsize // mmap.PAGESIZE) * mmap.PAGESIZE
-    if isinstance(array.base, mmap.mmap) and start < len(array.base):
-        array.base.madvise(mmap.MADV_DONTNEED, start)
-
-
-def newlines(data: Any, begin: int, end: int | None = None) -> int:
-    """The number of lines from `begin` on."""
-    import numpy as np
-
-    text = np.frombuffer(data, np.uint8)[:end]
-    return sum(int(np.count_nonzero(text[at : at + PIECE] == NEWLINE)) for at in range(begin, len(text), PIECE))
-
-
-def pieces(data: Any, begin: int) -> list[int]:
-    """Where the pieces begin that are read side by side, each with a line, and the end."""
-    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-    count = max(1, min(cores, (len(data) - begin) // LEAST_PIECE))
-    places = [begin + (len(data) - begin) * number // count for number in range(1, count)]
-    return sorted({begin, *(data.find(b"\n", place) + 1 or begin for place in places), len(data)})
-
-
-def side_by_side(parse: Callable[[int], T], count: int) -> list[T]:
-    """What `parse` gives for each piece; kernels release Python's lock."""
-    if count <= 1:
-        return list(map(parse, range(count)))
-    with ThreadPoolExecutor(count) as threads:
-        return list(threads.map(parse, range(count)))
-
-
-def lines_of(data: Any, bounds: Sequence[int]) -> list[int]:
-    """The number of lines in each piece."""
-    return side_by_side(lambda number: newlines(data, bounds[number], bounds[number + 1]), len(bounds) - 1)
-
-
 def times(data: Any, begin: int, count: int) -> NDArray[np.float64]:
     """Room for the times of so many lines, if the first has no index: then the times are compared with the order of the lines."""
     import numpy as np
@@ -267,48 +221,88 @@ def clock_of(fields: int, kind: NDArray[np.int8], process: NDArray[np.int64], ti
     return SECONDS if fields >> FRACTION & 1 else NANOSECONDS
 
 
-def read_columns(data: bytes, begin: int) -> Columns | None:
-    """Columns of the lines from `begin` on, or None if any line is unusual. Cost: about 2 ns per byte."""
-    if data[-1:] != b"\n" or _TXN.match(data, begin) is not None:
+def with_nemesis(
+    data: bytes, line: NDArray[np.int64], kind: NDArray[np.int8], process: NDArray[np.int64], time: NDArray[np.float64], fields: int,
+    *, edn: bool, ours: bool,
+) -> tuple[str, dict[int, Op]] | None:  # fmt: skip
+    """Decode the lines whose process is -1, and fill in their kind: (the clock of all lines, the nemesis's ops); None if one is not the
+    nemesis's, or tells order and time otherwise than the clients' lines, whose fields these are."""
+    from splitbrain.harness.history.field_kernels import FLOAT_TIME, FRACTION, INDEX, TIME, WHOLE_TIME
+
+    places = (process < 0).nonzero()[0].tolist()
+    raws = nemesis_raws((data[line[at] : line[at + 1]] for at in places), edn=edn, ours=ours)
+    if raws is None:
+        return None
+    numbered, numbers = process.copy() if raws and len(time) else process, dict[str, int]()
+    first = int(process.max()) + 1 if numbered is not process else 0
+    for at, raw in zip(places, raws, strict=True):
+        if raw.index != (at if fields >> INDEX & 1 else None) or (raw.time is None) == bool(fields >> TIME & 1):
+            return None
+        kind[at] = TYPES.index(raw.type)
+        if isinstance(raw.time, int | float):
+            if not abs(raw.time) < 1e18:
+                return None
+            fields |= 1 << (WHOLE_TIME if isinstance(raw.time, int) else FRACTION if raw.time % 1 else FLOAT_TIME)
+            if len(time):  # their times must fit the order of the lines, too
+                time[at], numbered[at] = raw.time, numbers.setdefault(raw.process, first + len(numbers))
+    clock = clock_of(fields, kind, numbered, time)
+    ops = None if clock is None else nemesis_ops(raws, places, ours=ours, clock=clock)
+    return None if clock is None or ops is None else (clock, ops)
+
+
+def read_columns(data: bytes, begin: int, end: int | None = None, *, ours: bool = False) -> Columns | None:
+    """Columns of the lines from `begin` to `end`, or None if any line is unusual. ours: the file has our header. Cost: 2 ns per byte."""
+    end = len(data) if end is None else end
+    if begin >= end or TXN.search(data, begin, begin + WINDOW) is not None:
         return None
     import numpy as np
 
     try:
         from splitbrain.harness.compiled.kernels import announce
         from splitbrain.harness.history.field_kernels import KEY
-        from splitbrain.harness.history.kernels import MOST_FS, ONCE, PAIR, parse
+        from splitbrain.harness.history.kernels import ERRORS, FIELDS, FS, KEYED, MOST_FS, ONCE, PAIR, PLAIN, SHAPES, parse
     except RuntimeError:  # no writable folder for compiled code
         return None
     announce(parse, "reading a large history of objects")
-    bounds, edn = pieces(data, begin), data[begin : begin + 2] == b"{:"
-    sizes = lines_of(data, bounds)
-    count = sum(sizes)
+    bounds, edn = pieces(data, begin, end), data[begin : begin + 2] in (b"{:", b"#j")
+    firsts = [0, *accumulate(lines_of(data, bounds))]
+    count = firsts[-1]
     kind, f, result = np.empty(count, np.int8), np.empty(count, np.int8), np.empty(count, np.int8)
     process, key, value = np.empty(count, np.int64), np.empty(count, np.int64), np.empty(count, np.int64)
     null, line, time = np.empty(count, np.bool_), np.empty(count + 1, np.int64), times(data, begin, count)
 
-    def parsed(number: int) -> _Piece:
-        here = slice(sum(sizes[:number]), sum(sizes[: number + 1]))
-        errors, names = np.empty((sizes[number], 3), np.int64), np.zeros((MOST_FS, 2), np.int64)
-        rows = [column[here] for column in (kind, f, process, key, value, null, result)]
-        text = np.frombuffer(data, np.uint8)[: bounds[number + 1]]
-        lines = line[here.start : here.stop + 1]
-        *texts, failed, fs, shape, fields = parse(text, bounds[number], edn, here.start, *rows, lines, errors, names, time[here])
-        errors[:failed, 0] += here.start
-        called = [data[a:b].decode() for a, b in names[:fs].tolist()]
-        return _Piece(here, (texts[0], texts[1]), errors[:failed], called, shape, fields)
+    line[firsts] = bounds
 
-    found = side_by_side(parsed, len(sizes))
-    fields, shape = found[0].fields, found[0].shape
-    if any(one.fields < 0 or one.shape != shape or (one.fields ^ fields) & ONCE for one in found):
+    def parsed(number: int) -> _Piece | None:
+        here = slice(firsts[number], firsts[number + 1])
+        errors, names = np.empty((here.stop - here.start, 3), np.int64), np.zeros((MOST_FS, 2), np.int64)
+        rows, counts = tuple(column[here] for column in (kind, f, process, key, value, null, result)), np.zeros(FIELDS + 1, np.int64)
+        text, lines = np.frombuffer(data, np.uint8)[: bounds[number + 1]], line[here.start : here.stop + 1]
+        usual, *texts = parse(text, edn, here.start, rows, lines, errors, names, time[here], counts)
+        called = [data[a:b].decode() for a, b in names[: counts[FS]].tolist()]
+        return _Piece(here, (texts[0], texts[1]), errors[: counts[ERRORS]], called, *counts[[SHAPES, FIELDS]].tolist()) if usual else None
+
+    every = side_by_side(parsed, len(bounds) - 1)
+    found = [one for one in every if one is not None and one.fields]  # without fields: only the nemesis's lines
+    shape, fields = reduce(or_, (one.shapes for one in found), 0), reduce(or_, (one.fields for one in found), 0)
+    if None in every or shape not in (PLAIN, KEYED, PAIR) or any((one.fields ^ fields) & ONCE for one in found):
         return None
-    for one in found[1:]:
-        fields |= one.fields
-    if (clock := clock_of(fields, kind, process, time)) is None:
+    if (told := with_nemesis(data, line, kind, process, time, fields, edn=edn, ours=ours)) is None:
         return None
+    clock, odd = told
     keys, called = _numbered_anew(data, found, key, f)
     plain, errors = clock == OURS and not fields >> KEY & 1, np.concatenate([one.errors for one in found])
-    return Columns(data, kind, f, process, key, value, null, result, line, errors, keys, called, shape & 1 == PAIR, edn, clock, plain)
+    errors[:, 0] -= np.searchsorted(np.fromiter(odd, np.int64), errors[:, 0])
+    rows = _without(list(odd), [kind, f, process, key, value, null, result])
+    return Columns(data, *rows, line, errors, keys, called, shape == PAIR, edn, clock, plain, odd)  # type: ignore[call-arg]
+
+
+def _without(places: Sequence[int], columns: list[Any]) -> list[Any]:
+    """The columns without these entries, ascending ones, in the same memory."""
+    for gone, (at, end) in enumerate(pairwise([*places, len(columns[0])]), 1):
+        for column in columns if end > at + 1 else ():
+            column[at + 1 - gone : end - gone] = column[at + 1 : end]
+    return [column[: len(column) - len(places)] for column in columns]
 
 
 def _numbered_anew(data: bytes, found: Sequence[_Piece], key: NDArray[np.int64], f: NDArray[np.int8]) -> tuple[int, tuple[str, ...]]:

@@ -39,14 +39,14 @@ _MICRO = as_bytes('append"r"w"send"poll"')
 _SIGNS = as_bytes("*+!?<>=_.-")
 
 
-@njit(cache=True, nogil=True, _nrt=False, inline="always")
+@njit(cache=True, nogil=True, _nrt=False)
 def _put(out, to, text):  # type: ignore[no-untyped-def]
     for j in range(len(text)):
         out[to + j] = text[j]
     return to + len(text)
 
 
-@njit(cache=True, nogil=True, _nrt=False, inline="always")
+@njit(cache=True, nogil=True, _nrt=False)
 def _copy(d, begin, end, out, to):  # type: ignore[no-untyped-def]
     for j in range(begin, end):
         out[to + j - begin] = d[j]

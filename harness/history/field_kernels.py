@@ -10,6 +10,7 @@ from __future__ import annotations
 import numpy as np
 
 from splitbrain.harness.compiled.kernels import njit
+from splitbrain.harness.history.edn_scan import edn_end
 from splitbrain.harness.history.scan import (
     BLANK,
     BRACE,
@@ -18,6 +19,7 @@ from splitbrain.harness.history.scan import (
     COLON,
     COMMA,
     MINUS,
+    NEWLINE,
     NINE,
     OPEN,
     QUOTE,
@@ -25,6 +27,7 @@ from splitbrain.harness.history.scan import (
     as_bytes,
     byte_at,
     integer_at,
+    line_end,
     literal_at,
     past_blanks,
     text_at,
@@ -33,20 +36,24 @@ from splitbrain.harness.history.scan import (
 INDEX, TIME, PROCESS, TYPE, F, VALUE, ERROR, NODE, EXT, KEY, OTHER = range(11)
 WHOLE_TIME, FLOAT_TIME, FRACTION = 11, 12, 13  # further bits of a line's fields: what its time looks like
 _KNOWN = ["index", "time", "process", "type", "f", "value", "error", "node", "ext", "key", "position", "link", "rebalance-log"]
+_KNOWN += ["seek-to-beginning?"]
 _NAMES, _STARTS = as_bytes("".join(_KNOWN)), np.cumsum([0, *map(len, _KNOWN)])
 _INDEX, _TIME, _PROCESS, _TYPE, _F, _VALUE, _ERROR, _NODE, _EXT, _KEY = (
     as_bytes(name) for name in ("index", "time", "process", "type", "f", "value", "error", "node", "ext", "key")
 )
 _NULL, _TRUE, _FALSE = as_bytes("null"), as_bytes("true"), as_bytes("false")
-LETTER_A, LETTER_Z, DOT, LETTER_E, PLUS, HYPHEN, UNDERSCORE = (ord(c) for c in "az.e+-_")
+DOT, LETTER_E, PLUS = (ord(c) for c in ".e+")
+_RECORD, _NEMESIS, _NIL = as_bytes("#jepsen.history.Op{"), as_bytes("nemesis"), as_bytes("nil")
+MOST_DIGITS = 100  # with two more of an exponent, no number is too large for a float
+_OF_NAMES = np.array([chr(byte).isalnum() or chr(byte) in "-_./?" for byte in range(128)] + [False] * 128)
 MOST_DEPTH = 60  # nested containers, one bit each
 
 
-@njit(cache=True, nogil=True, _nrt=False)
+@njit(cache=True, nogil=True, _nrt=False, inline="never")
 def _other(d, at):  # type: ignore[no-untyped-def]
-    """Position after the name of a field without a meaning here, or -1: of letters, digits, -, _ and dots; none of ours in any case."""
+    """Position after the name of a field without a meaning here, or -1: of letters, digits and -_./?; none of ours in any case."""
     begin = at
-    while at < len(d) and (LETTER_A <= (d[at] | 32) <= LETTER_Z or ZERO <= d[at] <= NINE or d[at] in (HYPHEN, UNDERSCORE, DOT)):
+    while at < len(d) and _OF_NAMES[d[at]]:
         at += 1
     for number in range(len(_STARTS) - 1):
         start = _STARTS[number]
@@ -82,20 +89,20 @@ def field_at(d, at, edn):  # type: ignore[no-untyped-def]
         field, past = NODE, literal_at(d, at, _NODE)
     elif first == 107:  # k
         field, past = KEY, literal_at(d, at, _KEY)
+    if byte_at(d, past, BLANK if edn else QUOTE) < 0:
+        field, past = OTHER, _other(d, at)
     if edn:
         return byte_at(d, past, BLANK), field
-    if byte_at(d, past, QUOTE) < 0:
-        field, past = OTHER, _other(d, at)
     return past_blanks(d, byte_at(d, past_blanks(d, byte_at(d, past, QUOTE)), COLON)), field
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _digits(d, at):  # type: ignore[no-untyped-def]
-    """Position after at least one digit, or -1."""
+    """Position after at least one digit and at most MOST_DIGITS, or -1."""
     begin = at
     while 0 <= at < len(d) and ZERO <= d[at] <= NINE:
         at += 1
-    return at if at > begin else -1
+    return at if begin < at <= begin + MOST_DIGITS else -1
 
 
 @njit(cache=True, nogil=True, _nrt=False)
@@ -155,7 +162,9 @@ def _scalar_end(d, at):  # type: ignore[no-untyped-def]
         at += 1
         if at < len(d) and d[at] in (PLUS, MINUS):
             at += 1
-        at = _digits(d, at)
+        begin, at = at, _digits(d, at)
+        if at > begin + 2 and d[begin - 1] != MINUS:
+            return -1
     return at
 
 
@@ -165,7 +174,7 @@ def _named(d, at):  # type: ignore[no-untyped-def]
     return past_blanks(d, byte_at(d, past_blanks(d, text_at(d, past_blanks(d, at))), COLON))
 
 
-@njit(cache=True, nogil=True, _nrt=False)
+@njit(cache=True, nogil=True, _nrt=False, inline="never")
 def value_end(d, at):  # type: ignore[no-untyped-def]
     """Position after any JSON value on one line, or -1."""
     depth, maps = 0, 0
@@ -196,3 +205,46 @@ def value_end(d, at):  # type: ignore[no-untyped-def]
             at, depth, maps = at + 1, depth - 1, maps >> 1
         if depth == 0:
             return at
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def opened_at(d, at, edn):  # type: ignore[no-untyped-def]
+    """Position after the brace that opens a line's operation, or -1."""
+    past = byte_at(d, at, BRACE)
+    return literal_at(d, at, _RECORD) if past < 0 and edn else past
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def null_at(d, at, edn):  # type: ignore[no-untyped-def]
+    """Position after a null, or -1."""
+    return literal_at(d, at, _NIL) if edn else literal_at(d, at, _NULL)
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def any_end(d, at, edn):  # type: ignore[no-untyped-def]
+    """Position after any value, or -1."""
+    past, _ = integer_at(d, at)
+    if 0 <= past < len(d) and d[past] in (COMMA, BRACE_END):
+        return past
+    return edn_end(d, at) if edn else value_end(d, at)
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def closed_at(d, at, edn, opened, others):  # type: ignore[no-untyped-def]
+    """Position after a line whose closing brace is here, or -1. EDN allows no name twice, not even among the other fields."""
+    if edn and others > 1 and edn_end(d, opened - 1) != at + 1:
+        return -1
+    return line_end(d, at + 1)
+
+
+@njit(cache=True, nogil=True, _nrt=False, inline="never")
+def nemesis_end(d, at):  # type: ignore[no-untyped-def]
+    """Position after a line that may be the nemesis's, because it has that word; else -1."""
+    matched, found = 0, False
+    while at < len(d) and d[at] != NEWLINE:
+        letter = d[at] | 32
+        matched = matched + 1 if letter == _NEMESIS[matched] else 1 if letter == _NEMESIS[0] else 0
+        if matched == len(_NEMESIS):
+            matched, found = 0, True
+        at += 1
+    return min(at + 1, len(d)) if found else -1

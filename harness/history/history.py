@@ -75,8 +75,8 @@ class History:
 
     def of_nemesis(self) -> list[Op]:
         """The nemesis's ops; in a large history they are found without decoding a million others."""
-        if self.txns is not None:
-            return [op for _, op in sorted(self.txns.odd.items())]
+        if (columns := self.txns or self.columns) is not None:
+            return [op for _, op in sorted(columns.odd.items())]
         return [op for op in self.ops if not op.is_client] if self.lines is None else list(self.where(self.outline.process < 0))
 
     @property

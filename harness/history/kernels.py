@@ -4,11 +4,11 @@ Why it exists  numpy cannot express a tokenizer; compiled, it reads a million op
 Relies on      numba's cache: compiled once (`splitbrain prepare --kernels`), loaded in a tenth of a second afterwards.
 
 Grammar        Each line is a map with these fields in any order: the index (all lines or none), a time (a number), a process, a type, an
-               f, a value, a key, an error, a node, an ext. JSON, with blanks where it allows them and any other fields; or EDN with
-               keywords as words, nil, and blanks for commas in vectors.
+               f, a value, a key, an error, a node, an ext, any others. JSON, with blanks where it allows them; or EDN, maps or Jepsen's
+               records, with keywords as words, nil, and blanks for commas in vectors.
                Value: A, {"key":K,"value":A}, or [I,A] (a pair), all alike; A: null, true, false, I, or [I,true], [I,false]; K: I or S.
-               Error: null, or strings in at most one array. Node: null or S. Ext: null. S: a string of printable ASCII without quotes and
-               backslashes. I has no leading zeros and 18 digits at most.
+               Error: anything. Node: null or S. Ext: null. S: a string of printable ASCII without quotes and backslashes. I has no leading
+               zeros and 18 digits at most. Another line that may be the nemesis's gets the process -1, and is left to the caller.
 """
 
 from __future__ import annotations
@@ -28,9 +28,13 @@ from splitbrain.harness.history.field_kernels import (
     TYPE,
     VALUE,
     F,
+    any_end,
+    closed_at,
     field_at,
+    nemesis_end,
+    null_at,
+    opened_at,
     time_at,
-    value_end,
 )  # fmt: skip
 from splitbrain.harness.history.scan import (
     BLANK,
@@ -46,9 +50,7 @@ from splitbrain.harness.history.scan import (
     ZERO,
     as_bytes,
     byte_at,
-    error_at,
     integer_at,
-    line_end,
     literal_at,
     past_blanks,
     string_at,
@@ -58,10 +60,11 @@ from splitbrain.harness.history.scan import (
 ONCE = (1 << INDEX) | (1 << TIME) | (1 << KEY)  # in all lines or in none
 NEEDED = (1 << PROCESS) | (1 << TYPE) | (1 << F) | (1 << VALUE)
 NO_RESULT, IS_TRUE, IS_FALSE, PAIRED = range(4)  # kinds of values; [I,true] and [I,false] are IS_TRUE and IS_FALSE + PAIRED - 1
-PLAIN, PAIR = range(2)
+KEYS, FS, ERRORS, SHAPES, FIELDS = range(5)  # indices in `counts`; the last two have a bit for each that a client's line had
+PLAIN, KEYED, PAIR = 1 << 0, 1 << 2, 1 << 3  # shapes of values: without a key, with one, [key, value]
 MOST_FS = 16
 _INVOKE, _OK, _FAIL, _INFO = as_bytes("invoke"), as_bytes("ok"), as_bytes("fail"), as_bytes("info")
-_KEY, _VALUE, _NULL, _NIL, _TRUE, _FALSE = (as_bytes(text) for text in ('"key"', '"value"', "null", "nil", "true", "false"))
+_KEY, _VALUE, _TRUE, _FALSE = (as_bytes(text) for text in ('"key"', '"value"', "true", "false"))
 HYPHEN, LETTER_A, LETTER_Z, UNDERSCORE = (ord(c) for c in "-az_")
 
 
@@ -123,7 +126,7 @@ def _atom(d, at, edn):  # type: ignore[no-untyped-def]
     if ZERO <= d[at] <= NINE or d[at] == MINUS:
         past, number = integer_at(d, at)
         return past, number, False, NO_RESULT
-    past = literal_at(d, at, _NIL) if edn else literal_at(d, at, _NULL)
+    past = null_at(d, at, edn)
     if past >= 0:
         return past, 0, True, NO_RESULT
     past = literal_at(d, at, _TRUE)
@@ -186,14 +189,14 @@ def _value(d, at, edn):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _tail(d, at, code):  # type: ignore[no-untyped-def]
+def _tail(d, at, edn, code):  # type: ignore[no-untyped-def]
     """(position after an error, node or ext; start of an error that is not null)."""
-    past = literal_at(d, at, _NULL)
+    past = null_at(d, at, edn)
     if past >= 0 or code == EXT:
         return past, 0
     if code == NODE:
         return string_at(d, at), 0
-    return error_at(d, at), at
+    return any_end(d, at, edn), at
 
 
 @njit(cache=True, nogil=True)
@@ -210,9 +213,10 @@ def _grown(d, table, starts, ends, keys):  # type: ignore[no-untyped-def]
 def _line(d, at, edn, row, clock):  # type: ignore[no-untyped-def]
     """(position after a line, its fields as bits), or (-1, 0). row: index, process, type, start and end of f, start and end of the key,
     value, null, result, 1 for a pair, start and end of an error; clock: the time."""
-    seen = 0
+    seen = others = 0
     row[5] = row[6] = row[11] = 0
-    at = byte_at(d, at, BRACE) - 1
+    opened = opened_at(d, at, edn)
+    at = opened - 1
     while at >= 0:
         at, code = field_at(d, at + 1, edn)
         if at < 0 or (seen & (1 << code) and code != OTHER):
@@ -245,65 +249,70 @@ def _line(d, at, edn, row, clock):  # type: ignore[no-untyped-def]
             row[5], at = at, _key_at(d, at)
             row[6] = at
         elif code == OTHER:
-            at = value_end(d, at)
-        elif code in (EXT, NODE) or (code == ERROR and not edn):
-            at, begin = _tail(d, at, code)
+            at, others = any_end(d, at, edn), others + 1
+        elif code in (EXT, NODE, ERROR):
+            at, begin = _tail(d, at, edn, code)
             if begin:
                 row[11], row[12] = begin, at
         else:
             return -1, 0
         at = at if edn else past_blanks(d, at)
-        if at < 0 or at + 1 >= len(d):
-            return -1, 0
-        if d[at] == BRACE_END:
-            return line_end(d, at + 1), seen
-        if d[at] != COMMA or (edn and d[at + 1] != BLANK):
+        if byte_at(d, at, BRACE_END) >= 0:
+            return closed_at(d, at, edn, opened, others), seen
+        if byte_at(d, at, COMMA) < 0 or (edn and byte_at(d, at + 1, BLANK) < 0):
             return -1, 0
         at += edn
     return -1, 0
 
 
-@njit(cache=True, nogil=True)
-def parse(d, at, edn, base, kind, f, process, key, value, null, result, line, errors, fs, time):  # type: ignore[no-untyped-def]
-    """Fill the columns; base: the first line's index; fs: start and end of each name of an f; time: filled if it has room.
+@njit(cache=True, nogil=True, _nrt=False)
+def _lines(d, i, edn, base, rows, line, errors, fs, time, row, clock, counts, table, starts, ends):  # type: ignore[no-untyped-def]
+    """Parse from line i on, until the table of keys is full; the first line that is not done, -1 if one is unusual."""
+    kind, f, process, key, value, null, result = rows
+    while i < len(kind) and counts[KEYS] < len(starts):
+        past, seen = _line(d, line[i], edn, row, clock)
+        fields = counts[FIELDS]
+        if past < 0:
+            past = nemesis_end(d, line[i])
+            if past < 0:
+                return -1
+            process[i], key[i], f[i] = -1, 0, 0
+        elif seen & NEEDED != NEEDED or (fields and (seen ^ fields) & ONCE) or (seen & (1 << INDEX) and row[0] != base + i):
+            return -1
+        else:
+            number = _f(d, row[3], row[4], fs, counts[FS])
+            if number < 0:
+                return -1
+            kind[i], process[i], f[i] = row[2], row[1], number
+            value[i], null[i], result[i] = row[7], row[8] != 0, row[9]
+            key[i] = text_number(d, row[5], row[6], table, starts, ends, counts[KEYS])
+            if len(time):
+                time[i] = clock[0]
+            if row[11]:
+                failed = counts[ERRORS]
+                errors[failed, 0], errors[failed, 1], errors[failed, 2], counts[ERRORS] = base + i, row[11], row[12], failed + 1
+            counts[KEYS] += key[i] == counts[KEYS]
+            counts[FS] += number == counts[FS]
+            counts[SHAPES] |= 1 << (row[10] + 2 * (row[5] < row[6]))
+            counts[FIELDS] = fields | seen
+        i += 1
+        line[i] = past
+    return i
 
-    Returns (texts of the keys: starts, ends; errors, fs, PLAIN or PAIR and whether there are keys, as bits; fields of all lines as bits),
-    the last -1 if any line is unusual.
-    """
+
+@njit(cache=True, nogil=True)
+def parse(d, edn, base, rows, line, errors, fs, time, counts):  # type: ignore[no-untyped-def]
+    """Fill the columns: rows as `_lines` names them; line: given for the first; time: filled if it has room; fs: start and end of each name
+    of an f. base: the first line's index. Returns (whether all lines are in the grammar; texts of the keys: starts, ends)."""
     table = np.full(2048, -1, np.int64)
     starts, ends = np.empty(1024, np.int64), np.empty(1024, np.int64)
     row, clock = np.zeros(13, np.int64), np.zeros(1, np.float64)
-    keys = failed = names = pairs = keyed = fields = 0
-    unusual = (starts, ends, 0, 0, 0, -1)
-    for i in range(len(kind)):
-        line[i] = at
-        at, seen = _line(d, at, edn, row, clock)
-        if at < 0 or seen & NEEDED != NEEDED or (i > 0 and (seen ^ fields) & ONCE) or (seen & (1 << INDEX) and row[0] != base + i):
-            return unusual
-        fields = seen if i == 0 else fields | seen
-        number = _f(d, row[3], row[4], fs, names)
-        if number < 0:
-            return unusual
-        names = max(names, number + 1)
-        kind[i], process[i], f[i] = row[2], row[1], number
-        value[i], null[i], result[i] = row[7], row[8] != 0, row[9]
-        if len(time):
-            time[i] = clock[0]
-        pairs += row[10]
-        keyed += row[5] < row[6]
-        number = text_number(d, row[5], row[6], table, starts, ends, keys)
-        if number == keys:
-            keys += 1
-            if keys == len(starts):
-                table, starts, ends = _grown(d, table, starts, ends, keys)
-        key[i] = number
-        if row[11]:
-            errors[failed, 0], errors[failed, 1], errors[failed, 2] = i, row[11], row[12]
-            failed += 1
-    line[len(kind)] = at
-    if at != len(d) or (pairs > 0 and pairs < len(kind)) or (keyed > 0 and keyed < len(kind)):
-        return unusual
-    return starts[:keys].copy(), ends[:keys].copy(), failed, names, (PAIR if pairs > 0 else PLAIN) + 2 * (keyed > 0), fields
+    i = np.int64(0)
+    while True:
+        i = _lines(d, i, edn, base, rows, line, errors, fs, time, row, clock, counts, table, starts, ends)
+        if i < 0 or i == len(line) - 1:
+            return i >= 0, starts[: counts[KEYS]].copy(), ends[: counts[KEYS]].copy()
+        table, starts, ends = _grown(d, table, starts, ends, counts[KEYS])
 
 
 @njit(cache=True, nogil=True, _nrt=False)

@@ -23,28 +23,22 @@ NOTHING, OTHER = -(1 << 62), 1 - (1 << 62)  # values: null; neither null nor an 
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _past(d, at, literal):  # type: ignore[no-untyped-def]
-    """As literal_at, which takes long to compile where it is inlined often."""
-    return literal_at(d, at, literal)
-
-
-@njit(cache=True, nogil=True, _nrt=False)
 def _kind_at(d, at):  # type: ignore[no-untyped-def]
     """(position after a type, its number), or (-1, ..)."""
-    past, kind = _past(d, at, _INVOKE), 0
+    past, kind = literal_at(d, at, _INVOKE), 0
     if past < 0:
-        past, kind = _past(d, at, _OK), 1
+        past, kind = literal_at(d, at, _OK), 1
     if past < 0:
-        past, kind = _past(d, at, _FAIL), 2
+        past, kind = literal_at(d, at, _FAIL), 2
     if past < 0:
-        past, kind = _past(d, at, _INFO), 3
+        past, kind = literal_at(d, at, _INFO), 3
     return past, kind
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _value_at(d, at):  # type: ignore[no-untyped-def]
     """(position after any value; the integer, NOTHING or OTHER), or (-1, ..)."""
-    past = _past(d, at, _NULL)
+    past = literal_at(d, at, _NULL)
     if past >= 0:
         return past, NOTHING
     past, number = integer_at(d, at)
@@ -59,18 +53,18 @@ def parse(d, begin, first, kind, process, time, f, node, erred, value, line):  #
     names = np.int64(0)
     for i in range(len(kind)):
         line[i] = begin
-        at, index = integer_at(d, _past(d, begin, _INDEX))
-        at, time[i] = integer_at(d, _past(d, at, _TIME))
-        at, process[i] = integer_at(d, _past(d, at, _PROCESS))
-        at, kind[i] = _kind_at(d, _past(d, at, _TYPE))
-        f_at = _past(d, at, _F)
+        at, index = integer_at(d, literal_at(d, begin, _INDEX))
+        at, time[i] = integer_at(d, literal_at(d, at, _TIME))
+        at, process[i] = integer_at(d, literal_at(d, at, _PROCESS))
+        at, kind[i] = _kind_at(d, literal_at(d, at, _TYPE))
+        f_at = literal_at(d, at, _F)
         f_end = text_at(d, f_at)
-        at, value[i] = _value_at(d, _past(d, f_end, _VALUE))
-        at, error = _value_at(d, _past(d, at, _ERROR))
-        node_at = _past(d, at, _NODE)
-        node_end = max(text_at(d, node_at), _past(d, node_at, _NULL))
-        at, _ = _value_at(d, _past(d, node_end, _EXT))
-        at = _past(d, at, _END)
+        at, value[i] = _value_at(d, literal_at(d, f_end, _VALUE))
+        at, error = _value_at(d, literal_at(d, at, _ERROR))
+        node_at = literal_at(d, at, _NODE)
+        node_end = max(text_at(d, node_at), literal_at(d, node_at, _NULL))
+        at, _ = _value_at(d, literal_at(d, node_end, _EXT))
+        at = literal_at(d, at, _END)
         if at < 0 or index != first + i or process[i] < 0 or names + 2 > MOST_NAMES:
             kind[i], f[i], node[i] = ODD, 0, 0
             while d[begin] != NEWLINE:

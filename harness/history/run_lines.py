@@ -14,9 +14,10 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.harness.history.columns import lines_of, pieces, side_by_side
+from splitbrain.harness.compiled.threads import side_by_side
 from splitbrain.harness.history.formats.raw import STRICT, is_nemesis
 from splitbrain.harness.history.outline import KINDS, Outline
+from splitbrain.harness.history.pieces import lines_of, pieces
 from splitbrain.harness.op import Op
 
 LONG = 1 << 20  # bytes of a line that is decoded only once, such as the read of a large set

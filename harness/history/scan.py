@@ -22,13 +22,13 @@ def as_bytes(text: str) -> Any:
     return np.frombuffer(text.encode(), np.uint8)
 
 
-@njit(cache=True, nogil=True, _nrt=False, inline="always")
+@njit(cache=True, nogil=True, _nrt=False)
 def literal_at(d, at, literal):  # type: ignore[no-untyped-def]
     """Position after the literal, or -1."""
     if at < 0 or at + len(literal) > len(d):
         return -1
     for j in range(len(literal)):
-        if d[at + j] != literal[j]:
+        if d[np.uint64(at + j)] != literal[j]:
             return -1
     return at + len(literal)
 
@@ -43,11 +43,11 @@ def integer_at(d, at):  # type: ignore[no-untyped-def]
         at += 1
     start = at
     number = np.int64(0)
-    while at < len(d) and ZERO <= d[at] <= NINE:
-        number = number * 10 + (np.int64(d[at]) - ZERO)
-        at += 1
-        if at - start > 18:
+    while at < len(d) and ZERO <= d[np.uint64(at)] <= NINE:  # an index without a sign saves numba's test for negative ones
+        if at - start == 18:
             return -1, 0
+        number = number * 10 + (np.int64(d[np.uint64(at)]) - ZERO)
+        at += 1
     if at == start or (d[start] == ZERO and (at - start > 1 or negative)):
         return -1, 0
     return at, (-number if negative else number)
@@ -66,7 +66,7 @@ def string_at(d, at):  # type: ignore[no-untyped-def]
     return -1
 
 
-@njit(cache=True, nogil=True, _nrt=False, inline="always")
+@njit(cache=True, nogil=True, _nrt=False)
 def past_blanks(d, at):  # type: ignore[no-untyped-def]
     """Position of the next byte that is no blank; -1 stays -1."""
     while 0 <= at < len(d) and d[at] == BLANK:
@@ -74,19 +74,19 @@ def past_blanks(d, at):  # type: ignore[no-untyped-def]
     return at
 
 
-@njit(cache=True, nogil=True, _nrt=False, inline="always")
+@njit(cache=True, nogil=True, _nrt=False)
 def byte_at(d, at, byte):  # type: ignore[no-untyped-def]
     """Position after the byte, or -1."""
     return at + 1 if 0 <= at < len(d) and d[at] == byte else -1
 
 
-@njit(cache=True, nogil=True, _nrt=False, inline="always")
+@njit(cache=True, nogil=True, _nrt=False)
 def line_end(d, at):  # type: ignore[no-untyped-def]
-    """Position after the line's end, if only blanks stand before it; else -1."""
+    """Position after the line's end or the text's, if only blanks stand before it; else -1."""
     at = past_blanks(d, at)
     if 0 <= at < len(d) and d[at] == RETURN:
         at += 1
-    return byte_at(d, at, NEWLINE)
+    return at if at == len(d) else byte_at(d, at, NEWLINE)
 
 
 @njit(cache=True, nogil=True, _nrt=False)
@@ -144,26 +144,11 @@ def text_at(d, at):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def error_at(d, at):  # type: ignore[no-untyped-def]
-    """Position after a string or an array of strings, or -1."""
-    if at < 0 or at >= len(d) or d[at] != OPEN:
-        return text_at(d, at)
-    while True:
-        at = past_blanks(d, text_at(d, past_blanks(d, at + 1)))
-        if at < 0 or at >= len(d):
-            return -1
-        if d[at] == CLOSE:
-            return at + 1
-        if d[at] != COMMA:
-            return -1
-
-
-@njit(cache=True, nogil=True, _nrt=False)
 def text_number(d, begin, end, table, starts, ends, count):  # type: ignore[no-untyped-def]
     """The number of the key with the text d[begin:end]; `count` if it is new (it is then stored)."""
     hashed = np.uint64(14695981039346656037)
     for j in range(begin, end):
-        hashed = (hashed ^ np.uint64(d[j])) * np.uint64(1099511628211)
+        hashed = (hashed ^ np.uint64(d[np.uint64(j)])) * np.uint64(1099511628211)
     mask = len(table) - 1
     slot = np.int64((hashed ^ (hashed >> np.uint64(32))) & np.uint64(mask))
     while table[slot] >= 0:
@@ -171,7 +156,7 @@ def text_number(d, begin, end, table, starts, ends, count):  # type: ignore[no-u
         if ends[known] - starts[known] == end - begin:
             same = True
             for j in range(end - begin):
-                if d[begin + j] != d[starts[known] + j]:
+                if d[np.uint64(begin + j)] != d[np.uint64(starts[known] + j)]:
                     same = False
                     break
             if same:

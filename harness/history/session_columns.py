@@ -7,12 +7,14 @@ Relies on      the compiled grammar (session_kernels.py): a file with any other 
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from itertools import accumulate
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from splitbrain.harness.history.columns import TYPES, LazyOps, lines_of, pieces, side_by_side
+from splitbrain.harness.compiled.threads import side_by_side
+from splitbrain.harness.history.columns import TYPES, LazyOps
 from splitbrain.harness.history.history import History
+from splitbrain.harness.history.pieces import lines_of, pieces
 from splitbrain.harness.history.sessions import ABORTED_ERROR, header_of
 from splitbrain.harness.op import FAIL, INVOKE, OK, Op
 
@@ -63,6 +65,33 @@ class SessionColumns(NamedTuple):
         mops: list[list[Any]] = [[f, key, value if f == "w" or (completes and ok) else None] for f, key, value in self.mops(txn)]
         type_ = (OK if ok else FAIL) if completes else INVOKE
         return Op(number, 0, int(self.session[txn]), type_, "txn", mops, ABORTED_ERROR if completes and not ok else None)
+
+    def writing(self, pairs: Iterable[tuple[Any, ...]]) -> list[Op]:
+        """The invocations of transactions that may write one of these (key, value): all that do, and perhaps some more."""
+        import numpy as np
+
+        numbers = [pair for pair in pairs if None not in pair]
+        keys, values = (np.array([pair[at] % (1 << 64) for pair in numbers], np.uint64).view(np.int64) for at in (0, 1))
+        found = np.flatnonzero(np.isin(self.key, keys))
+        found = found[self.write[found] & np.isin(self.value[found], values)]
+        by_start = np.flatnonzero(self.size)
+        by_start = by_start[np.argsort(self.start[by_start], kind="stable")]
+        return self.ops(2 * np.unique(by_start[np.searchsorted(self.start[by_start], found, side="right") - 1]))
+
+    def holding(self, value: Any) -> Flags:
+        """Per micro-op whether it reads or writes this value; None is the initial state."""
+        if value is None:
+            return self.null
+        least = 0 if self.unsigned else -(1 << 63)
+        if type(value) is not int or not least <= value < least + (1 << 64):
+            return self.null & False
+        held: Flags = ~self.null & ((self.value.view("uint64") if self.unsigned else self.value) == value)
+        return held
+
+    def starting_as(self, initial: Any) -> SessionColumns | None:
+        """The same with reads of this value as reads of the initial state; None if somebody writes it."""
+        starts = self.holding(initial)
+        return None if (starts & self.write).any() else self._replace(null=self.null | starts)
 
     def mops(self, txn: int) -> list[tuple[str, int, int | None]]:
         """A transaction's micro-ops: "w" or "r", key, value (None for a read of the initial state)."""

@@ -1,8 +1,8 @@
 """The compiled part of session_columns.py: parses the bytes of a file in one pass, and groups micro-ops.
 
 Why it exists  a million transactions are 50 MB of text; reading them line by line in Python takes half a minute, compiled half a second.
-Relies on      numba's cache. The grammar is that of the formats' own readers without optional blanks; files with any other line are left to
-               them.
+Relies on      numba's cache. The grammar is that of the formats' own readers without empty lines in Plume's text, and with few optional
+               blanks; files with any other line are left to them.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 import numpy as np
 
 from splitbrain.harness.compiled.kernels import njit
-from splitbrain.harness.history.scan import COMMA, MINUS, NEWLINE, integer_at
+from splitbrain.harness.history.scan import COMMA, MINUS, byte_at, integer_at, line_end, past_blanks
 
 R, W, PAREN, PAREN_END, BLANK, EQUALS, ONE = (ord(c) for c in "rw() =1")
 ABORTED = -1
@@ -28,22 +28,12 @@ def plume(d, write, key, value, session, txn):  # type: ignore[no-untyped-def]
             return -1
         write[count] = d[at] == W
         at, key[count] = integer_at(d, at + 2)
-        if at < 0 or at >= len(d) or d[at] != COMMA:
+        at, value[count] = integer_at(d, past_blanks(d, byte_at(d, at, COMMA)))
+        at, session[count] = integer_at(d, past_blanks(d, byte_at(d, at, COMMA)))
+        at, txn[count] = integer_at(d, past_blanks(d, byte_at(d, at, COMMA)))
+        at = line_end(d, byte_at(d, at, PAREN_END))
+        if at < 0 or session[count] < 0 or txn[count] < ABORTED:
             return -1
-        at, value[count] = integer_at(d, at + 1)
-        if at < 0 or at >= len(d) or d[at] != COMMA:
-            return -1
-        at, session[count] = integer_at(d, at + 1)
-        if at < 0 or at >= len(d) or d[at] != COMMA or session[count] < 0:
-            return -1
-        at, txn[count] = integer_at(d, at + 1)
-        if at < 0 or at >= len(d) or d[at] != PAREN_END or txn[count] < ABORTED:
-            return -1
-        at += 1
-        if at < len(d):
-            if d[at] != NEWLINE:
-                return -1
-            at += 1
         count += 1
     return count
 
@@ -76,10 +66,9 @@ def awdit(d, write, key, value, session, txn):  # type: ignore[no-untyped-def]
             if rule == EQUALS:
                 sessions += open_session
                 open_session = False
-        if at < len(d):
-            if d[at] != NEWLINE:
-                return -1
-            at += 1
+        at = line_end(d, at)
+        if at < 0:
+            return -1
     return count
 
 

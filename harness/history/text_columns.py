@@ -10,7 +10,10 @@ from collections.abc import Mapping
 from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Any
 
-from splitbrain.harness.history.columns import NANOSECONDS, Columns, lines_of, pieces, side_by_side
+from splitbrain.harness.compiled.threads import side_by_side
+from splitbrain.harness.history.columns import Columns
+from splitbrain.harness.history.lines import NANOSECONDS
+from splitbrain.harness.history.pieces import lines_of, pieces
 from splitbrain.harness.op import INVOKE, OK, Op
 
 if TYPE_CHECKING:

@@ -1,23 +1,22 @@
 """Columns of a large history of transactions, of lists or of registers, straight from the bytes of JSON lines or Elle's EDN.
 
 Why it exists  creating a million transactions as Python objects takes a minute; as arrays they take a second.
-Relies on      the grammar of txn_kernels.py. Other lines are decoded one by one: those of the nemesis are kept; with any other the file
+Relies on      the grammar of txn_kernels.py. The nemesis's lines are decoded one by one; with any other line the file
                gets no columns and goes to the general reader. Nothing is repaired or guessed here.
 """
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history.columns import NULL, OURS, STRING, TYPES, clock_of, numbered, op_of
-from splitbrain.harness.history.edn import EdnError, forms
-from splitbrain.harness.history.formats.raw import STRICT, Raw, is_nemesis
-from splitbrain.harness.op import INFO, INVOKE, Op
+from splitbrain.harness.history.columns import NULL, STRING, TXN, TYPES, with_nemesis
+from splitbrain.harness.history.formats.raw import STRICT
+from splitbrain.harness.history.lines import OURS, client_ops, error_texts
+from splitbrain.harness.history.pieces import WINDOW
+from splitbrain.harness.op import Op
 
 if TYPE_CHECKING:
     import numpy as np
@@ -27,7 +26,6 @@ if TYPE_CHECKING:
 
 LARGE = 800_000  # bytes; for smaller files the general reader is faster than loading the kernels
 NEVER = 1 << 62  # the return position of a transaction without completion
-_USUAL = re.compile(rb"""[^\n]{0,4000}?(?:"value" *: *\[ *(?:\]|\[ *"(?:append|r|w)" *,)|:value \[(?:\]|\[:(?:append|r|w) ))""")
 
 
 class TxnColumns(NamedTuple):
@@ -70,17 +68,13 @@ class TxnColumns(NamedTuple):
     clock: str = OURS
 
     def ops(self, numbers: Ints) -> list[Op]:
-        """The ops at these positions. Cost: about 3 us per op in JSON, 30 us in EDN."""
+        """The ops at these positions. Cost: about 3 us per op in JSON, 15 us in EDN."""
         begins, ends = self.line[numbers].tolist(), self.line[numbers + 1].tolist()
-        places = zip(numbers.tolist(), begins, ends, strict=True)
-        if not self.edn:
-            read = STRICT.decode if self.clock == OURS else None
-            return [
-                self.odd[at] if at in self.odd else read(line) if read else op_of(line, at, self.clock)
-                for at, begin, end in places
-                if (line := self.data[begin:end])
-            ]
-        return [self.odd[at] if at in self.odd else _edn_op(self.data[begin:end], at, self.clock) for at, begin, end in places]
+        lines = {at: self.data[begin:end] for at, begin, end in zip(numbers.tolist(), begins, ends, strict=True) if at not in self.odd}
+        plain = self.clock == OURS and not self.edn
+        ops = map(STRICT.decode, lines.values()) if plain else client_ops(list(lines.values()), lines, edn=self.edn, clock=self.clock)
+        made = dict(zip(lines, ops, strict=True))
+        return [made[at] if at in made else self.odd[at] for at in numbers.tolist()]
 
     def key_name(self, number: int) -> int | str:
         """A key by its number."""
@@ -97,31 +91,16 @@ class TxnColumns(NamedTuple):
 
     def error_texts(self) -> Counter[tuple[str, str]]:
         """(type, repr of the error) of clients' completions -> count."""
-        texts = Counter((TYPES[self.kind[op]], self.data[begin:end]) for op, begin, end in self.errors.tolist())
-        told: Counter[tuple[str, str]] = Counter()
-        for (type_, text), count in texts.items():
-            if type_ != INVOKE:
-                told[type_, str(forms(text)[0][1] if self.edn else msgspec.json.decode(text))] += count
-        return told
+        return error_texts(self.data, self.errors, (TYPES[kind] for kind in self.kind[self.errors[:, 0]].tolist()), edn=self.edn)
 
 
-def _edn_op(text: bytes, at: int, clock: str) -> Op:
-    """The op of one line. Raises: HistoryError, EdnError, msgspec.ValidationError."""
-    found = forms(text)
-    if len(found) != 1:
-        raise HistoryError(f"line {at + 1} is not one operation")
-    raw = msgspec.convert(found[0][1], Raw, strict=False)
-    if raw.index != at and (clock == OURS or raw.index is not None):
-        raise HistoryError(f"operation {at} has index {raw.index}")
-    return numbered(raw, at, clock)
-
-
-def read_txn_columns(data: bytes, begin: int, *, edn: bool, ours: bool) -> TxnColumns | None:
-    """Columns of the lines from `begin` on, or None if anything is unusual. Cost: about 2 ns per byte, 30 bytes of memory per micro-op.
+def read_txn_columns(data: bytes, begin: int, end: int | None = None, *, edn: bool, ours: bool) -> TxnColumns | None:
+    """Columns of the lines from `begin` to `end`, or None if anything is unusual. Cost: 2 ns per byte, 25 bytes of memory per micro-op.
 
     ours: the file has our header; then an unknown outcome without a value keeps no value.
     """
-    if data[-1:] != b"\n" or _USUAL.match(data, begin) is None:
+    end = len(data) if end is None else end
+    if TXN.search(data, begin, begin + WINDOW) is None:
         return None
     import numpy as np
 
@@ -132,19 +111,15 @@ def read_txn_columns(data: bytes, begin: int, *, edn: bool, ours: bool) -> TxnCo
     except RuntimeError:  # numba finds no folder that it may keep compiled code in
         return None
     announce(parse, "reading a large history of transactions")
-    parsed = parse_parts(data, begin, edn)
+    parsed = parse_parts(data, begin, end, edn)
     if parsed is None:
         return None
     kind, process, first, count = parsed[:4]
     if not ours and ((kind == 3) & (count < 0) & (process >= 0)).any():
         return None
-    if (clock := clock_of(parsed.fields, kind, process, parsed.time)) is None:
+    if (told := with_nemesis(data, parsed.line, kind, process, parsed.time, parsed.fields, edn=edn, ours=ours)) is None:
         return None
-    odd_ops = _odd_ops(data, parsed.line, parsed.odd.tolist(), edn, ours)
-    if odd_ops is None:
-        return None
-    for at, op in odd_ops.items():
-        kind[at] = TYPES.index(op.type)
+    clock, odd_ops = told
     paired = _pair(kind, process, count)
     if paired is None:
         return None
@@ -167,21 +142,6 @@ def _unsee(txns: Ints, first: Ints, size: Ints, f: NDArray[np.int8], value: Ints
     mops = np.repeat(begin - (np.cumsum(sizes) - sizes), sizes) + np.arange(sizes.sum())
     reads = mops[f[mops] == 0]
     value[reads], length[reads] = NULL, -1
-
-
-def _odd_ops(data: bytes, line: Ints, odd: list[int], edn: bool, ours: bool) -> dict[int, Op] | None:
-    """The nemesis's ops; None if another line is unusual."""
-    found: dict[int, Op] = {}
-    for at in odd:
-        text = data[line[at] : line[at + 1]]
-        try:
-            op = _edn_op(text, at, OURS) if edn else STRICT.decode(text)
-        except (HistoryError, EdnError, msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-            return None
-        if not is_nemesis(op.process) or op.index != at or op.type not in TYPES or (not ours and op.type == INFO and op.value is None):
-            return None
-        found[at] = op
-    return found
 
 
 def _pair(kind: NDArray[np.int8], process: Ints, count: Ints) -> tuple[Any, ...] | None:

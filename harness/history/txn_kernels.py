@@ -2,13 +2,14 @@
 
 Why it exists  a million transactions are 300 MB of text; creating Python objects takes a minute and 10 GB, arrays a second.
 Relies on      numba's cache. A list of integers that is a prefix of its key's longest list so far is compared as bytes and shares its
-               elements: lists grow at their end, so most reads cost a comparison and no memory.
+               elements: lists grow at their end, so most reads cost a comparison and no memory. The micro-ops of an ok take the place of
+               its invocation's, which say nothing more.
 
 Grammar        a line is a map of these fields, each once, in any order: index N (all lines or none), time I, process N, type, f "txn",
-               value, error E, node S, ext null; in JSON also any others. Value: null or micro-ops [f K V]: append (V integer or string), w
+               value, any error, node S, ext null, any others. Value: null or micro-ops [f K V]: append (V integer or string), w
                (or null), r (null, integer, string, or a list of integers and strings). K: integer or string. Integers: at most 18 digits.
                Strings: of printable ASCII without quotes and backslashes. JSON, blanks where it allows them, or EDN with keywords as Elle
-               writes it. Other lines are `odd`.
+               and Jepsen write it. Another line that may be the nemesis's gets the process -1, and is left to the caller.
 """
 
 from __future__ import annotations
@@ -28,25 +29,25 @@ from splitbrain.harness.history.field_kernels import (
     TYPE,
     VALUE,
     F,
+    any_end,
+    closed_at,
     field_at,
+    nemesis_end,
+    null_at,
+    opened_at,
     time_at,
-    value_end,
 )
 from splitbrain.harness.history.scan import (
     BLANK,
-    BRACE,
     BRACE_END,
     CLOSE,
     COLON,
     COMMA,
-    NEWLINE,
     OPEN,
     QUOTE,
     as_bytes,
     byte_at,
-    error_at,
     integer_at,
-    line_end,
     literal_at,
     past_blanks,
     string_at,
@@ -56,56 +57,21 @@ from splitbrain.harness.history.scan import (
 UNUSUAL, FULL = -1, -2  # instead of a position: not in the grammar; a table must grow
 READ, APPEND, WRITE = 0, 1, 2
 NULL_LENGTH, SCALAR = -1, -2  # instead of a read's length
-MOPS, ELEMENTS, KEYS, STRINGS = 0, 1, 2, 3  # indices in `counts`
+MOPS, ELEMENTS, KEYS, STRINGS, ERRORS, FIELDS = range(6)  # indices in `counts`
 _INVOKE, _OK, _FAIL, _INFO = as_bytes("invoke"), as_bytes("ok"), as_bytes("fail"), as_bytes("info")
-_NULL, _NIL, _TXN, _APPEND = as_bytes("null"), as_bytes("nil"), as_bytes("txn"), as_bytes("append")
+_TXN, _APPEND = as_bytes("txn"), as_bytes("append")
+TEXT, TEXT_END, LENGTH = range(3)  # of a key's longest list
+CALLS = 4096  # slots for the open invocations of processes; if two meet in one, an invocation's micro-ops stay in memory
 NEEDED = (1 << PROCESS) | (1 << TYPE) | (1 << F) | (1 << VALUE)
 ONCE = (1 << INDEX) | (1 << TIME)  # in all lines or in none
 
 
-@njit(cache=True, nogil=True, _nrt=False, inline="always")
-def _null(d, at, edn):  # type: ignore[no-untyped-def]
-    """Position after a null, or -1."""
-    return literal_at(d, at, _NIL) if edn else literal_at(d, at, _NULL)
-
-
-@njit(cache=True, nogil=True, _nrt=False, inline="always")
+@njit(cache=True, nogil=True, _nrt=False)
 def _word(d, at, edn, text):  # type: ignore[no-untyped-def]
     """Position after a word (a keyword in EDN, a string in JSON), or -1; the caller checks what follows."""
     if edn:
         return literal_at(d, byte_at(d, at, COLON), text)
     return byte_at(d, literal_at(d, byte_at(d, at, QUOTE), text), QUOTE)
-
-
-@njit(cache=True, nogil=True, _nrt=False)
-def _keyword(d, at):  # type: ignore[no-untyped-def]
-    """Position after an EDN keyword of letters, digits and dashes that begins with a letter, or -1."""
-    at = byte_at(d, at, COLON)
-    if at < 0 or at >= len(d) or not (97 <= (d[at] | 32) <= 122):
-        return -1
-    while at < len(d) and (97 <= (d[at] | 32) <= 122 or 48 <= d[at] <= 57 or d[at] == 45):
-        at += 1
-    return at
-
-
-@njit(cache=True, nogil=True, _nrt=False)
-def _error(d, at, edn):  # type: ignore[no-untyped-def]
-    """Position after an error that is not null, or -1."""
-    if not edn:
-        return error_at(d, at)
-    if at < 0 or at >= len(d):
-        return -1
-    if d[at] != OPEN:
-        return string_at(d, at) if d[at] == QUOTE else _keyword(d, at)
-    while True:
-        at += 1
-        at = string_at(d, at) if at < len(d) and d[at] == QUOTE else _keyword(d, at)
-        if at < 0 or at >= len(d):
-            return -1
-        if d[at] == CLOSE:
-            return at + 1
-        if d[at] != BLANK:
-            return -1
 
 
 @njit(cache=True, nogil=True, _nrt=False)
@@ -150,50 +116,34 @@ def _elements(d, at, separator, counts, elements, strings):  # type: ignore[no-u
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _list(d, at, separator, counts, elements, longest, strings):  # type: ignore[no-untyped-def]
-    """(position after a list, start of its elements, their number; start -1: shares those of its key's longest list). `longest`: start and
-    end of the text of the key's longest list, start of its elements, their number; the text is empty unless they are integers."""
+    """(position after a list, start of its elements, their number; start -1: shares those of its key's longest list of integers).
+    `longest`: the place of that list's text, and its length; its elements are stored when it can grow no more."""
     if at < len(d) and d[at] == CLOSE:
         return at + 1, 0, 0
-    size, same, before = longest[1] - longest[0], 0, 0
-    base = longest[0]
-    while same < size and at + same < len(d) and d[at + same] == d[base + same]:
-        before += d[at + same] == separator
+    base, size, same, before = longest[TEXT], longest[TEXT_END] - longest[TEXT], 0, 0
+    most = min(size, len(d) - at)
+    while same < most and d[np.uint64(at + same)] == d[np.uint64(base + same)]:
+        before += d[np.uint64(at + same)] == separator
         same += 1
-    if size > 0 and at + same < len(d):
-        if d[at + same] == CLOSE and (same == size or d[base + same] == separator):
-            return at + same + 1, -1, before + 1
-        if same == size and d[at + same] == separator:
-            return _longer(d, at, separator, counts, elements, longest, strings)
-    start = counts[ELEMENTS]
-    past, length, plain = _elements(d, at, separator, counts, elements, strings)
-    if past >= 0 and longest[3] == 0:
-        longest[0], longest[1], longest[2], longest[3] = at, past - 1 if plain else at, start, length
-        return past, -1, length
-    return past, start, length
+    if at + same == len(d):
+        return -1, 0, 0
+    if size > 0 and d[at + same] == CLOSE and (same == size or d[base + same] == separator):
+        return at + same + 1, -1, before + 1
+    start, grows = counts[ELEMENTS], size == 0 or (same == size and d[at + same] == separator)
+    begin = at + size + 1 if grows and size > 0 else at
+    while True:
+        past, length, plain = _elements(d, begin, separator, counts, elements, strings)
+        if past < 0 or not grows:
+            return past, start, length
+        counts[ELEMENTS] = start
+        if plain:
+            longest[TEXT], longest[TEXT_END] = at, past - 1
+            longest[LENGTH] += length
+            return past, -1, longest[LENGTH]
+        begin, grows = at, False  # text with strings is not compared, so this list is stored separately
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _longer(d, at, separator, counts, elements, longest, strings):  # type: ignore[no-untyped-def]
-    """A list that extends its key's longest one becomes the longest; its elements are stored contiguously."""
-    size, start, length = longest[1] - longest[0], longest[2], longest[3]
-    if start + length != counts[ELEMENTS]:
-        to = counts[ELEMENTS]
-        if to + length > len(elements):
-            return -1, 0, 0
-        for j in range(length):
-            elements[to + j] = elements[start + j]
-        counts[ELEMENTS] += length
-        start = to
-    past, more, plain = _elements(d, at + size + 1, separator, counts, elements, strings)
-    if past < 0:
-        return past, 0, 0
-    if not plain:
-        return past, start, length + more  # text with strings is not compared, so this list is stored separately
-    longest[0], longest[1], longest[2], longest[3] = at, past - 1, start, length + more
-    return past, -1, length + more
-
-
-@njit(cache=True, nogil=True, _nrt=False, inline="always")
 def _next(d, at, edn):  # type: ignore[no-untyped-def]
     """Position of the next value of a vector, or -1."""
     return byte_at(d, at, BLANK) if edn else past_blanks(d, byte_at(d, past_blanks(d, at), COMMA))
@@ -229,14 +179,12 @@ def _micro_op(d, at, edn, counts, mops, keys, strings, elements):  # type: ignor
         return FULL
     number = text_number(d, begin, end, table, starts, ends, counts[KEYS])
     if number == counts[KEYS]:
-        for j in range(4):
-            longest[number, j] = 0
         counts[KEYS] += 1
     fs[m], key[m], value[m], start[m], length[m] = f, number, NULL, 0, NULL_LENGTH
     if d[at] == OPEN and f == READ:
         at, start[m], length[m] = _list(d, at + 1, separator, counts, elements, longest[number], strings)
     elif d[at] == 110 and f != APPEND:  # n
-        at = _null(d, at, edn)
+        at = null_at(d, at, edn)
     else:
         length[m] = SCALAR
         at, value[m] = _scalar(d, at, counts, *strings)
@@ -286,9 +234,10 @@ def _kind(d, at, edn):  # type: ignore[no-untyped-def]
 def _line(d, at, edn, row, clock, counts, mops, keys, strings, elements):  # type: ignore[no-untyped-def]
     """Position after a line, or a negative number. `row` gets kind, process, first micro-op, their number (-1: null), start and end of the
     error, its fields as bits, the index; clock: the time."""
-    seen = 0
+    seen = others = 0
     row[5] = 0
-    at = byte_at(d, at, BRACE) - 1
+    opened = opened_at(d, at, edn)
+    at = opened - 1
     while at >= 0:
         at, field = field_at(d, at + 1, edn)
         if at < 0 or at >= len(d) or (seen & (1 << field) and field != OTHER):
@@ -313,15 +262,15 @@ def _line(d, at, edn, row, clock, counts, mops, keys, strings, elements):  # typ
                 at = _value(d, at + 1, edn, counts, mops, keys, strings, elements)
                 row[3] = counts[MOPS] - row[2]
             else:
-                at = _null(d, at, edn)
+                at = null_at(d, at, edn)
         elif field == OTHER:
-            at = value_end(d, at)
+            at, others = any_end(d, at, edn), others + 1
         elif field == KEY:
             return -1
         else:
-            past = _null(d, at, edn)
+            past = null_at(d, at, edn)
             if past < 0 and field == ERROR:
-                past = _error(d, at, edn)
+                past = any_end(d, at, edn)
                 row[4], row[5] = at, past
             elif past < 0 and field == NODE:
                 past = string_at(d, at)
@@ -329,12 +278,10 @@ def _line(d, at, edn, row, clock, counts, mops, keys, strings, elements):  # typ
         if at < 0:
             return FULL if at == FULL else -1
         at = at if edn else past_blanks(d, at)
-        if at + 1 >= len(d):
-            return -1
-        if d[at] == BRACE_END:
+        if byte_at(d, at, BRACE_END) >= 0:
             row[6] = seen
-            return line_end(d, at + 1) if seen & NEEDED == NEEDED else -1
-        if d[at] != COMMA or (edn and d[at + 1] != BLANK):
+            return closed_at(d, at, edn, opened, others) if seen & NEEDED == NEEDED else -1
+        if byte_at(d, at, COMMA) < 0 or (edn and byte_at(d, at + 1, BLANK) < 0):
             return -1
         at += edn
     return -1
@@ -351,54 +298,92 @@ def _grown(d, count, table, starts, ends):  # type: ignore[no-untyped-def]
     return table, starts, ends
 
 
-@njit(cache=True, nogil=True)
-def parse(d, at, edn, base, kind, process, first, count, line, errors, odd, counts, mops, elements, time, size):  # type: ignore[no-untyped-def]
-    """Fill the arrays. `base`: the first line's index; `time`: filled if it has room; `size`: initial table size, a power of two.
+@njit(cache=True, nogil=True, _nrt=False)
+def _repeats_writes(asked, told, size, f, key, value):  # type: ignore[no-untyped-def]
+    """Whether each write among `size` micro-ops from `asked` on is at the same place from `told` on; null is known only afterwards."""
+    for j in range(size):
+        a, b = asked + j, told + j
+        if (f[a] != READ) & (value[a] != NULL) & ((f[a] != f[b]) | (key[a] != key[b]) | (value[a] != value[b])):
+            return False
+    return True
 
-    Returns (key texts: starts, ends; start of each key's shared elements; string texts: starts, ends; errors, odd lines, fields of all
-    other lines as bits); odd lines is -1 if there are too many for `odd`.
-    """
-    keys = (np.full(2 * size, -1, np.int64), np.empty(size, np.int64), np.empty(size, np.int64), np.zeros((size, 4), np.int64))
-    strings = (np.full(2 * size, -1, np.int64), np.empty(size, np.int64), np.empty(size, np.int64))
-    row, clock = np.zeros(8, np.int64), np.zeros(1, np.float64)
-    failed = strange = i = fields = 0
+
+@njit(cache=True, nogil=True, _nrt=False)
+def _replace_call(i, calls, kind, process, first, count, counts, mops):  # type: ignore[no-untyped-def]
+    """Note an invocation; move the micro-ops of an ok, the last that were stored, onto those of its invocation if they answer them."""
+    f, key, value, start, length = mops
+    slot = process[i] & (len(calls) - 1)
+    call, calls[slot] = calls[slot], i if kind[i] == 0 else -1
+    if kind[i] != 1 or call < 0 or process[call] != process[i] or count[call] != count[i] or count[i] <= 0:
+        return
+    to, m = first[call], first[i]
+    if _repeats_writes(to, m, count[i], f, key, value):
+        for j in range(count[i]):
+            a, b = np.uint64(to + j), np.uint64(m + j)
+            f[a], key[a], value[a], start[a], length[a] = f[b], key[b], value[b], start[b], length[b]
+        first[i], counts[MOPS] = to, m
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def _lines(d, i, edn, base, rows, errors, row, clock, calls, counts, mops, keys, strings, elements):  # type: ignore[no-untyped-def]
+    """Parse from line i on; (the first line that is not done, why: UNUSUAL, FULL, or 0 at the end)."""
+    kind, process, first, count, line, time = rows
     while i < len(kind):
-        line[i] = at
         mops_before = counts[MOPS]
-        past = _line(d, at, edn, row, clock, counts, mops, keys, strings, elements)
-        if past == FULL:
-            counts[MOPS] = mops_before  # keep stored list elements: a key's longest list may be among them
-            if counts[KEYS] >= len(keys[1]):
-                table, starts, ends = _grown(d, counts[KEYS], keys[0], keys[1], keys[2])
-                keys = (table, starts, ends, np.concatenate((keys[3], keys[3])))
-            else:
-                strings = _grown(d, counts[STRINGS], strings[0], strings[1], strings[2])
-            continue
-        if past < 0 or (row[6] & (1 << INDEX) and row[7] != base + i) or (fields and (row[6] ^ fields) & ONCE):
-            if strange == len(odd):
-                strange = -1
-                break
+        past = _line(d, line[i], edn, row, clock, counts, mops, keys, strings, elements)
+        if past < 0:
             counts[MOPS] = mops_before
-            odd[strange] = i
-            strange += 1
-            row[0], row[1], row[2], row[3], row[5] = 0, -1, mops_before, 0, 0
-            past = at
-            while past < len(d) and d[past] != NEWLINE:
-                past += 1
-            past += 1
+            if past == FULL:
+                return i, FULL
+            past = nemesis_end(d, line[i])
+            if past < 0:
+                return i, UNUSUAL
+            kind[i], process[i], first[i], count[i] = 0, -1, mops_before, 0
+        elif (row[6] & (1 << INDEX) and row[7] != base + i) or (counts[FIELDS] and (row[6] ^ counts[FIELDS]) & ONCE):
+            return i, UNUSUAL
         else:
-            fields |= row[6]
-        if len(time):
-            time[i] = clock[0]
-        kind[i], process[i], first[i], count[i] = row[0], row[1], row[2], row[3]
-        if row[5]:
-            errors[failed, 0], errors[failed, 1], errors[failed, 2] = i, row[4], row[5]
-            failed += 1
-        at = past
+            counts[FIELDS] |= row[6]
+            if len(time):
+                time[i] = clock[0]
+            kind[i], process[i], first[i], count[i] = row[0], row[1], row[2], row[3]
+            if row[5]:
+                failed = counts[ERRORS]
+                errors[failed, 0], errors[failed, 1], errors[failed, 2], counts[ERRORS] = base + i, row[4], row[5], failed + 1
+            _replace_call(i, calls, kind, process, first, count, counts, mops)
         i += 1
-    line[len(kind)] = at
-    begins = keys[3][: counts[KEYS], 2].copy()
-    return keys[1], keys[2], begins, strings[1], strings[2], failed, strange, fields
+        line[i] = past
+    return i, 0
+
+
+@njit(cache=True, nogil=True)
+def parse(d, edn, base, stored, rows, errors, counts, mops, elements, size):  # type: ignore[no-untyped-def]
+    """Fill the arrays. rows: kind, process, first micro-op, their number, start (given for the first line), time (filled if it has room).
+    base: the first line's index; stored: the place of `elements` among those of all pieces; size: of the tables at first, a power of two.
+
+    Returns (whether all lines are in the grammar; key texts: starts, ends; string texts: starts, ends).
+    """
+    keys = (np.full(2 * size, -1, np.int64), np.empty(size, np.int64), np.empty(size, np.int64), np.zeros((size, 3), np.int64))
+    strings = (np.full(2 * size, -1, np.int64), np.empty(size, np.int64), np.empty(size, np.int64))
+    row, clock, calls = np.zeros(8, np.int64), np.zeros(1, np.float64), np.full(CALLS, -1, np.int64)
+    i = np.int64(0)
+    while True:
+        i, why = _lines(d, i, edn, base, rows, errors, row, clock, calls, counts, mops, keys, strings, elements)
+        if why != FULL:
+            break
+        if counts[KEYS] >= len(keys[1]):
+            table, starts, ends = _grown(d, counts[KEYS], keys[0], keys[1], keys[2])
+            keys = (table, starts, ends, np.concatenate((keys[3], np.zeros_like(keys[3]))))
+        else:
+            strings = _grown(d, counts[STRINGS], strings[0], strings[1], strings[2])
+    longest, shared = keys[3], np.empty(counts[KEYS], np.int64)
+    for k in range(counts[KEYS]):
+        shared[k] = counts[ELEMENTS]
+        if longest[k, LENGTH] and _elements(d, longest[k, TEXT], BLANK if edn else COMMA, counts, elements, strings)[0] < 0:
+            why = UNUSUAL
+    _, key, _, start, _ = mops
+    for m in range(counts[MOPS]):
+        start[m] = stored + (shared[key[m]] if start[m] < 0 else start[m])
+    return why == 0, keys[1], keys[2], strings[1], strings[2]
 
 
 @njit(cache=True, nogil=True)
@@ -443,11 +428,11 @@ def answered(call, done, outcome, first, count, f, key, value):  # type: ignore[
             if count[call[t]] == 0 and count[done[t]] > 0:
                 return False
             continue
-        asked, told = first[call[t]], first[done[t]]
-        for j in range(count[call[t]]):
-            a, b = asked + j, told + j
-            if f[a] == READ or value[a] == NULL:
-                continue
-            if j >= count[done[t]] or f[a] != f[b] or key[a] != key[b] or value[a] != value[b]:
+        asked, told, size = first[call[t]], first[done[t]], max(0, count[call[t]])
+        both = min(size, count[done[t]])
+        if asked != told and not _repeats_writes(asked, told, both, f, key, value):
+            return False
+        for a in range(asked + both, asked + size):
+            if f[a] != READ and value[a] != NULL:
                 return False
     return True

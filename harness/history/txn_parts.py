@@ -7,10 +7,14 @@ Relies on      kernels releasing Python's lock while they run. Each piece number
 
 from __future__ import annotations
 
+from functools import reduce
+from itertools import accumulate
+from operator import or_
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from splitbrain.harness.history.columns import STRING, lines_of, pieces, room, shorten, side_by_side, times
-from splitbrain.harness.history.field_kernels import INDEX, TIME
+from splitbrain.harness.compiled.threads import side_by_side
+from splitbrain.harness.history.columns import STRING, times
+from splitbrain.harness.history.pieces import lines_of, pieces, room, shorten
 
 if TYPE_CHECKING:
     import numpy as np
@@ -18,13 +22,10 @@ if TYPE_CHECKING:
 
     Ints = NDArray[np.int64]
 
-MOST_ODD = 20_000  # maximum number of lines of a piece that are decoded one by one
-MOPS, ELEMENTS, KEYS, STRINGS = range(4)
-
 
 class Parsed(NamedTuple):
     """The lines and micro-ops of all pieces (TxnColumns says what they are); held: per line the number of its micro-ops, -1 for null;
-    odd: lines that are to be decoded one by one; fields: of all others, as bits; time: per line, if lines have no index."""
+    fields: of all clients' lines, as bits; time: per line, if lines have no index."""
 
     kind: NDArray[np.int8]
     process: Ints
@@ -32,7 +33,6 @@ class Parsed(NamedTuple):
     held: Ints
     line: Ints
     errors: Ints
-    odd: Ints
     mops: tuple[Any, ...]
     elements: Ints
     key_texts: tuple[Ints, Ints]
@@ -41,73 +41,72 @@ class Parsed(NamedTuple):
     time: NDArray[np.float64]
 
 
-def parse_parts(data: bytes, begin: int, edn: bool) -> Parsed | None:
-    """All lines from `begin` on; None if too many are odd, or if the pieces tell order and time differently."""
+class _Piece(NamedTuple):
+    """What one thread read: its places among the lines, micro-ops and elements of all; the texts of its keys and strings."""
+
+    lines: slice
+    mops: slice
+    elements: slice
+    keys: tuple[Ints, Ints]
+    strings: tuple[Ints, Ints]
+    errors: Ints
+    fields: int
+
+
+def parse_parts(data: bytes, begin: int, end: int, edn: bool) -> Parsed | None:
+    """All lines from `begin` to `end`; None if one is unusual, or if the pieces tell order and time differently."""
     import numpy as np
 
-    bounds = pieces(data, begin)
-    sizes = lines_of(data, bounds)
-    lines, most = sum(sizes), (len(data) - begin) // 8  # a micro-op needs at least eight bytes of text
+    from splitbrain.harness.history.txn_kernels import ELEMENTS, ERRORS, FIELDS, KEYS, MOPS, ONCE, STRINGS, parse
+
+    bounds = pieces(data, begin, end)
+    firsts = [0, *accumulate(lines_of(data, bounds))]
+    lines, most = firsts[-1], (end - begin) // 8  # a micro-op needs at least eight bytes of text, an element two
     kind, time = np.empty(lines, np.int8), times(data, begin, lines)
     process, first, count, line = (np.empty(lines + extra, np.int64) for extra in (0, 0, 0, 1))
-    mops, elements = tuple(room(most, dtype) for dtype in ("i1", "i4", "i8", "i8", "i4")), room((len(data) - begin) // 2, "i8")
+    mops, elements = tuple(room(most, dtype) for dtype in ("i1", "i4", "i8", "i8", "i4")), room((end - begin) // 2, "i8")
+    line[firsts] = bounds
 
-    def parsed(number: int) -> tuple[Any, ...]:
-        from splitbrain.harness.history.txn_kernels import parse
+    def parsed(number: int) -> _Piece | None:
+        here, at, past = slice(firsts[number], firsts[number + 1]), bounds[number] - begin, bounds[number + 1] - begin
+        errors, counts = np.empty((here.stop - here.start, 3), np.int64), np.zeros(FIELDS + 1, np.int64)
+        rows = (kind[here], process[here], first[here], count[here], line[here.start : here.stop + 1], time[here])
+        own = tuple(column[at // 8 : past // 8] for column in mops), elements[at // 2 : past // 2]
+        usual, *texts = parse(np.frombuffer(data, np.uint8)[: begin + past], edn, here.start, at // 2, rows, errors, counts, *own, 1024)
+        taken = slice(at // 8, at // 8 + counts[MOPS]), slice(at // 2, at // 2 + counts[ELEMENTS])
+        keys, strings = (texts[0][: counts[KEYS]], texts[1][: counts[KEYS]]), (texts[2][: counts[STRINGS]], texts[3][: counts[STRINGS]])
+        return _Piece(here, *taken, keys, strings, errors[: counts[ERRORS]], int(counts[FIELDS])) if usual else None
 
-        at, end, here = bounds[number], bounds[number + 1], slice(sum(sizes[:number]), sum(sizes[: number + 1]))
-        errors, odd, counts = np.empty((sizes[number], 3), np.int64), np.empty(MOST_ODD, np.int64), np.zeros(4, np.int64)
-        own = tuple(column[(at - begin) // 8 : (end - begin) // 8] for column in mops)
-        text = np.frombuffer(data, np.uint8)[:end]
-        rows = (kind[here], process[here], first[here], count[here], line[here.start : here.stop + 1], errors, odd, counts)
-        found = parse(text, at, edn, here.start, *rows, own, elements[(at - begin) // 2 : (end - begin) // 2], time[here], 1024)
-        return (*found, errors, odd, counts, line[here.stop] == end)
-
-    found = side_by_side(parsed, len(sizes))
-    shapes = {fields & (1 << INDEX | 1 << TIME) for *_, fields, _, _, _, _ in found if fields}
-    if len(shapes) > 1 or any(strange < 0 or not whole for *_, strange, _, _, _, _, whole in found):
+    found = [piece for piece in side_by_side(parsed, len(bounds) - 1) if piece is not None]
+    if len(found) < len(bounds) - 1 or len({piece.fields & ONCE for piece in found if piece.fields}) != 1:
         return None
-    offsets = [(at - begin) // 8 for at in bounds], [(at - begin) // 2 for at in bounds]
-    return _joined(data, found, sizes, offsets, (kind, process, first, count, line), mops, elements, time)
+    errors, fields = np.concatenate([piece.errors for piece in found]), reduce(or_, (piece.fields for piece in found))
+    return Parsed(kind, process, first, count, line, errors, *_joined(data, found, first, mops, elements), fields, time)
 
 
 def _joined(
-    data: bytes, found: list[tuple[Any, ...]], sizes: list[int], offsets: tuple[list[int], list[int]], rows: tuple[Any, ...],
-    mops: tuple[Any, ...], elements: Ints, time: NDArray[np.float64],
-) -> Parsed:  # fmt: skip
-    """One numbering for the keys, strings, lines, micro-ops and elements of all pieces."""
+    data: bytes, found: list[_Piece], first: Ints, mops: tuple[Any, ...], elements: Ints
+) -> tuple[tuple[Any, ...], Ints, tuple[Ints, Ints], tuple[Ints, Ints]]:
+    """One numbering for the keys, strings and micro-ops of all pieces: (micro-ops, elements, key texts, string texts)."""
     import numpy as np
 
     from splitbrain.harness.history.scan import join_texts
 
     text = np.frombuffer(data, np.uint8)
-    nothing = np.empty(0, np.int64)
-    keys, strings, fields, taken, line = (nothing, nothing), (nothing, nothing), 0, 0, 0
-    errors, odd = [], []
-    for number, (begins, ends, starts, s_begins, s_ends, failed, strange, seen, wrong, unusual, counts, _) in enumerate(found):
-        from_, stored = slice(offsets[0][number], offsets[0][number] + counts[MOPS]), offsets[1][number]
-        f, key, value, start, length = (column[from_] for column in mops)
-        shared = np.flatnonzero(start < 0)
-        start[shared] = starts[key[shared]]
-        start += stored
-        *keys, renamed = join_texts(text, *keys, begins[: counts[KEYS]], ends[: counts[KEYS]])
-        *strings, respelled = join_texts(text, *strings, s_begins[: counts[STRINGS]], s_ends[: counts[STRINGS]])
-        if number:
-            key[:] = renamed[key]
-            rows[2][line : line + sizes[number]] += taken
-            for values in (value, elements[stored : stored + counts[ELEMENTS]]) if counts[STRINGS] else ():
-                spelled = np.flatnonzero(values >= STRING)
-                values[spelled] = respelled[values[spelled] - STRING] + STRING
-            for column, moved in zip(mops, (f, key, value, start, length), strict=True):
-                column[taken : taken + counts[MOPS]] = moved
-                if number == len(found) - 1:
-                    shorten(column, taken + int(counts[MOPS]))
-        wrong[:failed, 0] += line
-        errors.append(wrong[:failed])
-        odd.append(unusual[:strange] + line)
-        fields, taken, line = fields | seen, taken + int(counts[MOPS]), line + sizes[number]
-    kept = elements[: stored + int(counts[ELEMENTS])]
-    whole = tuple(column[:taken] for column in mops)
-    kind, process, first, held, lines = rows
-    texts = (keys[0], keys[1]), (strings[0], strings[1])
-    return Parsed(kind, process, first, held, lines, np.concatenate(errors), np.concatenate(odd), whole, kept, *texts, fields, time)
+    keys, strings, taken = found[0].keys, found[0].strings, found[0].mops.stop
+    for piece in found[1:]:
+        *joined, renamed = join_texts(text, *keys, *piece.keys)
+        *spelled, respelled = join_texts(text, *strings, *piece.strings)
+        keys, strings = (joined[0], joined[1]), (spelled[0], spelled[1])
+        _, key, value, _, _ = (column[piece.mops] for column in mops)
+        key[:] = renamed.astype(np.int32)[key]
+        first[piece.lines] += taken
+        for values in (value, elements[piece.elements]) if len(respelled) else ():
+            at = np.flatnonzero(values >= STRING)
+            values[at] = respelled[values[at] - STRING] + STRING
+        for column in mops:
+            column[taken : taken + len(key)] = column[piece.mops]
+            if piece is found[-1]:
+                shorten(column, int(taken + len(key)))
+        taken += len(key)
+    return tuple(column[:taken] for column in mops), elements[: found[-1].elements.stop], keys, strings

@@ -15,7 +15,7 @@ from splitbrain.checkers.set_full.checker import SetFull
 from splitbrain.checkers.stats import Stats
 from splitbrain.harness.checker import CheckContext, Phase, Require
 from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history import columns
+from splitbrain.harness.history import pieces
 from splitbrain.harness.history.formats import jsonl
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.run_lines import read_run_lines
@@ -28,7 +28,7 @@ OUTCOMES = ["ok"] * 6 + ["fail", "info"]
 @pytest.fixture(autouse=True)
 def every_run_is_long(monkeypatch):
     monkeypatch.setattr(jsonl, "LONG_RUN", 0)
-    monkeypatch.setattr(columns, "LEAST_PIECE", 1500)
+    monkeypatch.setattr(pieces, "LEAST_PIECE", 1500)
 
 
 def as_long(ops, workload):

@@ -8,7 +8,7 @@ import msgspec
 import numpy as np
 import pytest
 
-from splitbrain.harness.history import columns as columns_module
+from splitbrain.harness.history import pieces as pieces_module
 from splitbrain.harness.history.columns import read_columns
 from splitbrain.harness.history.formats.jepsen_edn import _read_all
 from splitbrain.harness.history.formats.jsonl import _read_lines
@@ -143,9 +143,9 @@ def test_pieces_that_are_read_side_by_side_give_the_same(values, write, monkeypa
         data = b"".join(map(write, ops))
         whole = read_columns(data, 0)
         with monkeypatch.context() as patch:
-            patch.setattr(columns_module, "LEAST_PIECE", rng.choice([100, 400, 1000]))
-            patch.setattr(columns_module.os, "sched_getaffinity", lambda _: range(4))
-            pieces += len(columns_module.pieces(data, 0)) - 1
+            patch.setattr(pieces_module, "LEAST_PIECE", rng.choice([100, 400, 1000]))
+            patch.setattr(pieces_module, "cores", lambda: 4)
+            pieces += len(pieces_module.pieces(data, 0)) - 1
             found = read_columns(data, 0)
         assert (found is None) == (whole is None), data
         for one, other in zip(found or (), whole or (), strict=True):

@@ -5,14 +5,14 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.history import columns
+from splitbrain.harness.history import pieces
 from splitbrain.harness.history.formats import plume, text_objects
 
 
 @pytest.fixture(autouse=True)
 def small_pieces(monkeypatch):
-    monkeypatch.setattr(columns, "LEAST_PIECE", 5)
-    monkeypatch.setattr(columns.os, "sched_getaffinity", lambda pid: range(4))
+    monkeypatch.setattr(pieces, "LEAST_PIECE", 5)
+    monkeypatch.setattr(pieces, "cores", lambda: 4)
 
 
 def test_sessions_in_order_or_not_with_aborts_and_with_any_end():
@@ -37,7 +37,7 @@ def test_objects_with_equal_times(name, methods):
 
 
 def test_a_shortened_room_keeps_its_beginning():
-    array = columns.room(100_000, "i8")
+    array = pieces.room(100_000, "i8")
     array[:] = 7
-    columns.shorten(array, 1001)
+    pieces.shorten(array, 1001)
     assert (array[:1001] == 7).all() and not array[20_000:].any()

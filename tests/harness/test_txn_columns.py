@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.checkers.transactions.txns import UNSEEN, Odd, read_register_txns, read_txns
 from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history import columns as history_columns
+from splitbrain.harness.history import pieces as pieces_module
 from splitbrain.harness.history.formats import jepsen_edn, jsonl
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.txn_columns import NEVER, read_txn_columns
@@ -247,9 +247,9 @@ def test_pieces_that_are_read_side_by_side_give_the_same(how, registers, monkeyp
         data = text_of(rng, edn=how == "edn", registers=registers, ours=False, count=30)
         data = foreign(data, rng) if how == "foreign" else data
         with monkeypatch.context() as patch:
-            patch.setattr(history_columns, "LEAST_PIECE", rng.choice([150, 700, 2500]))
-            patch.setattr(history_columns.os, "sched_getaffinity", lambda _: range(4))
-            pieces += len(history_columns.pieces(data, 0)) - 1
+            patch.setattr(pieces_module, "LEAST_PIECE", rng.choice([150, 700, 2500]))
+            patch.setattr(pieces_module, "cores", lambda: 4)
+            pieces += len(pieces_module.pieces(data, 0)) - 1
             found = columns(data, how == "edn")
         if found is None:
             continue
@@ -268,7 +268,7 @@ def test_what_is_unusual_has_no_columns():
     good = line % (0, b"invoke", b'[["r",1,null]]') + line % (1, b"ok", b'[["r",1,[1,2]]]')
     assert columns(good, False) is not None
     for bad in (
-        good[:-1],  # torn
+        good[:-2],  # torn
         good.replace(b'"index":1', b'"index":2'),
         good.replace(b"[1,2]", b"[1,2.0]"),
         good.replace(b"[1,2]", b"[1,[2]]"),

@@ -7,6 +7,7 @@ Relies on      edn.py as the parser; simple files are first rewritten as JSON li
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -16,18 +17,21 @@ import msgspec
 from splitbrain.harness.errors import HistoryError
 from splitbrain.harness.history.apart import marked
 from splitbrain.harness.history.columns import LARGE as LARGE_COLUMNS
-from splitbrain.harness.history.columns import LazyOps, read_columns
+from splitbrain.harness.history.columns import AllLines, LazyOps, read_columns
 from splitbrain.harness.history.edn import EdnError, plain_to_json
 from splitbrain.harness.history.edn_quick import values
 from splitbrain.harness.history.formats.raw import LOOSE, STRICT, has_beside, ops_of, raw_of, regular
 from splitbrain.harness.history.history import History
+from splitbrain.harness.history.lines import RECORD
 from splitbrain.harness.history.memory import refuse_objects
+from splitbrain.harness.history.pieces import WINDOW, last_line
 from splitbrain.harness.history.saved import as_text
 from splitbrain.harness.history.txn_columns import LARGE, read_txn_columns
 from splitbrain.harness.op import Op
 
 HEADER = b"; splitbrain "
-RECORD, NEWLINE = b"#jepsen.history.Op{", b"\n"  # since 2022 Jepsen writes operations as records
+NEWLINE = b"\n"
+_TORN = "the last line ({}) is incomplete and was dropped"
 BEGINS = re.compile(rb"\n[ \t]*[{#]")  # the start of an operation, if operations go over several lines
 
 
@@ -43,13 +47,19 @@ def read(path: Path, data: bytes, arrays: bool = True) -> History:
         first, _, data = data.partition(NEWLINE)
         with suppress(msgspec.DecodeError):  # another comment
             header = msgspec.json.decode(first[len(HEADER) :], type=dict[str, Any])
+    history = (read_large(path, data) if arrays else None) or _read_whole(path, data)
+    history.header |= header
+    return history
+
+
+def _read_whole(path: Path, data: bytes) -> History:
+    """The history by the general reader."""
     if data.startswith(RECORD):
         data = data.replace(RECORD, b"{")
-    whole = _without_torn_line(data)
-    history = (read_large(path, whole) if arrays else None) or _read_all(path, whole)
-    history.header |= header
-    if len(whole) < len(data):
-        history.notes.append(f"the last line ({whole.count(NEWLINE) + 1}) is incomplete and was dropped")
+    end = _before_torn_line(data)
+    history = _read_all(path, data[:end])
+    if end < len(data):
+        history.notes.append(_TORN.format(data.count(NEWLINE) + 1))
     return history
 
 
@@ -58,29 +68,36 @@ def read_every_op(path: Path, data: bytes) -> History:
     return read(path, data, arrays=False)
 
 
-def _without_torn_line(data: bytes) -> bytes:
-    """The text without an incomplete operation in the last line."""
+def _before_torn_line(data: bytes) -> int:
+    """Where an incomplete operation in the last line begins; the text's end if there is none."""
     start = data.rfind(NEWLINE) + 1
-    if start == len(data) or data[start : start + 1] not in (b"{", b"#") or not data[:start].rstrip().endswith(b"}"):
-        return data
+    if data[start : start + 1] not in (b"{", b"#") or not data[max(0, start - WINDOW) : start].rstrip().endswith(b"}"):
+        return len(data)
     try:
-        return data if any(isinstance(value, dict) for value in values(data[start:])) else data[:start]
+        return len(data) if any(isinstance(value, dict) for value in values(data[start:])) else start
     except EdnError as error:
-        return data[:start] if error.torn == 0 else data
+        return start if error.torn in (0, len(RECORD) - 1) else len(data)
 
 
 def read_large(path: Path, data: bytes) -> History | None:
     """The history with columns and ops decoded on demand; None if the file is not regular. data: bytes, or the file's pages."""
-    if data[:2] != b"{:":
+    if len(data) < LARGE or (data[:2] != b"{:" and data[: len(RECORD)] != RECORD):
         return None
-    columns = read_columns(data, 0) if len(data) >= LARGE_COLUMNS else None
-    if columns is not None:
-        return History(LazyOps(columns, lambda: _read_all(path, as_text(path, data[:])).ops), columns=columns)
-    txns = read_txn_columns(data, 0, edn=True, ours=False) if len(data) >= LARGE else None
-    if txns is None:
+
+    def whole() -> Sequence[Op]:
+        return _read_whole(path, as_text(path, data[:])).ops
+
+    complete = _before_torn_line(data)
+    end = min(complete, last_line(data)[1])
+    if (columns := read_columns(data, 0, end) if len(data) >= LARGE_COLUMNS else None) is not None:
+        history = History(LazyOps(AllLines(columns), whole), columns=columns)
+    elif (txns := read_txn_columns(data, 0, end, edn=True, ours=False)) is not None:
+        history = History(LazyOps(txns, whole))
+        history.txns = txns
+    else:
         return None
-    history = History(LazyOps(txns, lambda: _read_all(path, as_text(path, data[:])).ops))
-    history.txns = txns
+    if complete < len(data):
+        history.notes.append(_TORN.format(len(history) + 1))
     return history
 
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history.columns import LARGE, LazyOps, read_columns
+from splitbrain.harness.history.columns import LARGE, AllLines, LazyOps, read_columns
 from splitbrain.harness.history.formats.raw import (
     LOOSE,
     STRICT,
@@ -30,6 +30,7 @@ from splitbrain.harness.history.formats.raw import (
 )
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.memory import refuse_objects
+from splitbrain.harness.history.pieces import last_line
 from splitbrain.harness.history.saved import as_text
 from splitbrain.harness.history.txn_columns import LARGE as LARGE_TXNS
 from splitbrain.harness.history.txn_columns import read_txn_columns
@@ -81,15 +82,23 @@ def read_large(path: Path, data: bytes) -> History | None:
         history = History(LazyOps(lines, whole), header)
         history.lines = lines
         return history
-    columns = read_columns(data, begin) if len(data) >= LARGE else None
-    if columns is None:
-        txns = read_txn_columns(data, begin, edn=False, ours=bool(header))
-        if txns is None:
-            return None
+    last, end = last_line(data)
+    torn = data.find(b"\n", end) < 0 and last > begin and data[last : last + 1] == b"{" and not _is_json(data[last:end].rstrip(b","))
+    end, ours = last if torn else end, bool(header) and not torn  # the general reader fills in what a torn file of ours leaves out
+    if (columns := read_columns(data, begin, end, ours=ours) if len(data) >= LARGE else None) is not None:
+        if "run" in header and columns.odd:  # the checkers of its faults need every op
+            history = _read_lines(path, as_text(path, data[:]))
+            history.columns = columns
+            return history
+        history = History(LazyOps(AllLines(columns), whole), header, (), columns)
+    elif (txns := read_txn_columns(data, begin, end, edn=False, ours=ours)) is not None:
         history = History(LazyOps(txns, whole), header)
         history.txns, history.lines = txns, _long_run(data, begin, header)
-        return history
-    return History(LazyOps(columns, whole), header, (), columns)
+    else:
+        return None
+    if torn:
+        history.notes.append(f"the last line ({len(history) + 1 + bool(header)}) is incomplete and was dropped")
+    return history
 
 
 def _long_run(data: bytes, begin: int, header: dict[str, Any]) -> RunLines | None:

@@ -19,7 +19,7 @@ from splitbrain.harness.history.sessions import ABORTED_ERROR, Micro, SessionTxn
 from splitbrain.harness.op import FAIL, OK
 
 LARGE = 250_000  # bytes; smaller files are read faster line by line than the kernels are loaded
-_LINE = re.compile(rb"([rw])\((-?\d{1,18}),(-?\d{1,18}),(\d{1,18}),(-1|\d{1,18})\)")
+_LINE = re.compile(rb"([rw])\(\s*(-?\d{1,18})\s*,\s*(-?\d{1,18})\s*,\s*(\d{1,18})\s*,\s*(-1|\d{1,18})\s*\)")
 ABORTED = -1
 
 

@@ -1,0 +1,111 @@
+"""Where an EDN value ends that nobody needs as an array, compiled: an error, or a field without a meaning here.
+
+Why it exists  Jepsen's clients put whatever they like into `:error` and `:exception`, and one such line must not cost a large file its
+               arrays.
+Relies on      accepting less than edn.py does, never more: no comments, characters or metadata; only names, plain strings and integers as
+               a map's keys, and no two of them with the same letters.
+"""
+
+from __future__ import annotations
+
+import numpy as np
+
+from splitbrain.harness.compiled.kernels import njit
+from splitbrain.harness.history.scan import (
+    BLANK,
+    BRACE,
+    BRACE_END,
+    CLOSE,
+    COLON,
+    COMMA,
+    OPEN,
+    QUOTE,
+    byte_at,
+    integer_at,
+    string_at,
+    text_at,
+)
+
+HASH, PAREN, PAREN_END = (ord(c) for c in "#()")
+MOST_DEPTH, MOST_KEYS, LONGEST = 60, 256, 300  # nested forms; keys of the open maps together; bytes of an atom
+CLOSER, ITEMS, FIRST_KEY = range(3)  # of an open form; ITEMS is -1 unless it is a map
+_OF_TAGS = np.array([chr(byte).isalnum() or chr(byte) in "_./-" for byte in range(128)] + [False] * 128)
+_OF_ATOMS = np.array([_OF_TAGS[byte] or chr(byte) in "*+!?<>=$%&:'" for byte in range(256)])
+_BETWEEN = np.array([chr(byte) in " ,[](){}" for byte in range(256)])
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def _word_end(d, at, letters):  # type: ignore[no-untyped-def]
+    """Position after a word of these letters that stands alone, or -1."""
+    begin = at
+    while at < len(d) and letters[d[at]]:
+        at += 1
+    return at if begin < at < len(d) and at - begin <= LONGEST and _BETWEEN[d[at]] else -1
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def _is_new_key(d, begin, end, keys, first, count):  # type: ignore[no-untyped-def]
+    """Whether a key is allowed and none of keys[first:count]; its hash is then stored at `count`."""
+    if d[begin] == QUOTE and string_at(d, begin) == end:
+        begin, end = begin + 1, end - 1
+    elif d[begin] == COLON:
+        begin += 1
+    elif integer_at(d, begin)[0] != end:
+        return False
+    hashed = np.int64(0)
+    for j in range(begin, end):
+        hashed = (hashed * 131 + np.int64(d[j])) & ((1 << 55) - 1)
+    for j in range(first, count):
+        if keys[j] == hashed:
+            return False
+    if count < len(keys):
+        keys[count] = hashed
+    return count < len(keys)
+
+
+@njit(cache=True, nogil=True, _nrt=False, inline="never")
+def edn_end(d, at):  # type: ignore[no-untyped-def]
+    """Position after an EDN value on one line, or -1."""
+    if at < 0 or at >= len(d):
+        return -1
+    if d[at] == QUOTE:
+        return text_at(d, at)
+    return _word_end(d, at, _OF_ATOMS) if _OF_ATOMS[d[at]] else _form_end(d, at)
+
+
+@njit(cache=True, nogil=True, _nrt=True)
+def _form_end(d, at):  # type: ignore[no-untyped-def]
+    """The same for a value that may have others inside."""
+    forms, keys = np.empty((MOST_DEPTH, 3), np.int64), np.empty(MOST_KEYS, np.int64)
+    depth = count = 0
+    while 0 <= at < len(d):
+        begin, byte = at, d[at]
+        is_key = depth > 0 and forms[depth - 1, ITEMS] >= 0 and forms[depth - 1, ITEMS] % 2 == 0
+        if byte in (BLANK, COMMA):
+            at += 1
+            continue
+        if depth > 0 and byte == forms[depth - 1, CLOSER]:
+            if forms[depth - 1, ITEMS] >= 0 and not is_key:
+                return -1
+            at, depth = at + 1, depth - 1
+            count = forms[depth, FIRST_KEY]
+        elif byte == HASH and at + 1 < len(d) and 97 <= (d[at + 1] | 32) <= 122:  # a tag, which says nothing about the value
+            at = _word_end(d, at + 1, _OF_TAGS)
+            continue
+        elif byte in (OPEN, PAREN, BRACE) or (byte == HASH and byte_at(d, at + 1, BRACE) >= 0):
+            if is_key or depth == MOST_DEPTH:
+                return -1
+            forms[depth, CLOSER] = CLOSE if byte == OPEN else PAREN_END if byte == PAREN else BRACE_END
+            forms[depth, ITEMS], forms[depth, FIRST_KEY] = 0 if byte == BRACE else -1, count
+            at, depth = at + (2 if byte == HASH else 1), depth + 1
+            continue
+        else:
+            at = text_at(d, at) if byte == QUOTE else _word_end(d, at, _OF_ATOMS)
+            if at < 0 or (is_key and not _is_new_key(d, begin, at, keys, forms[depth - 1, FIRST_KEY], count)):
+                return -1
+            count += is_key
+        if depth == 0:
+            return at
+        if forms[depth - 1, ITEMS] >= 0:
+            forms[depth - 1, ITEMS] += 1
+    return -1

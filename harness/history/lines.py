@@ -1,0 +1,99 @@
+"""Single lines of a history that is read as arrays, as ops: those of clients when somebody asks, those of the nemesis at once.
+
+Why it exists  witnesses quote ops, and the compiled readers leave the nemesis's lines to Python, since their values can be anything.
+Relies on      giving the ops that the general reader gives (formats/raw.py). If that depends on other lines in any further way, there
+               are none, and the general reader must read the file.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.history.edn import EdnError, plain_to_json
+from splitbrain.harness.history.edn_quick import values
+from splitbrain.harness.history.formats.raw import LOOSE, SECOND, STRICT, TYPES, Raw, is_nemesis, is_spelled_usually, ops_of, value_of
+from splitbrain.harness.op import INVOKE, Op
+
+if TYPE_CHECKING:
+    from numpy.typing import NDArray
+
+OURS, NANOSECONDS, SECONDS = "ours", "ns", "s"  # how lines tell order and time: an index and ns; ns or nothing; seconds
+RECORD = b"#jepsen.history.Op{"  # since 2022 Jepsen writes operations as records
+MANY = 50  # lines of EDN from which on it pays to rewrite them as JSON
+_UNREAD = (HistoryError, EdnError, msgspec.MsgspecError, UnicodeDecodeError, RecursionError, ValueError)
+
+
+def client_ops(lines: Sequence[bytes], places: Iterable[int], *, edn: bool, clock: str) -> list[Op]:
+    """The ops of lines that a compiled reader has accepted, which stand at these positions."""
+    raws = _edn_raws(lines) if edn else map(LOOSE.decode, lines)
+    return [
+        Op(at, _nanoseconds(raw, clock), raw.process, raw.type, raw.f, value_of(raw), raw.error, raw.node)
+        for raw, at in zip(raws, places, strict=True)
+    ]
+
+
+def _edn_raws(lines: Sequence[bytes]) -> list[Raw]:
+    text = b"\n".join(line.rstrip() for line in lines).replace(RECORD, b"{")
+    if len(lines) >= MANY and (rewritten := plain_to_json(text)) is not None:
+        with suppress(msgspec.DecodeError):
+            return LOOSE.decode_lines(rewritten)
+    return [msgspec.convert(form, Raw, strict=False) for form in values(text)]
+
+
+def _nanoseconds(raw: Raw, clock: str) -> int:
+    assert not isinstance(raw.time, str), "no compiled reader accepts dates"
+    time = (raw.time or 0) * (SECOND if clock == SECONDS else 1)
+    return int(time) if abs(time) < 1 << 63 else 0
+
+
+def nemesis_raws(lines: Iterable[bytes], *, edn: bool, ours: bool) -> list[Raw] | None:
+    """What these lines say; None unless each is one operation of a nemesis. ours: the file has our header."""
+    try:
+        raws = [_our_raw(line) if ours else _raw(line, edn) for line in lines]
+    except _UNREAD:
+        return None
+    return raws if all(is_nemesis(raw.process) and raw.type in TYPES and not isinstance(raw.time, str) for raw in raws) else None
+
+
+def _our_raw(line: bytes) -> Raw:
+    op = STRICT.decode(line)
+    return Raw(op.type, op.f, op.value, op.process, op.index, op.time, op.error, op.node, op.ext)
+
+
+def _raw(line: bytes, edn: bool) -> Raw:
+    """Raises: one of _UNREAD."""
+    (fields,) = values(line) if edn else [msgspec.json.decode(line)]
+    if not isinstance(fields, dict) or not is_spelled_usually(fields):
+        raise ValueError("the general reader knows more spellings")
+    return msgspec.convert(fields, Raw, strict=False)
+
+
+def nemesis_ops(raws: Sequence[Raw], places: Sequence[int], *, ours: bool, clock: str) -> dict[int, Op] | None:
+    """Position -> op; None if the general reader may refuse them. In our own files nothing is filled in."""
+    try:
+        ops = ops_of(Path(), raws, 0)
+    except HistoryError:
+        return None
+    for op, raw, at in zip(ops, raws, places, strict=True):
+        op.index, op.time = at, _nanoseconds(raw, clock)
+        if ours:
+            op.value = raw.value
+    return dict(zip(places, ops, strict=True))
+
+
+def error_texts(data: bytes, errors: NDArray[Any], types: Iterable[str], *, edn: bool) -> Counter[tuple[str, str]]:
+    """(type, the error as text) of clients' completions -> count. errors: rows of (any, begin, end in `data`); types: of their ops."""
+    texts = Counter((type_, data[begin:end]) for type_, (_, begin, end) in zip(types, errors.tolist(), strict=True))
+    told: Counter[tuple[str, str]] = Counter()
+    for (type_, text), count in texts.items():
+        error = values(text)[0] if edn else msgspec.json.decode(text)
+        if type_ != INVOKE and error is not None:
+            told[type_, str(error)] += count
+    return told

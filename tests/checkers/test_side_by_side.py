@@ -1,0 +1,133 @@
+"""Large histories are judged in parts, on several cores, with the verdict and the witnesses of the rules in plain Python."""
+
+import json
+import random
+import threading
+
+import pytest
+
+from splitbrain.checkers.linearizable import fast
+from splitbrain.checkers.list_append import checker as list_append
+from splitbrain.harness.compiled import threads
+from splitbrain.harness.history.formats import awdit, jsonl, plume
+from splitbrain.harness.history.session_columns import SessionColumns
+from splitbrain.harness.judge import conventions, judging
+from splitbrain.harness.judge.case import Question
+from tests.harness.test_files_of_jepsen import drawn
+
+
+@pytest.fixture(autouse=True)
+def tiny_parts(monkeypatch):
+    monkeypatch.setattr(threads, "LEAST", 2)
+    monkeypatch.setattr(threads, "cores", lambda: 3)
+    monkeypatch.setattr(fast, "GROUP", 4)
+    for module in (judging, conventions):
+        monkeypatch.setattr(module, "run_jobs", lambda jobs, *_: {job.name: job.judge() for job in jobs})
+
+
+def both_ways(path, question, monkeypatch):
+    plain = judging.judge_path(path, question)
+    assert isinstance(judging._kept[0].ops, list)
+    with monkeypatch.context() as patch:
+        for module, name in ((jsonl, "LARGE"), (jsonl, "LARGE_TXNS"), (plume, "LARGE"), (awdit, "LARGE"), (list_append, "LARGE")):
+            patch.setattr(module, name, 0)
+        by_arrays = judging.judge_path(path, question)
+    assert not isinstance(judging._kept[0].ops, list)
+    return by_arrays, plain
+
+
+@pytest.mark.parametrize("txns", [False, True], ids=["registers", "lists"])
+def test_keys_side_by_side(txns, tmp_path, monkeypatch):
+    path, verdicts = tmp_path / "history.jsonl", set()
+    for seed in range(60):
+        path.write_text("".join(json.dumps(op) + "\n" for op in drawn(random.Random(seed), txns, 50)))
+        by_arrays, plain = both_ways(path, Question(), monkeypatch)
+        assert by_arrays == plain, seed
+        verdicts.add(plain.valid)
+    assert {True, False} <= verdicts
+
+
+def sessions(rng):
+    """Micro-ops (f, key, value, session, txn) whose reads see any earlier value, and seldom one that nobody wrote."""
+    mops, values = [], {key: [0] for key in range(4)}
+    for txn in range(1, 14):
+        session = rng.randrange(3)
+        for key in rng.choices(range(4), k=rng.randint(1, 4)):
+            if rng.random() < 0.4:
+                values[key].append(len(mops) + 1)
+                mops.append(("w", key, values[key][-1], session, txn))
+            else:
+                mops.append(("r", key, rng.choices([values[key][-1], rng.choice(values[key]), 999], [90, 8, 2])[0], session, txn))
+    return mops
+
+
+@pytest.mark.parametrize("line", ["{}({},{},{},{})\n", "{}({}, {}, {}, {}) \r\n"], ids=["compact", "blanks"])
+def test_transactions_of_sessions_side_by_side(line, tmp_path, monkeypatch):
+    path, found = tmp_path / "history.txt", set()
+    for seed in range(80):
+        path.write_bytes("".join(line.format(*mop) for mop in sessions(random.Random(seed))).encode())
+        by_arrays, plain = both_ways(path, Question(consistency="read-committed"), monkeypatch)
+        assert (by_arrays.valid, by_arrays.counts, by_arrays.holds) == (plain.valid, plain.counts, plain.holds), seed
+        found |= {plain.valid, *plain.counts}
+    assert {True, False, "garbage-read"} <= found, found
+
+
+@pytest.mark.parametrize("initial", [None, 999, 3, "999"])
+def test_sessions_name_the_same_assumptions(initial, tmp_path, monkeypatch):
+    path, named = tmp_path / "history.txt", set()
+    for seed in range(120):
+        path.write_text("".join("{}({},{},{},{})\n".format(*mop) for mop in sessions(random.Random(seed))))
+        question = Question(consistency="read-committed", options={} if initial is None else {"initial": initial})
+        by_arrays, plain = both_ways(path, question, monkeypatch)
+        assert (by_arrays.valid, by_arrays.counts) == (plain.valid, plain.counts), seed
+        said = [{says for anomaly in results.anomalies for says in anomaly.rests_on} for results in (by_arrays, plain)]
+        same_cycles = [anomaly.ops for anomaly in by_arrays.anomalies] == [anomaly.ops for anomaly in plain.anomalies]
+        assert said[0] == said[1] or not same_cycles, seed
+        named |= said[0]
+    assert initial is not None or named == {"assumes that every key starts as null; if it starts as 999: -o initial=999"}
+
+
+@pytest.mark.parametrize("writer", [1, 3])
+def test_a_value_that_another_session_wrote_is_not_taken_for_the_initial_one(writer, tmp_path, monkeypatch):
+    """It was, if the writer's session stood behind the reader's in the file."""
+    path = tmp_path / "history.txt"
+    path.write_text(f"w(1,5,{writer},1)\nw(1,6,{writer},2)\nr(1,6,2,3)\nr(1,5,2,3)\n")
+    for results in both_ways(path, Question(consistency="read-committed"), monkeypatch):
+        assert results.valid is False and not any(anomaly.rests_on for anomaly in results.anomalies)
+
+
+def test_a_violation_in_a_large_file_of_sessions_makes_objects_of_few_transactions(tmp_path, monkeypatch):
+    made, op = [], SessionColumns.op
+    monkeypatch.setattr(SessionColumns, "op", lambda self, number: made.append(number) or op(self, number))
+    path = tmp_path / "history.txt"
+    path.write_text("".join(f"w({key},1,1,{key})\n" for key in range(1, 20_000)) + "r(1,1,2,20000)\nr(2,7,2,20000)\n")
+    results = judging.judge_path(path, Question(consistency="read-committed"))
+    assert results.counts == {"garbage-read": 1} and "-o initial=7" in results.anomalies[0].rests_on[0]
+    assert len(made) < 500 and judging._kept[0].ops.all is None
+
+
+def test_parts_cover_all_steps_once():
+    assert threads.in_parts(lambda begin, end: (begin, end), 10) == [(0, 3), (3, 6), (6, 10)]
+    assert threads.in_parts(lambda begin, end: (begin, end), 0) == [(0, 0)]
+    assert threads.both(lambda: 1, lambda: 2, 10) == threads.both(lambda: 1, lambda: 2, 0) == (1, 2)
+
+
+def test_an_error_of_another_thread_is_raised_when_all_have_ended():
+    done = []
+
+    def work(number):
+        if number == 1:
+            raise MemoryError
+        done.append(number)
+
+    with pytest.raises(MemoryError):
+        threads.side_by_side(work, 3)
+    assert sorted(done) == [0, 2]
+
+
+def test_without_threads_everything_is_done_all_the_same(monkeypatch):
+    def refused(_):
+        raise RuntimeError("can't start new thread")
+
+    monkeypatch.setattr(threading.Thread, "start", refused)
+    assert threads.side_by_side(lambda number: number * number, 4) == [0, 1, 4, 9]

@@ -1,0 +1,220 @@
+"""Large files as other tools really write them are read as arrays, with the ops, notes, figures and verdicts of the general reader."""
+
+import json
+import random
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from splitbrain.checkers.stats import tally
+from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.history import edn_scan, pieces
+from splitbrain.harness.history.edn import EdnError, forms
+from splitbrain.harness.history.formats import jepsen_edn, jsonl
+from splitbrain.harness.judge import conventions, judging
+from splitbrain.harness.judge.case import Question
+
+ERRORS = [None, None, "late", ["no", 3], {"code": 7, "at": [1.5, "a b"]}, 12, 'said "no"\n', True]
+EXCEPTION = '{:via [{:type java.net.Timeout, :at [a.b$c invoke "c.clj" 12]}], :data #{1 :a}, :on #object[A 0x1f "x"], 1 (1/2 -3.5M)}'
+ENDS = {"whole": "\n", "open": "", "blank": "\n\n  \n"}
+
+
+def drawn(rng, txns, count=40):
+    """Ops of clients that now and then read what is not there, and of a nemesis; each is a map of fields."""
+    ops, open_, store, processes = [], {}, {}, [0, 1, 2]
+    for number in range(1, count):
+        if rng.random() < 0.15:
+            type_, value = rng.choice(["info", "info", "invoke"]), rng.choice([None, ["n1", {"n2": ["n3"]}], "healed"])
+            ops.append({"process": rng.choice(["nemesis", "nemesis:1"]), "type": type_, "f": "cut", "value": value})
+        at = rng.randrange(3)
+        if (asked := open_.pop(processes[at], None)) is None:
+            open_[processes[at]] = asked = (rng.randrange(3), number if rng.random() < 0.5 else None)
+            ops.append({"process": processes[at], "type": "invoke", **_said(txns, *asked, None)})
+            continue
+        (key, written), type_ = asked, rng.choices(["ok", "fail", "info"], [8, 1, 1])[0]
+        if type_ == "ok" and written:
+            store.setdefault(key, []).append(written)
+        seen = store.get(key, [])[: -1 if rng.random() < 0.1 else None] if type_ == "ok" else None
+        ops.append({"process": processes[at], "type": type_, **_said(txns, key, written, seen)})
+        if type_ != "ok":
+            ops[-1]["error"] = rng.choice(ERRORS)
+        processes[at] += 3 * (type_ == "info")
+    return ops
+
+
+def _said(txns, key, written, seen):
+    if txns:
+        return {"f": "txn", "value": [["append", key, written] if written else ["r", key, seen and list(seen)]]}
+    return {"f": "write" if written else "read", "value": [key, written or (seen[-1] if seen else None)]}
+
+
+def edn(value, words=True):
+    if isinstance(value, dict):
+        return "{" + ", ".join(f":{name} {edn(item, name != 'node')}" for name, item in value.items()) + "}"
+    if isinstance(value, list):
+        return f"[{' '.join(map(edn, value))}]"
+    if isinstance(value, str) and words and " " not in value:
+        return value if value == EXCEPTION else f":{value}"
+    return value if value == EXCEPTION else "nil" if value is None else json.dumps(value)
+
+
+def written(rng, ops, how):
+    """The file's lines: with or without indices and times, with more fields, in any order."""
+    indexed, unit, order = rng.random() < 0.7, rng.choice([None, 1000, 1000, 0.25]), rng.random()
+    lines = []
+    for index, op in enumerate(ops):
+        op = op | ({"index": index} if indexed else {}) | ({"time": index * unit} if unit else {})
+        op |= {"try": 1, "db/final?": False, "node": "n1"} if order < 0.5 else {}
+        if how != "json" and "error" in op and rng.random() < 0.5:
+            op["exception"] = EXCEPTION
+        op = dict(sorted(op.items(), key=lambda item: random.Random(f"{item[0]} {order}").random()))
+        lines.append(json.dumps(op) if how == "json" else ("#jepsen.history.Op" if how == "records" else "") + edn(op))
+    return lines
+
+
+@pytest.fixture(autouse=True)
+def all_are_large(monkeypatch):
+    for module, name in ((jsonl, "LARGE"), (jsonl, "LARGE_TXNS"), (jepsen_edn, "LARGE"), (jepsen_edn, "LARGE_COLUMNS")):
+        monkeypatch.setattr(module, name, 0)
+    monkeypatch.setattr(pieces, "cores", lambda: 3)
+
+
+def has_arrays(data, how):
+    """Whether the compiled readers take it; if so, everything is as the general reader has it."""
+    format = jsonl if how == "json" else jepsen_edn
+    large = format.read_large(Path("h"), data)
+    if large is None:
+        return False
+    plain = format.read_every_op(Path("h"), data.replace(b"\r\n", b"\n"))
+    assert large.ops[:] == plain.ops and len(large) == len(plain) and large.notes == plain.notes, data
+    assert large.ops[3:20:4] == plain.ops[3:20:4] and large.ops.all is None
+    assert large.of_nemesis() == plain.of_nemesis() and large.operations == plain.operations
+    assert [{f: +counts for f, counts in part.items()} if at == 1 else part for at, part in enumerate(tally(large))] == list(tally(plain))
+    assert list(large.ops) == plain.ops
+    return True
+
+
+@pytest.mark.parametrize("txns", [False, True], ids=["registers", "lists"])
+@pytest.mark.parametrize("how", ["json", "edn", "records"])
+def test_a_nemesis_errors_more_fields_and_any_end_cost_no_file_its_arrays(how, txns, monkeypatch):
+    for seed in range(40):
+        rng = random.Random(f"{how} {txns} {seed}")
+        monkeypatch.setattr(pieces, "LEAST_PIECE", rng.choice([100, 10**6]))
+        lines, between = written(rng, drawn(rng, txns), how), rng.choice(["\n", "\r\n"])
+        text = between.join(lines)
+        for end in ENDS.values():
+            assert has_arrays((text + end).encode(), how), (seed, end)
+        assert has_arrays(text[: -rng.randrange(2, 12)].encode(), how) or how != "json", seed
+        assert has_arrays(text[:-1].encode(), how), seed
+
+
+@pytest.mark.parametrize("txns", [False, True], ids=["registers", "lists"])
+@pytest.mark.parametrize("how", ["json", "records"])
+def test_verdicts_and_witnesses_are_the_same(how, txns, tmp_path, monkeypatch):
+    for module in (judging, conventions):
+        monkeypatch.setattr(module, "run_jobs", lambda jobs, *_: {job.name: job.judge() for job in jobs})
+    path, verdicts = tmp_path / "history", []
+    for seed in range(25):
+        rng = random.Random(f"{how} {txns} {seed}")
+        ops = drawn(rng, txns, 60)
+        for op in ops if seed % 3 == 0 and not txns else ():  # as if registers began as 0, which the verdict must name
+            if (op["type"], op["f"]) == ("ok", "read"):
+                op["value"][1] = op["value"][1] or 0
+        path.write_text("\n".join(written(rng, ops, how)))
+        by_arrays = judging.judge_path(path, Question())
+        assert judging._kept[0].columns is not None or judging._kept[0].txns is not None
+        with monkeypatch.context() as patch:
+            patch.setattr(jsonl if how == "json" else jepsen_edn, "read_large", lambda *_: None)
+            assert by_arrays == judging.judge_path(path, Question()), seed
+        verdicts.append(by_arrays.valid)
+    assert {True, False} <= set(verdicts)
+
+
+@pytest.mark.parametrize("txns", [False, True], ids=["registers", "lists"])
+@pytest.mark.parametrize("how", ["json", "edn", "records"])
+def test_a_damaged_file_is_read_the_same_or_left_to_the_general_reader(how, txns):
+    taken = 0
+    for seed in range(500):
+        rng = random.Random(f"{how} {txns} {seed}")
+        data = bytearray(("\n".join(written(rng, drawn(rng, txns, 9), how)) + "\n").encode())
+        at = rng.randrange(len(data))
+        data[at : at + rng.randrange(3)] = rng.choice([b"", *(bytes([byte]) for byte in b'09-,:[]{}()#" \\e.;^\xff')])
+        try:
+            taken += has_arrays(bytes(data), how)
+        except HistoryError as error:
+            pytest.fail(f"only the general reader refuses {bytes(data)}: {error}")
+    assert taken > 20
+
+
+CLIENT = '{"time":%d,"process":0,"type":"%s","f":"write","value":1}\n'
+NEMESIS = '{"time":%s,"process":"nemesis","type":"%s","f":"cut","value":null}\n'
+
+
+@pytest.mark.parametrize(
+    "more",
+    [
+        NEMESIS % (5, "invoke") + NEMESIS % (6, "info"),  # long before the lines above: refused
+        NEMESIS % (1000.5, "info"),
+        NEMESIS % ('"2024-05-31T10:20:30"', "info"),
+        NEMESIS.replace('"time":%s,', "") % "info",
+        NEMESIS.replace('"time"', '"index":2,"time"') % (1000, "info"),
+        NEMESIS.replace('"value"', '"Value"') % (1000, "info"),
+        NEMESIS % (1000, "begun"),
+        (NEMESIS % (1000, "info")).replace('"nemesis"', '"not the nemesis"'),
+        (CLIENT % (1000, "invoke")).replace(":1}", ':"nemesis"}'),
+        (CLIENT % (1000, "invoke")).replace("}", ',"error":1e999}'),
+    ],
+)
+def test_what_depends_on_other_lines_is_left_to_the_general_reader(more):
+    begin = CLIENT % (900, "invoke") + CLIENT % (910, "ok")
+    assert has_arrays((begin + NEMESIS % (1000, "info")).encode(), "json")
+    assert not has_arrays((begin + more).encode(), "json")
+
+
+def test_edn_allows_no_field_twice():
+    line = b"{:process 0, :type :invoke, :f :write, :value 1, :a 1, :%s 2}\n"
+    assert has_arrays(line % b"b", "edn") and not has_arrays(line % b"a", "edn")
+
+
+def test_a_run_with_faults_has_arrays_and_all_its_ops():
+    ops = [op | {"index": index, "time": index} for index, op in enumerate(drawn(random.Random(1), False))]
+    data = "".join(json.dumps(line) + "\n" for line in [{"splitbrain": 1, "run": "r"}, *ops]).encode()
+    history = jsonl.read_large(Path("h"), data)
+    assert history.columns.odd and history.ops == jsonl.read_every_op(Path("h"), data).ops
+    assert history.of_nemesis() == [op for op in history.ops if not op.is_client]
+
+
+def end_of(text):
+    return edn_scan.edn_end(np.frombuffer(text + b"}", np.uint8), 0)
+
+
+@pytest.mark.parametrize(
+    "text", [EXCEPTION, ":a", '"a\\"b"', "-1.5e3", "[]", "{}", "#{}", '#inst "2024"', "{:a {:a 1}, :b {:a 2}}", "(a,b)"]
+)
+def test_the_end_of_usual_edn_is_found(text):
+    assert end_of(text.encode()) == len(text)
+
+
+def test_edn_whose_end_is_found_is_one_value_for_the_parser():
+    words = [b"{", b"}", b"[", b"]", b"(", b")", b"#{", b":a", b":b", b'"a"', b'"1"', b"1", b"01", b"#t", b"nil", b"^", b"#_", b"\\", b";"]
+    found = 0
+    for seed in range(30_000):
+        rng = random.Random(seed)
+        text = rng.choice([b"{", b"{", b"[", b""]) + b"".join(
+            word + rng.choice([b" ", b" ", b""]) for word in rng.choices(words, k=rng.randint(1, 5))
+        )
+        if (end := end_of(text)) >= 0:
+            found += 1
+            try:
+                assert len(forms((text + b"}")[:end])) == 1, text
+            except EdnError as error:
+                pytest.fail(f"{text}: {error}")
+    assert found > 3000
+
+
+@pytest.mark.parametrize(
+    "text", ["{:a 1 :a 2}", '{:a 1 "a" 2}', '{1 1 "1" 2}', "{:a}", "[}", "[" * 70 + "]" * 70, "1" * 500, "{[1] 1 [1] 2}"]
+)
+def test_edn_that_the_parser_may_refuse_has_no_end(text):
+    assert end_of(text.encode()) == -1
