@@ -24,13 +24,16 @@ from splitbrain.harness.history import memory
 from splitbrain.harness.verdict import Verdict
 
 LOOK_S = 0.2  # interval between checks of free memory
+QUICK_S = 2.0  # for a job in an expendable process
+expendable = False  # whether this process may end instead of giving a verdict, since another one then begins anew (several.py)
 
 
 class Job(NamedTuple):
-    """A checker to run: its name in results.json and the call that judges."""
+    """A checker to run: its name in results.json and the call that judges. pure: it changes nothing that a later job could see."""
 
     name: str
     judge: Callable[[], Verdict]
+    pure: bool = False
 
 
 class _Child(NamedTuple):
@@ -46,6 +49,8 @@ def run_jobs(jobs: Sequence[Job], timeout_s: float, memory_mb: int, at_once: int
     Args:    timeout_s: wall time of each child; memory_mb: what each may use besides the shared memory; at_once: children at a time.
     Returns: name -> verdict, in the order given. A job that raised or was stopped has `unknown` with the reason.
     """
+    if expendable and all(job.pure for job in jobs):
+        return {job.name: _here(job, min(timeout_s, QUICK_S), memory_mb) for job in jobs}
     waiting, verdicts = list(jobs)[::-1], {}
     with selectors.DefaultSelector() as selector:
         while waiting or selector.get_map():
@@ -54,6 +59,23 @@ def run_jobs(jobs: Sequence[Job], timeout_s: float, memory_mb: int, at_once: int
             for name, verdict in _collect(selector, timeout_s, memory_mb):
                 verdicts[name] = verdict
     return {job.name: verdicts[job.name] for job in jobs}
+
+
+def _here(job: Job, timeout_s: float, memory_mb: int) -> Verdict:
+    """Judge without a child, which takes longer to start than a small history to judge; whatever goes wrong ends the process."""
+    limits = resource.getrlimit(resource.RLIMIT_DATA)
+    try:
+        signal.signal(signal.SIGALRM, signal.SIG_DFL)
+        signal.setitimer(signal.ITIMER_REAL, max(timeout_s, 1e-6))  # 0 would be no limit
+        resource.setrlimit(resource.RLIMIT_DATA, (_data_limit(memory_mb), limits[1]))
+        return msgspec.json.decode(msgspec.json.encode(job.judge(), enc_hook=str), type=Verdict)  # as if it had come through a pipe
+    except SplitbrainError as error:
+        return Verdict("unknown", reason=str(error))
+    except BaseException:
+        os._exit(1)
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        resource.setrlimit(resource.RLIMIT_DATA, limits)
 
 
 def _start(job: Job, timeout_s: float, memory_mb: int, selector: selectors.BaseSelector) -> None:
@@ -73,7 +95,7 @@ def _judge(job: Job, writing: int, memory_mb: int) -> NoReturn:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
         with contextlib.suppress(OSError):  # if memory runs out, the kernel's OOM killer should take this process, not the parent
             Path("/proc/self/oom_score_adj").write_text("1000")
-        _limit_memory(memory_mb)
+        resource.setrlimit(resource.RLIMIT_DATA, (_data_limit(memory_mb),) * 2)
         gc.set_threshold(100_000, 50, 1000)  # millions of new objects, hardly any of them garbage
         try:
             verdict = job.judge()
@@ -102,14 +124,15 @@ def _at(error: BaseException) -> str:
     return f" ({os.path.basename(os.path.dirname(code.co_filename))}/{os.path.basename(code.co_filename)}:{traceback.tb_lineno})"
 
 
-def _limit_memory(memory_mb: int) -> None:
+def _data_limit(memory_mb: int) -> int:
+    """Bytes: what the process has and its budget, within what `ulimit -d` allows."""
     used_kb = 0
     with open("/proc/self/status") as status:
         for line in status:
             if line.startswith("VmData:"):
                 used_kb = int(line.split()[1])
-    limit = (used_kb << 10) + (memory_mb << 20)
-    resource.setrlimit(resource.RLIMIT_DATA, (limit, limit))
+    limit, hard = (used_kb << 10) + (memory_mb << 20), resource.getrlimit(resource.RLIMIT_DATA)[1]
+    return limit if hard == resource.RLIM_INFINITY else min(limit, hard)
 
 
 def _collect(selector: selectors.BaseSelector, timeout_s: float, memory_mb: int) -> list[tuple[str, Verdict]]:

@@ -60,6 +60,12 @@ class Case(NamedTuple):
         return self._replace(specs=[spec for spec in self.specs if spec.name not in of_runs and not spec.informs])
 
 
+def is_ours(checker: object, spec: CheckerSpec, question: Question) -> bool:
+    """Whether no code of a user or of another package takes part in a check."""
+    own_model = "model" in question.options or ".py" in str(spec.options)
+    return type(checker).__module__.startswith("splitbrain.checkers.") and not own_model
+
+
 def read_case(path: Path, question: Question) -> Case:
     """A run's folder is judged by its plan, any other path as a history file. Raises SplitbrainError, OSError."""
     if (path / "plan.toml").is_file() and not question.as_model:

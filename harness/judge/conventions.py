@@ -18,7 +18,7 @@ import msgspec
 from splitbrain.harness.checker import Checker, CheckerSpec, Otherwise
 from splitbrain.harness.errors import SplitbrainError
 from splitbrain.harness.judge.budget import Job, run_jobs
-from splitbrain.harness.judge.case import Case, Question
+from splitbrain.harness.judge.case import Case, Question, is_ours
 from splitbrain.harness.verdict import Anomaly, Verdict
 
 LIMIT_S = 30.0  # time limit for these extra checks
@@ -43,8 +43,9 @@ def name_conventions(case: Case, question: Question, verdicts: dict[str, Verdict
         checker = make(spec, question)
         if not (hasattr(checker, "otherwise") or hasattr(checker, "demands")):
             continue
+        pure = is_ours(checker, spec, question)
         for job in (partial(_tried, case, spec, question, make, verdict), partial(_suggested, case, checker, question, verdict)):
-            found = run_jobs([Job(spec.name, job)], min(budget.timeout_s, LIMIT_S), budget.memory_mb)[spec.name]
+            found = run_jobs([Job(spec.name, job, pure)], min(budget.timeout_s, LIMIT_S), budget.memory_mb)[spec.name]
             if "rests_on" in found.facts:
                 for anomaly, says in zip(verdict.anomalies, found.facts["rests_on"], strict=True):
                     anomaly.rests_on = says

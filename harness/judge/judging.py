@@ -15,7 +15,7 @@ from splitbrain.harness.checker import CheckContext, Checker, CheckerSpec
 from splitbrain.harness.errors import SplitbrainError, UsageError
 from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.budget import Job, run_jobs
-from splitbrain.harness.judge.case import STATS, Case, Question, read_case
+from splitbrain.harness.judge.case import STATS, Case, Question, is_ours, read_case
 from splitbrain.harness.judge.conventions import name_conventions
 from splitbrain.harness.judge.happened import name_causes
 from splitbrain.harness.judge.known import known_of, settings_of
@@ -89,7 +89,8 @@ def _doubt_emptiness(case: Case, question: Question, verdicts: dict[str, Verdict
 
 
 def _job(spec: CheckerSpec, question: Question, case: Case) -> Job:
-    return Job(spec.name, partial(_check, make_checker(spec, question), case.history, case.context))
+    checker = make_checker(spec, question)
+    return Job(spec.name, partial(_check, checker, case.history, case.context), is_ours(checker, spec, question))
 
 
 def options_of(name: str) -> Mapping[str, str]:
