@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import statistics
 import subprocess
 import sys
@@ -24,9 +25,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from histories import write_kv, write_plume, write_txns
-from objects import operations, write_history
+from peer_histories import Files, kv, logs, objects, sessions, ten_lines, txns
 from proof import FIGURES, TOP, commit
+from spellings import dumped, foreign, of_jepsen
 
 PEERS = {  # tool -> its arguments before the file
     "elle": "append | rw",
@@ -37,6 +38,7 @@ PEERS = {  # tool -> its arguments before the file
 }
 FOLDER = Path(os.environ.get("PEERS", TOP.parent / "peers"))
 MILLION = 1_000_000
+FEW = 0.00001  # of a million transactions; not every stale read is a violation
 # A process inherits the peak memory of the one that started it (getrusage): a small one starts each tool, and says what that one took.
 LAUNCHER = """
 import os, sys, time
@@ -52,7 +54,7 @@ class Row(NamedTuple):
     """A history: `make` writes it into a folder and gives our files and the peer's; options: ours; want: our exit code."""
 
     name: str
-    make: Callable[[Path], tuple[list[Path], Path | None]]
+    make: Callable[[Path], Files]
     options: tuple[str, ...] = ()
     peer: str = ""
     told: tuple[str, ...] = ()
@@ -62,93 +64,39 @@ class Row(NamedTuple):
 
 def rows() -> Iterator[Row]:
     """The table, in order."""
-    for size in (10_000, 100_000, MILLION):
-        yield Row(f"list-append {size}", partial(_txns, "append", size), (), "elle", ("append",))
-    yield Row(f"list-append {MILLION}, one stale read in 1000", partial(_txns, "append", MILLION, stale=0.001), (), "elle", ("append",), 1)
-    yield Row(f"list-append {MILLION}, by json.dumps", partial(_txns, "append", MILLION, dumped=True))
-    yield Row(f"list-append {MILLION}, EDN", partial(_txns, "append", MILLION, format="edn"))
-    yield Row(f"list-append {10 * MILLION}", partial(_txns, "append", 10 * MILLION))
-    yield Row("list-append 100000, converted to EDN", partial(_txns, "append", 100_000), to="edn")
-    yield Row("list-append 100000, converted from EDN", partial(_txns, "append", 100_000, format="edn"), to="jsonl")
+    spellings = {"by json.dumps": dumped, "by another tool": foreign, "by Jepsen": of_jepsen}
+    for size in (1000, 3000, 10_000, 100_000, MILLION):
+        yield Row(f"list-append {size}", partial(txns, "append", size), (), "elle", ("append",))
+    yield Row(f"list-append {MILLION}, a few stale reads", partial(txns, "append", MILLION, stale=FEW), want=1)
+    yield Row(f"list-append {MILLION}, one stale read in 1000", partial(txns, "append", MILLION, stale=0.001), (), "elle", ("append",), 1)
+    yield from (Row(f"list-append {MILLION}, {by}", partial(txns, "append", MILLION, spelled=how)) for by, how in spellings.items())
+    yield Row(f"list-append {10 * MILLION}", partial(txns, "append", 10 * MILLION))
+    yield Row("list-append 100000, converted to EDN", partial(txns, "append", 100_000), to="edn")
+    yield Row("list-append 100000, converted from EDN", partial(txns, "append", 100_000, format="edn"), to="jsonl")
     registers = ("--as", "rw-register")
-    yield Row(f"rw-register {MILLION}", partial(_txns, "rw", MILLION), registers, "elle", ("rw",))
-    yield Row(f"rw-register {MILLION}, one stale read in 1000", partial(_txns, "rw", MILLION, stale=0.001), registers, "elle", ("rw",), 1)
-    yield Row(f"kv {MILLION}", partial(_kv, MILLION), ("--as", "register"), "porcupine")
-    yield Row(f"kv {MILLION}, one stale read", partial(_kv, MILLION, stale=1), ("--as", "register"), "porcupine", (), 1)
-    yield Row(f"kv {MILLION}, 1000 stale reads", partial(_kv, MILLION, stale=1000), ("--as", "register"), "porcupine", (), 1)
-    yield Row(f"kv {MILLION}, by json.dumps", partial(_kv, MILLION, dumped=True), ("--as", "register"))
-    yield Row(f"kv {10 * MILLION}", partial(_kv, 10 * MILLION), ("--as", "register"))
+    yield Row(f"rw-register {MILLION}", partial(txns, "rw", MILLION), registers, "elle", ("rw",))
+    yield Row(f"rw-register {MILLION}, a few stale reads", partial(txns, "rw", MILLION, stale=FEW), registers, want=1)
+    yield Row(f"rw-register {MILLION}, one stale read in 1000", partial(txns, "rw", MILLION, stale=0.001), registers, "elle", ("rw",), 1)
+    register = ("--as", "register")
+    for size in (1000, 10_000, 100_000, MILLION):
+        yield Row(f"kv {size}", partial(kv, size), register, "porcupine")
+    yield Row(f"kv {MILLION}, one stale read", partial(kv, MILLION, stale=1), register, "porcupine", (), 1)
+    yield Row(f"kv {MILLION}, 1000 stale reads", partial(kv, MILLION, stale=1000), register, "porcupine", (), 1)
+    yield from (Row(f"kv {MILLION}, {by}", partial(kv, MILLION, spelled=how), register) for by, how in spellings.items())
+    yield Row(f"kv {10 * MILLION}", partial(kv, 10 * MILLION), register)
+    yield Row(f"one register {MILLION}", partial(kv, MILLION, keys=1), register)
+    yield Row(f"one register {MILLION}, 1000 stale reads", partial(kv, MILLION, stale=1000, keys=1), register, want=1)
     for name in ("queue", "stack", "priority-queue", "set-object"):
-        yield Row(f"{name} {MILLION}", partial(_objects, name, MILLION), ("--as", name), "fastlin")
-    for size in (80_000, MILLION):
-        for level in ("read-committed", "read-atomic", "causal"):
-            yield Row(f"{level} {size}", partial(_sessions, size), ("--consistency", level), "awdit", (level,))
-    yield Row("102 logs of etcd", _logs, (), "porcupine-logs", (), 1)
-    yield Row("ten lines", _ten)
-
-
-def _txns(kind: str, size: int, folder: Path, stale: float = 0.0, dumped: bool = False, format: str = "jsonl") -> tuple[list[Path], Path]:
-    path = folder / f"history.{format}"
-    write_txns(path, kind, size, format=format, anomaly="stale" if stale else "", rate=stale)
-    return [_dumped(path) if dumped else path], path
-
-
-def _dumped(path: Path) -> Path:
-    """The same as Python's json.dumps writes it."""
-    made = path.with_name("dumped.jsonl")
-    with path.open() as lines, made.open("w", buffering=1 << 20) as file:
-        file.writelines(json.dumps(json.loads(line)) + "\n" for line in lines)
-    return made
-
-
-def _kv(size: int, folder: Path, stale: int = 0, dumped: bool = False) -> tuple[list[Path], Path]:
-    path = folder / "history.jsonl"
-    write_kv(path, size, 1000)
-    if stale:
-        lines = path.read_text().splitlines(keepends=True)
-        for at in range(len(lines) // 2, len(lines)):
-            op = json.loads(lines[at])
-            if stale and op["type"] == "ok" and op["f"] == "read" and (op["value"][1] or 0) > 5000:
-                op["value"][1] -= 4000
-                lines[at] = json.dumps(op, separators=(",", ":")) + "\n"
-                stale -= 1
-        path.write_text("".join(lines))
-    return [_dumped(path) if dumped else path], path
-
-
-def _objects(name: str, size: int, folder: Path) -> tuple[list[Path], Path]:
-    """Fastlin's text: method, value, start, end."""
-    text = folder / "history.txt"
-    methods = {"enqueue": "enq", "dequeue": "deq", "add": "insert"}
-    begun: dict[int, int] = {}
-    with text.open("w", buffering=1 << 20) as file:
-        file.write(f"# {name.replace('-object', '').replace('-', '')}\n")
-        for at, (process, type_, f, value) in enumerate(operations(name, size, 5, 1)):
-            if type_ == "invoke":
-                begun[process] = at
-                continue
-            value = value[0] if isinstance(value, list) else value
-            file.write(f"{methods.get(f, f)} {-1 if value is None else value} {begun[process]} {at}\n")
-    return [text], text
-
-
-def _sessions(size: int, folder: Path) -> tuple[list[Path], Path]:
-    """Plume's text; AWDIT assumes the initial writes by itself."""
-    path, own = folder / "history.txt", folder / "awdit.txt"
-    write_plume(path, size)
-    own.write_text("".join(line for line in path.open() if not line.endswith(",0,0,0)\n")))
-    return [path], own
-
-
-def _logs(folder: Path) -> tuple[list[Path], Path]:
-    there = FOLDER / "etcd-logs"
-    return sorted(log for log in there.glob("*.log") if log.stat().st_size), there
-
-
-def _ten(folder: Path) -> tuple[list[Path], None]:
-    path = folder / "history.jsonl"
-    write_history(path, "register", 5, 1, False)
-    return [path], None
+        yield Row(f"{name} {MILLION}", partial(objects, name, MILLION), ("--as", name), "fastlin")
+        for count, told in ((1, "one conflict"), (1000, "1000 conflicts")):
+            yield Row(f"{name} {MILLION}, {told}", partial(objects, name, MILLION, conflicts=count), ("--as", name), want=1)
+    for level in ("read-committed", "read-atomic", "causal"):
+        for size in (80_000, MILLION):
+            yield Row(f"{level} {size}", partial(sessions, size), ("--consistency", level), "awdit", (level,))
+        for count, told in ((1, "one stale read"), (1000, "1000 stale reads")):
+            yield Row(f"{level} {MILLION}, {told}", partial(sessions, MILLION, stale=count), ("--consistency", level), want=1)
+    yield Row("102 logs of etcd", partial(logs, FOLDER / "etcd-logs"), (), "porcupine-logs", (), 1)
+    yield Row("ten lines", ten_lines)
 
 
 def run(command: list[str]) -> tuple[int, float, float, int]:
@@ -158,7 +106,26 @@ def run(command: list[str]) -> tuple[int, float, float, int]:
     return int(code), float(wall), float(cpu), int(kib)
 
 
-def written(row: Row, folder: Path) -> tuple[list[Path], Path | None]:
+def own_mb(command: list[str]) -> int:
+    """The most memory that a command's processes had together, without the pages of files; sampled, so not in a timed run."""
+    most = 0
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=TOP) as process:
+        while process.poll() is None:
+            most = max(most, _own_kib(process.pid))
+            time.sleep(0.005)
+    return most >> 10
+
+
+def _own_kib(pid: int) -> int:
+    try:
+        own = re.search(r"Pss_Anon: +(\d+)", Path(f"/proc/{pid}/smaps_rollup").read_text())
+        children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+    except OSError:  # it has ended
+        return 0
+    return (int(own[1]) if own else 0) + sum(_own_kib(int(child)) for child in children)
+
+
+def written(row: Row, folder: Path) -> Files:
     """Our files and the peer's, written unless they are there."""
     own = folder / row.name.replace(" ", "-")
     if not (own / "files.json").is_file():
@@ -182,11 +149,13 @@ def measured(row: Row, rounds: int) -> dict[str, Any] | None:
             tools[row.peer] = [str(peer), *row.told, str(theirs)]
         taken: dict[str, list[tuple[int, float, float, int]]] = {tool: [] for tool in tools}
         run(tools[""])  # the page cache, and compiled code
+        beside = own_mb(tools[""])
         for _ in range(rounds):
             for tool, command in tools.items():
                 taken[tool].append(run(command))
         size = sum(path.stat().st_size for path in ours)
-    figures: dict[str, Any] = {"case": row.name, "mb": round(size / 1e6, 1), "rounds": rounds, "passed": taken[""][0][0] == row.want}
+    figures: dict[str, Any] = {"case": row.name, "mb": round(size / 1e6, 1), "rounds": rounds, "own_mb": beside}
+    figures["passed"] = all(code == row.want for code, *_ in taken[""])
     for tool, runs in taken.items():
         _, walls, cpus, kibs = zip(*runs, strict=True)
         prefix = "peer_" if tool else ""
@@ -214,7 +183,7 @@ def main() -> int:
         wrong += not figures["passed"]
         other = f"{figures['peer']} {figures['peer_s']:.2f} s, {figures['peer_mb_peak']} MB" if "peer" in figures else ""
         print(
-            f"{row.name:44} {figures['s']:7.2f} s {figures['mb_peak']:6} MB   {other}{'' if figures['passed'] else '  WRONG exit code'}",
+            f"{row.name:44} {figures['s']:7.2f} s {figures['own_mb']:6} MB   {other}{'' if figures['passed'] else '  WRONG exit code'}",
             flush=True,
         )
         with (FIGURES / "peers.jsonl").open("a") as file:

@@ -1,0 +1,100 @@
+"""The histories of bench/peers.py: each function writes one into a folder, and gives our files and the other tool's."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+from histories import write_kv, write_plume, write_txns
+from objects import conflict, operations, write_history
+
+Files = tuple[list[Path], Path | None]
+Spelling = Callable[[Path], Path]
+
+
+def txns(kind: str, size: int, folder: Path, stale: float = 0.0, spelled: Spelling | None = None, format: str = "jsonl") -> Files:
+    """stale: the share of transactions that read older versions."""
+    path = folder / f"history.{format}"
+    write_txns(path, kind, size, format=format, anomaly="stale" if stale else "", rate=stale)
+    return _spelled(path, spelled)
+
+
+def _spelled(path: Path, spelled: Spelling | None) -> Files:
+    if spelled is None:
+        return [path], path
+    made = spelled(path)
+    path.unlink()
+    return [made], None
+
+
+def kv(size: int, folder: Path, stale: int = 0, spelled: Spelling | None = None, keys: int = 1000) -> Files:
+    """stale: so many reads of the second half give an older value."""
+    path = folder / "history.jsonl"
+    write_kv(path, size, keys)
+    if stale:
+        lines = path.read_text().splitlines(keepends=True)
+        for at in range(len(lines) // 2, len(lines)):
+            op = json.loads(lines[at])
+            if op["type"] == "ok" and op["f"] == "read" and (op["value"][1] or 0) > 5000:
+                op["value"][1] -= 4000
+                lines[at] = json.dumps(op, separators=(",", ":")) + "\n"
+                if not (stale := stale - 1):
+                    break
+        path.write_text("".join(lines))
+    return _spelled(path, spelled)
+
+
+def objects(name: str, size: int, folder: Path, conflicts: int = 0) -> Files:
+    """Fastlin's text: method, value, start, end."""
+    text = folder / "history.txt"
+    methods = {"enqueue": "enq", "dequeue": "deq", "add": "insert"}
+    begun: dict[int, int] = {}
+    with text.open("w", buffering=1 << 20) as file:
+        file.write(f"# {name.replace('-object', '').replace('-', '')}\n")
+        for at, (process, type_, f, value) in enumerate(_with_conflicts(name, size, conflicts)):
+            if type_ == "invoke":
+                begun[process] = at
+                continue
+            value = value[0] if isinstance(value, list) else value
+            file.write(f"{methods.get(f, f)} {-1 if value is None else value} {begun[process]} {at}\n")
+    return [text], text
+
+
+def _with_conflicts(name: str, size: int, conflicts: int) -> Iterator[tuple[int, str, str, Any]]:
+    """The ops of five clients, and at equal distances a conflict of a sixth, each with values of its own."""
+    every = 2 * size // (conflicts + 1)
+    for at, op in enumerate(operations(name, size, 5, 1), 1):
+        yield op
+        if at % every == 0 and at // every <= conflicts:
+            for f, _, answered in conflict(name):
+                value = 10**16 + 10 * (at // every) + (answered[0] if isinstance(answered, list) else answered)
+                yield from ((5, "invoke", f, value), (5, "ok", f, value))
+
+
+def sessions(size: int, folder: Path, stale: int = 0) -> Files:
+    """Plume's text; AWDIT assumes the initial writes by itself. stale: so many transactions read a version, and then the one before."""
+    path, own = folder / "history.txt", folder / "awdit.txt"
+    write_plume(path, size)
+    with path.open("a") as file:
+        for number in range(stale):
+            key, txn = 10**7 + number, 10 * size + 3 * number
+            file.write(f"w({key},1,21,{txn})\nw({key},2,21,{txn + 1})\n")
+        for number in range(stale):
+            key, txn = 10**7 + number, 10 * size + 3 * number
+            file.write(f"r({key},2,22,{txn + 2})\nr({key},1,22,{txn + 2})\n")
+    own.write_text("".join(line for line in path.open() if not line.endswith(",0,0,0)\n")))
+    return [path], own
+
+
+def logs(there: Path, _: Path) -> Files:
+    """Those of Porcupine's tests, where they lie."""
+    return sorted(log for log in there.glob("*.log") if log.stat().st_size), there
+
+
+def ten_lines(folder: Path) -> Files:
+    """What every check costs."""
+    path = folder / "history.jsonl"
+    write_history(path, "register", 5, 1, False)
+    return [path], None

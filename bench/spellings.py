@@ -1,0 +1,63 @@
+"""The same history as other tools write it: each function rewrites a file of compact JSON lines."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+NEMESIS_EVERY = 20_000  # lines between two faults
+GRUDGE = '[:isolated {"n1" #{"n2" "n3"}, "n2" #{"n1"}, "n3" #{"n1"}}]'
+
+
+def dumped(path: Path) -> Path:
+    """As Python's json.dumps writes it."""
+    made = path.with_name("dumped.jsonl")
+    with made.open("w", buffering=1 << 20) as file:
+        file.writelines(json.dumps(op) + "\n" for op in _ops(path))
+    return made
+
+
+def foreign(path: Path) -> Path:
+    """By json.dumps too, with sorted fields, one more field, a nemesis, CRLF, and no line end after the last line."""
+    made = path.with_name("foreign.jsonl")
+    with made.open("w", buffering=1 << 20, newline="") as file:
+        for op in _with_nemesis(path):
+            file.write(("\r\n" if op["index"] else "") + json.dumps({**op, "try": 1}, sort_keys=True))
+    return made
+
+
+def of_jepsen(path: Path) -> Path:
+    """As history.edn of Jepsen since 2022: records, a nemesis, and an error for each operation that did not succeed."""
+    made = path.with_name("history.edn")
+    with made.open("w", buffering=1 << 20) as file:
+        for op in _with_nemesis(path):
+            nemesis = op["process"] == "nemesis"
+            process, value = (":nemesis", GRUDGE if op["value"] else "nil") if nemesis else (op["process"], _edn(op["value"]))
+            error = "" if nemesis or op["type"] in ("invoke", "ok") else ', :error [:timeout "no answer"]'
+            fields = f":index {op['index']}, :time {op['time']}, :type :{op['type']}, :process {process}, :f :{op['f']}, :value {value}"
+            file.write(f"#jepsen.history.Op{{{fields}{error}}}\n")
+    return made
+
+
+def _ops(path: Path) -> Iterator[dict[str, Any]]:
+    with path.open() as lines:
+        yield from map(json.loads, lines)
+
+
+def _with_nemesis(path: Path) -> Iterator[dict[str, Any]]:
+    """Jepsen's nemesis has two lines for each fault, both of type info."""
+    index = 0
+    for number, op in enumerate(_ops(path)):
+        for value in (None, ["isolated", {"n1": ["n2", "n3"]}]) if number % NEMESIS_EVERY == 0 else ():
+            yield {"index": index, "time": op["time"], "process": "nemesis", "type": "info", "f": "start-partition", "value": value}
+            index += 1
+        yield {**op, "index": index}
+        index += 1
+
+
+def _edn(value: Any) -> str:
+    if isinstance(value, list):
+        return f"[{' '.join(map(_edn, value))}]"
+    return "nil" if value is None else f":{value}" if isinstance(value, str) else str(value)
