@@ -14,10 +14,10 @@ Files = tuple[list[Path], Path | None]
 Spelling = Callable[[Path], Path]
 
 
-def txns(kind: str, size: int, folder: Path, stale: float = 0.0, spelled: Spelling | None = None, format: str = "jsonl") -> Files:
+def txns(kind: str, size: int, folder: Path, stale: float = 0.0, spelled: Spelling | None = None) -> Files:
     """stale: the share of transactions that read older versions."""
-    path = folder / f"history.{format}"
-    write_txns(path, kind, size, format=format, anomaly="stale" if stale else "", rate=stale)
+    path = folder / "history.jsonl"
+    write_txns(path, kind, size, anomaly="stale" if stale else "", rate=stale)
     return _spelled(path, spelled)
 
 

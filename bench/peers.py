@@ -72,7 +72,7 @@ def rows() -> Iterator[Row]:
     yield from (Row(f"list-append {MILLION}, {by}", partial(txns, "append", MILLION, spelled=how)) for by, how in spellings.items())
     yield Row(f"list-append {10 * MILLION}", partial(txns, "append", 10 * MILLION))
     yield Row("list-append 100000, converted to EDN", partial(txns, "append", 100_000), to="edn")
-    yield Row("list-append 100000, converted from EDN", partial(txns, "append", 100_000, format="edn"), to="jsonl")
+    yield Row("list-append 100000, converted from Jepsen's EDN", partial(txns, "append", 100_000, spelled=of_jepsen), to="jsonl")
     registers = ("--as", "rw-register")
     yield Row(f"rw-register {MILLION}", partial(txns, "rw", MILLION), registers, "elle", ("rw",))
     yield Row(f"rw-register {MILLION}, a few stale reads", partial(txns, "rw", MILLION, stale=FEW), registers, want=1)

@@ -12,6 +12,7 @@ from collections.abc import Set
 
 _STRING = re.compile(rb'"([^"\\]+)"')
 _KEYWORD = re.compile(rb"""(?<=[\s\[(])(?<!, ):([^\s,;"\[\](){}\\]+)""")  # map keys follow a brace or a comma
+FEW = 20  # strings that are looked for one by one, which is faster than listing all keywords
 NAMES = frozenset(
     b"invoke ok fail info nemesis txn append r w read write cas add remove get put delete send poll start stop true false nil".split()
 )
@@ -20,6 +21,8 @@ NAMES = frozenset(
 def hidden(strings: Set[bytes], text: bytes) -> Set[bytes]:
     """The strings that also occur as keywords in the text."""
     mattering = strings - NAMES
+    if len(mattering) <= FEW:
+        mattering = {string for string in mattering if b":" + string in text}
     return mattering & set(_KEYWORD.findall(text)) if mattering else frozenset()
 
 

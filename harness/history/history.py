@@ -56,7 +56,7 @@ class History:
         """The number of ops that clients invoked; each has a line for its invocation, and one for its completion if it ended."""
         columns = self.columns or self.txns or getattr(self.ops, "columns", None)
         if columns is None:
-            return sum(op.type == INVOKE and op.is_client for op in self.ops)
+            return sum(isinstance(op.process, int) for op in self.ops if op.type == INVOKE)
         return int(((columns.kind == 0) & (getattr(columns, "process", 0) >= 0)).sum())
 
     @cached_property

@@ -140,6 +140,7 @@ def _unread(path: Path, error: OSError) -> HistoryError:
 
 def compile_kernels() -> None:
     """Compile the code for large histories by reading and checking a small one; cached for later processes."""
+    from splitbrain.harness.history.edn_lines import raws_of_lines
     from splitbrain.harness.history.formats import text_objects
     from splitbrain.harness.history.run_lines import read_run_lines
     from splitbrain.harness.registry import find, names
@@ -151,6 +152,7 @@ def compile_kernels() -> None:
     text = text_objects.read_large(Path(), b"# queue\nenq 1 0 1\n")
     assert columns is not None and timed is not None and text is not None, "the small histories must be regular"
     read_run_lines(data, 0)
+    raws_of_lines(b"{:type :invoke}\n")
     txn_columns.compile_kernels()
     write_edn.compile_kernels()
     for name in names("checkers"):

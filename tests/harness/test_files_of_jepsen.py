@@ -11,7 +11,9 @@ from splitbrain.checkers.stats import tally
 from splitbrain.harness.errors import HistoryError
 from splitbrain.harness.history import edn_scan, pieces
 from splitbrain.harness.history.edn import EdnError, forms
+from splitbrain.harness.history.edn_lines import raws_of_lines
 from splitbrain.harness.history.formats import jepsen_edn, jsonl
+from splitbrain.harness.history.formats.raw import ops_of
 from splitbrain.harness.judge import conventions, judging
 from splitbrain.harness.judge.case import Question
 
@@ -80,13 +82,20 @@ def all_are_large(monkeypatch):
     monkeypatch.setattr(pieces, "cores", lambda: 3)
 
 
+def by_the_parser(format, data):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(jepsen_edn, "raws_of_lines", lambda _: None)
+        patch.setattr(jepsen_edn, "REWRITTEN", 0)
+        return format.read_every_op(Path("h"), data)
+
+
 def has_arrays(data, how):
     """Whether the compiled readers take it; if so, everything is as the general reader has it."""
     format = jsonl if how == "json" else jepsen_edn
     large = format.read_large(Path("h"), data)
     if large is None:
         return False
-    plain = format.read_every_op(Path("h"), data.replace(b"\r\n", b"\n"))
+    plain = by_the_parser(format, data.replace(b"\r\n", b"\n"))
     assert large.ops[:] == plain.ops and len(large) == len(plain) and large.notes == plain.notes, data
     assert large.ops[3:20:4] == plain.ops[3:20:4] and large.ops.all is None
     assert large.of_nemesis() == plain.of_nemesis() and large.operations == plain.operations
@@ -183,6 +192,57 @@ def test_a_run_with_faults_has_arrays_and_all_its_ops():
     history = jsonl.read_large(Path("h"), data)
     assert history.columns.odd and history.ops == jsonl.read_every_op(Path("h"), data).ops
     assert history.of_nemesis() == [op for op in history.ops if not op.is_client]
+
+
+def any_value(rng, depth=0):
+    atoms = [
+        ":a",
+        ":b/c?",
+        "nil",
+        "true",
+        "false",
+        "7",
+        "-12",
+        '"x y"',
+        '"\\u00e9\\n"',
+        '""',
+        ":",
+        "nils",
+        "1.5",
+        "1N",
+        "007",
+        "#{2 1}",
+        "#t 1",
+    ]
+    if depth > 2 or rng.random() < 0.5:
+        return rng.choice(atoms[:11] if rng.random() < 0.95 else atoms)
+    items = [any_value(rng, depth + 1) for _ in range(rng.randrange(4))]
+    if (brackets := rng.choice(["[]", "()", "{}"])) == "{}":
+        items = [f"{key} {item}" for key, item in zip(rng.sample([":k", '"l"', "3", "-4"], len(items)), items, strict=True)]
+    return brackets[0] + rng.choice([" ", ", ", " ,"]).join(items) + brackets[1]
+
+
+def test_lines_of_edn_with_any_values_are_read_as_the_parser_reads_them():
+    taken = 0
+    for seed in range(600):
+        rng = random.Random(seed)
+        lines = [f"{{:process 0, :type :invoke, :f :put, :value {any_value(rng)}}}" for _ in range(4)]
+        lines.insert(
+            rng.randint(1, 4), rng.choice(["", "", " ", lines[0] + " ", lines[0] + " #_", lines[0] * 2, lines[0].replace(", ", ",\n")])
+        )
+        data = "\n".join(lines).encode()
+        if (raws := raws_of_lines(data)) is not None:
+            taken += 1
+            assert repr(ops_of(Path("h"), raws, 0)) == repr(by_the_parser(jepsen_edn, data).ops), data
+    assert taken > 300
+
+
+@pytest.mark.parametrize("second", [':value "a"', ":value 1, :value 2"])
+def test_lines_of_edn_that_need_the_parser_are_left_to_it(second):
+    line = "{:process 0, :type :invoke, :f :put, %s}\n"
+    assert raws_of_lines((line % ":value :a" + line % ':value "b"').encode()) is not None
+    assert raws_of_lines((line % ":value :a" + line % second).encode()) is None
+    assert raws_of_lines((line % ":Value 1").encode()) is None
 
 
 def end_of(text):

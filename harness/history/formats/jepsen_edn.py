@@ -19,6 +19,7 @@ from splitbrain.harness.history.apart import marked
 from splitbrain.harness.history.columns import LARGE as LARGE_COLUMNS
 from splitbrain.harness.history.columns import AllLines, LazyOps, read_columns
 from splitbrain.harness.history.edn import EdnError, plain_to_json
+from splitbrain.harness.history.edn_lines import raws_of_lines
 from splitbrain.harness.history.edn_quick import values
 from splitbrain.harness.history.formats.raw import LOOSE, STRICT, has_beside, ops_of, raw_of, regular
 from splitbrain.harness.history.history import History
@@ -31,6 +32,7 @@ from splitbrain.harness.op import Op
 
 HEADER = b"; splitbrain "
 NEWLINE = b"\n"
+REWRITTEN = 8_000_000  # bytes; a smaller file is rewritten as JSON by Python sooner than compiled code is loaded
 _TORN = "the last line ({}) is incomplete and was dropped"
 BEGINS = re.compile(rb"\n[ \t]*[{#]")  # the start of an operation, if operations go over several lines
 
@@ -104,7 +106,7 @@ def read_large(path: Path, data: bytes) -> History | None:
 def _read_all(path: Path, data: bytes) -> History:
     """The history; EdnErrors are reported with their line."""
     refuse_objects(path, data)
-    rewritten = plain_to_json(data) if data[:2] == b"{:" else None
+    rewritten = plain_to_json(data) if data[:2] == b"{:" and len(data) < REWRITTEN else None
     if rewritten is not None:
         try:
             ops: list[Op] = STRICT.decode_lines(rewritten)
@@ -116,6 +118,8 @@ def _read_all(path: Path, data: bytes) -> History:
             return History(ops_of(path, LOOSE.decode_lines(rewritten), 0))
         except (msgspec.DecodeError, UnicodeDecodeError):
             pass  # not as simple as it looked: use the parser
+    if data[:2] == b"{:" and len(data) >= LARGE and (raws := raws_of_lines(data)) is not None:
+        return History(ops_of(path, raws, 0))
     notes: list[str] = []
     items = _items(path, data, notes)
     if (apart := marked(data)) is not data:

@@ -125,15 +125,16 @@ def ops_of(path: Path, raws: Sequence[Raw], offset: int) -> list[Op]:
     unit = SECOND if _are_seconds([time for time in times if time is not None]) else 1
     ops: list[Op] = []
     invoked: dict[Any, Raw] = {}
-    for i, raw in enumerate(raws):
+    for i, (raw, time) in enumerate(zip(raws, times, strict=True)):
         value = raw.value if raw.key is msgspec.UNSET else {"key": raw.key, "value": raw.value}
         f = raw.f if raw.f is not None else ("txn" if follow else "")
         if raw.type == INVOKE:
             invoked[raw.process] = raw
         elif (asked := invoked.pop(raw.process, None)) is not None and raw.type == INFO and raw.value is None:
             value = value_of(asked)
-        ext = raw.ext if raw.ext is not None else _beside(raw)
-        ops.append(Op(i, _nanoseconds(times[i], unit), raw.process, raw.type, str(f), value, raw.error, raw.node, ext))
+        ext = raw.ext if raw.ext is not None or raw.position is raw.link is raw.rebalance_log is raw.seek is None else _beside(raw)
+        ns = time if type(time) is int and 0 <= time < 1 << 63 else _nanoseconds(time, unit)
+        ops.append(Op(i, ns, raw.process, raw.type, str(f), value, raw.error, raw.node, ext))
     return ops
 
 
@@ -173,10 +174,10 @@ def _process(path: Path, process: Any, number: int) -> int | str:
 
 def _times(path: Path, raws: Sequence[Raw], offset: int) -> list[int | float | None]:
     """The times as numbers; dates become nanoseconds."""
-    times: list[int | float | None] = []
-    for i, raw in enumerate(raws):
+    times: list[Any] = [raw.time for raw in raws]
+    for i, raw in enumerate(raws if str in set(map(type, times)) else ()):
         try:
-            times.append(_number(raw.time.strip()) if isinstance(raw.time, str) else raw.time)
+            times[i] = _number(raw.time.strip()) if isinstance(raw.time, str) else raw.time
         except ValueError as error:
             way_out = "a time is a number of nanoseconds, or a date like 2024-05-31T10:20:30.5; or remove the times"
             raise HistoryError(f"{path}, operation {i + offset}: time {str(raw.time)[:40]!r}", way_out=way_out) from error
@@ -236,9 +237,7 @@ def _reversed_by_time(raws: Sequence[Raw], told: Sequence[float | None]) -> tupl
     return None
 
 
-def _beside(raw: Raw) -> dict[str, Any] | None:
-    if raw.position is raw.link is raw.rebalance_log is raw.seek is None:
-        return None
+def _beside(raw: Raw) -> dict[str, Any]:
     fields = {"position": raw.position, "link": raw.link, "rebalance-log": raw.rebalance_log, "seek-to-beginning?": raw.seek}
     return {name: value for name, value in fields.items() if value is not None}
 

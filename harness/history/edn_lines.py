@@ -1,0 +1,42 @@
+"""The operations of a large EDN file that has one on each line, whatever their values: most lines by way of JSON, the others one by one.
+
+Why it exists  histories that have no arrays, and all that are converted, need every op as an object.
+Relies on      lines that are whole values meaning together what they mean alone. Anything else is left to the parser, with its messages.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from splitbrain.harness.history.apart import marked
+from splitbrain.harness.history.edn import EdnError
+from splitbrain.harness.history.edn_quick import values
+from splitbrain.harness.history.formats.raw import LOOSE, Raw, is_spelled_usually, raw_of
+from splitbrain.harness.history.pieces import newlines, room
+
+
+def raws_of_lines(data: bytes) -> list[Raw] | None:
+    """None if a line is neither blank nor one operation, or if a string has the letters of a keyword (apart.py)."""
+    import numpy as np
+
+    try:
+        from splitbrain.harness.compiled.kernels import announce
+        from splitbrain.harness.history.edn_json_kernels import rewrite
+    except RuntimeError:  # no writable folder for compiled code
+        return None
+    announce(rewrite, "reading a large history in EDN")
+    out, left = room(2 * len(data) + 2, "u1"), np.empty((newlines(data, 0), 3), np.int64)
+    size, others = rewrite(np.frombuffer(data, np.uint8), out, left)
+    raws: list[Raw] = []
+    try:
+        usual, taken = LOOSE.decode_lines(out[:size].data), 0
+        for before, begin, end in left[:others].tolist():
+            raws += usual[taken:before]
+            taken = before
+            if line := data[begin:end].strip():
+                (fields,) = values(line if line.endswith(b"}") else b"")  # after it, `#_` would comment out the next line
+                raws.append(raw_of(fields))
+        (first,) = values(data[: data.find(b"\n") + 1 or None])
+    except (EdnError, ValueError, msgspec.MsgspecError, RecursionError):
+        return None
+    return raws + usual[taken:] if is_spelled_usually(first) and marked(data) is data else None
