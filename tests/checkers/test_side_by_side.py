@@ -3,6 +3,7 @@
 import json
 import random
 import threading
+from pathlib import Path
 
 import pytest
 
@@ -104,6 +105,35 @@ def test_a_violation_in_a_large_file_of_sessions_makes_objects_of_few_transactio
     results = judging.judge_path(path, Question(consistency="read-committed"))
     assert results.counts == {"garbage-read": 1} and "-o initial=7" in results.anomalies[0].rests_on[0]
     assert len(made) < 500 and judging._kept[0].ops.all is None
+
+
+def test_a_transaction_may_force_more_edges_than_there_are_transactions(tmp_path, monkeypatch):
+    path = tmp_path / "history.txt"
+    writes = [f"w({key},{txn},1,{txn})" for txn in (1, 2) for key in range(8)]
+    path.write_text("\n".join([*writes, "r(0,1,2,3)", "r(1,2,2,3)", *(f"r({key},2,2,3)" for key in range(2, 7)), "r(7,1,2,3)"]))
+    monkeypatch.setattr(threads, "LEAST", 100)
+    by_arrays, plain = both_ways(path, Question(consistency="read-committed"), monkeypatch)
+    assert by_arrays.valid is False and by_arrays.counts == plain.counts
+
+
+@pytest.mark.parametrize("line", ["w(1,1,-1,1)", "w(1,1,1,-2)"])
+def test_what_plume_does_not_allow_has_no_arrays(line):
+    assert plume.read_large(Path("h"), b"w(1,1,1,1)") is not None and plume.read_large(Path("h"), line.encode()) is None
+
+
+@pytest.mark.parametrize(("last", "valid"), [(1, True), (3, False)])
+def test_one_group_of_keys_may_be_unusual_and_another_unread(last, valid, tmp_path, monkeypatch):
+    """The key 1 gets a value twice, which only the search can judge."""
+    calls = [("write", [0, value], [0, value]) for value in range(4)] + [("write", [1, 1], [1, 1])] * (1 if valid else 2)
+    calls.append(("read", [1, None], [1, last]))
+    ops = [
+        {"process": 0, "type": type_, "f": f, "value": value}
+        for f, *values in calls
+        for type_, value in zip(("invoke", "ok"), values, strict=True)
+    ]
+    (tmp_path / "h").write_text("".join(json.dumps(op) + "\n" for op in ops))
+    by_arrays, plain = both_ways(tmp_path / "h", Question(), monkeypatch)
+    assert by_arrays == plain and plain.valid is valid
 
 
 def test_parts_cover_all_steps_once():

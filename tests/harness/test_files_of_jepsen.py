@@ -9,13 +9,14 @@ import pytest
 
 from splitbrain.checkers.stats import tally
 from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history import edn_scan, pieces
+from splitbrain.harness.history import edn_scan, pieces, txn_kernels
 from splitbrain.harness.history.edn import EdnError, forms
 from splitbrain.harness.history.edn_lines import raws_of_lines
 from splitbrain.harness.history.formats import jepsen_edn, jsonl
 from splitbrain.harness.history.formats.raw import ops_of
 from splitbrain.harness.judge import conventions, judging
 from splitbrain.harness.judge.case import Question
+from tests.harness.test_txn_columns import decoded
 
 ERRORS = [None, None, "late", ["no", 3], {"code": 7, "at": [1.5, "a b"]}, 12, 'said "no"\n', True]
 EXCEPTION = '{:via [{:type java.net.Timeout, :at [a.b$c invoke "c.clj" 12]}], :data #{1 :a}, :on #object[A 0x1f "x"], 1 (1/2 -3.5M)}'
@@ -181,6 +182,69 @@ def test_what_depends_on_other_lines_is_left_to_the_general_reader(more):
     assert not has_arrays((begin + more).encode(), "json")
 
 
+@pytest.mark.parametrize("txns", [False, True], ids=["registers", "lists"])
+def test_our_own_files_keep_what_they_leave_out_unless_they_are_torn(txns):
+    ops = [{"process": "nemesis", "type": "invoke", "f": "cut", "value": "n1"}, {"process": "nemesis", "type": "info", "f": "cut"}]
+    ops += [op | {"error": "even here"} for op in drawn(random.Random(2), txns)]
+    lines = [{"splitbrain": 1}, *(op | {"index": index, "time": index} for index, op in enumerate(ops))]
+    data = "".join(json.dumps(line) + "\n" for line in lines).encode()
+    assert has_arrays(data, "json") and has_arrays(data[:-5], "json")
+    assert not has_arrays(data[:-5] + b"\n", "json")  # a whole line that is wrong is refused
+
+
+def lines_of(*ops, indexed=True):
+    """Of (process, type, f, value)."""
+    maps = [dict(zip(("process", "type", "f", "value"), op, strict=True)) for op in ops]
+    return "".join(json.dumps({"index": index, **op} if indexed else op) + "\n" for index, op in enumerate(maps)).encode()
+
+
+def held(data):
+    """The micro-ops that count, of each transaction; None without arrays."""
+    history = jsonl.read_large(Path("h"), data)
+    return history and [mops for *_, mops in decoded(history.txns)]
+
+
+def test_a_completion_takes_the_place_of_its_own_invocation_if_it_answers_that():
+    def read(asked, type_, told):
+        return held(lines_of((0, "invoke", "txn", asked), (0, type_, "txn", told)))
+
+    append, reads, saw = ["append", 1, 1], ["r", 1, None], ["r", 1, [1]]
+    assert read([append, reads], "ok", [append, saw]) == [[tuple(append), tuple(saw)]]
+    assert read([reads], "fail", [append]) == [[("r", 1, "?")]]
+    for wrong in ([["append", 2, 1]], [["append", 1, 2]], [saw], []):
+        assert read([append], "ok", wrong) is None
+    assert read([reads, append], "ok", [saw]) is None
+    meeting = [(process, "invoke", "txn", [["r", process, None]]) for process in (1, 1 + txn_kernels.CALLS)]
+    assert held(lines_of(*meeting, (1, "ok", "txn", [saw]))) == [[tuple(saw)], [("r", 1 + txn_kernels.CALLS, None)]]
+
+
+def test_tables_of_keys_grow():
+    calls = [
+        (0, type_, "txn", [["r", key, [key] * (1 + key % 3) if type_ == "ok" else None]])
+        for key in range(1100)
+        for type_ in ("invoke", "ok")
+    ]
+    assert held(lines_of(*calls)) == [[tuple(value[0])] for *_, value in calls[1::2]]
+    columns = jsonl.read_large(Path("h"), lines_of(*((0, "invoke", "read", [key % 1100, None]) for key in range(1200)))).columns
+    assert columns.key.tolist() == [key % 1100 for key in range(1200)]
+
+
+@pytest.mark.parametrize("least", [100, 10**6])
+@pytest.mark.parametrize("said", [("write", 1), ("txn", [["append", 1, 1]])], ids=["registers", "lists"])
+def test_no_piece_may_differ_from_the_others(said, least, monkeypatch):
+    monkeypatch.setattr(pieces, "LEAST_PIECE", least)
+    ops = [(0, type_, *said) for type_ in ("invoke", "ok") * 6]
+    lines, bare = (lines_of(*ops, indexed=indexed).splitlines(keepends=True) for indexed in (True, False))
+    assert has_arrays(b"".join(lines), "json")
+    for at in range(1, len(ops)):
+        for other in (
+            bare[at:],
+            [b"{}\n", *lines[at + 1 :]],
+            [lines[at].replace(b', "f": "%s"' % said[0].encode(), b""), *lines[at + 1 :]],
+        ):
+            assert jsonl.read_large(Path("h"), b"".join([*lines[:at], *other])) is None, at
+
+
 def test_edn_allows_no_field_twice():
     line = b"{:process 0, :type :invoke, :f :write, :value 1, :a 1, :%s 2}\n"
     assert has_arrays(line % b"b", "edn") and not has_arrays(line % b"a", "edn")
@@ -250,7 +314,8 @@ def end_of(text):
 
 
 @pytest.mark.parametrize(
-    "text", [EXCEPTION, ":a", '"a\\"b"', "-1.5e3", "[]", "{}", "#{}", '#inst "2024"', "{:a {:a 1}, :b {:a 2}}", "(a,b)"]
+    "text",
+    [EXCEPTION, ":a", '"a\\"b"', "-1.5e3", "[]", "{}", "#{}", '#inst "2024"', "{:a {:a 1}, :b {:a 2}}", "(a,b)", "{:a {:b 1}, :b 2}"],
 )
 def test_the_end_of_usual_edn_is_found(text):
     assert end_of(text.encode()) == len(text)
@@ -274,7 +339,8 @@ def test_edn_whose_end_is_found_is_one_value_for_the_parser():
 
 
 @pytest.mark.parametrize(
-    "text", ["{:a 1 :a 2}", '{:a 1 "a" 2}', '{1 1 "1" 2}', "{:a}", "[}", "[" * 70 + "]" * 70, "1" * 500, "{[1] 1 [1] 2}"]
+    "text",
+    ["{:a 1 :a 2}", '{:a 1 "a" 2}', '{1 1 "1" 2}', "{:a}", "[}", "[" * 70 + "]" * 70, "1" * 500, "{[1] 1 [1] 2}", "[1#{2}]", "{01 1 1 2}"],
 )
 def test_edn_that_the_parser_may_refuse_has_no_end(text):
     assert end_of(text.encode()) == -1
