@@ -4,7 +4,8 @@ bench/mutate_list_append.py [exact] [unordered] [arrays]       some minutes; wor
 
 Not among them, since they change nothing: calling a model open that is ruled out anyway; taking a read of an unknown transaction that
 committed for one that was observed (it committed because an acknowledged one read from it); taking a failed transaction's reads as they
-come (whoever made the arrays says already that it saw nothing).
+come (whoever made the arrays says already that it saw nothing); naming edges between components too, or an append before that of a wr edge
+(nobody looks at them); a helper of real time for each completion instead of each batch.
 """
 
 from __future__ import annotations
@@ -87,14 +88,11 @@ OF_ARRAYS = [
     (EDGES, "if high + 1 < begin[k + 1]:", "if high + 2 < begin[k + 1]:"),
     (EDGES, "range(offset[k] + 1, offset[k + 1]):\n            edges", "range(offset[k] + 2, offset[k + 1]):\n            edges"),
     (EDGES, "low, end = begin[k], begin[k + 1]", "low, end = begin[k], begin[k]"),
-    (EDGES, "component[s] != component[t]", "False"),
-    (EDGES, "t, WR, -1, a, m)", "t, WR, a, a, m)"),
     (EDGES, "at = offset[k + 1] - offset[k] + j - begin[k]", "at = 0"),
     (GRAPH, "latest[v] >= ret[v]", "latest[v] > ret[v] + 1"),
     (KERNELS, "doubtful[key[m]] = True", "pass"),
     (GRAPH, "latest[w] = max(latest[w], latest[v])", "latest[w] = latest[v]"),
     (GRAPH, "return end == count", "return True"),
-    (GRAPH, "                sealed = False\n", ""),
     (GRAPH, "source[edges], target[edges] = newest, newest + 1\n                    edges += 1", "pass"),
     (GRAPH, "order[w] < low[v]", "order[w] > low[v]"),
     (WHOLE, "graph.kind != 2", "graph.kind != 1"),

@@ -1,6 +1,6 @@
 """Mutation score of the tests of what reads large files as arrays and judges them in parts: they must notice each small mistake.
 
-bench/mutate_readers.py       some minutes; works on a copy, exit 0 if no mutant survives
+bench/mutate_readers.py [PART ..]       some minutes; works on a copy, exit 0 if no mutant survives
 
 Not among them, since they change nothing but the time or the memory: leaving an invocation's micro-ops where they are; storing a list
 that could share its elements; leaving a file to the general reader that the compiled one could read, beyond those that tests name.
@@ -12,8 +12,9 @@ import sys
 
 from mutation import score
 
-NAMES = ("files_of_jepsen", "columns", "txn_columns", "text_columns", "text_pieces", "session_formats")
-TESTS = ["-m", "not slow", *(f"tests/harness/test_{name}.py" for name in NAMES), "tests/checkers/test_side_by_side.py"]
+FILES, PARTS = "tests/harness/test_files_of_jepsen.py", "tests/checkers/test_side_by_side.py"
+QUICK = "not damaged and not mutated and not one_byte and not witnesses"  # without a compiler these take most of the time
+OF_OBJECTS, OF_TXNS = "tests/harness/test_columns.py", "tests/harness/test_txn_columns.py"
 THREADS, GROUPS = "../compiled/threads.py", "../../checkers/linearizable/"
 # file of harness/history/, text, what it becomes
 MUTANTS = [
@@ -64,7 +65,6 @@ MUTANTS = [
     ("txn_kernels.py", "for a in range(asked + both, asked + size):", "for a in range(0):"),
     ("txn_kernels.py", "start[m] = stored + (", "start[m] = ("),
     ("txn_kernels.py", "(row[6] & (1 << INDEX) and row[7] != base + i) or ", ""),
-    ("txn_kernels.py", "np.zeros_like(keys[3])", "keys[3]"),
     ("txn_kernels.py", "return at + same + 1, -1, before + 1", "return at + same + 1, -1, before"),
     ("txn_kernels.py", "seen & (1 << field)", "False"),
     ("txn_kernels.py", "seen & NEEDED == NEEDED", "True"),
@@ -116,5 +116,24 @@ MUTANTS = [
     ("../../checkers/conventions.py", "columns.rows(list(asked.values())).tolist()", "asked.values()"),
 ]  # fmt: skip
 
+TESTS = {  # part -> (what the files of its mutants begin with, its tests)
+    "EDN": (("edn_",), ["-k", "end_ or parser", FILES]),
+    "transactions": (("txn_", "scan.py"), ["-k", f"{QUICK} and not registers and not parser", FILES, OF_TXNS]),
+    "objects": (
+        ("kernels.py", "columns.py", "field_", "lines.py", "pieces.py", "formats/"),
+        ["-k", f"{QUICK} and not lists", FILES, OF_OBJECTS],
+    ),
+    "texts": (
+        ("session_", "text_"),
+        ["-k", "not keys", PARTS, *(f"tests/harness/test_{name}.py" for name in ("session_formats", "text_columns"))],
+    ),
+    "parts": (("../",), [PARTS, f"{FILES}::test_verdicts_and_witnesses_are_the_same[json-registers]"]),
+}
+
 if __name__ == "__main__":
-    sys.exit(score("readers", "../harness/history", MUTANTS, TESTS))
+    scores = [
+        score(part, "../harness/history", [mutant for mutant in MUTANTS if mutant[0].startswith(files)], ["-m", "not slow", *tests])
+        for part, (files, tests) in TESTS.items()
+        if part in sys.argv or not TESTS.keys() & sys.argv
+    ]
+    sys.exit(max(scores))

@@ -306,3 +306,28 @@ def test_nobody_saw_the_reads_that_an_invocation_names(ended):
     assert judge(read_txns(history), STRICT).valid is True
     assert difference(history) is None
     assert difference(by_file(history)) is None
+
+
+def overlapping(values):
+    return dense([Op(0, 0, p, type_, "txn", value) for type_ in ("invoke", "ok") for p, value in enumerate(values)])
+
+
+def test_of_many_half_reads_the_same_are_told():
+    """Later writers have earlier readers; and two transactions read halves of each other."""
+    writers = [[["append", key, 1], ["append", key, 2]] for key in range(10)]
+    assert difference(overlapping([*writers, *([["r", key, [1]]] for key in reversed(range(10)))])) is None
+    each_other = [[["append", 1, 1], ["r", 1, [1, 3]], ["append", 1, 2]], [["r", 1, [1]], ["append", 1, 3], ["append", 1, 4]]]
+    assert judge(read_txns(overlapping(each_other)), STRICT).counts["G1b"] == 2
+    assert difference(overlapping(each_other)) is None
+
+
+def test_an_update_may_be_lost_beside_the_cycle_of_others():
+    lost = [[["append", 1, 1]], [["r", 1, [1, 2]], ["append", 1, 2]], [["r", 1, [1, 2]], ["append", 1, 3], ["r", 1, [1, 2, 3]]]]
+    history = overlapping([*lost, [["append", 2, 1], ["r", 3, [1]]], [["append", 3, 1], ["r", 2, [1]]]])
+    assert {"lost-update", "G1c"} <= judge(read_txns(history), STRICT).counts.keys()
+    assert difference(history) is None
+
+
+def test_an_edge_is_proved_by_appends_that_were_read_before_one_that_was_not():
+    history = overlapping([[["append", 1, 1], ["append", 1, 3]], [["append", 1, 2], ["append", 1, 4]], [["r", 1, [1, 2, 3]]]])
+    assert "G0" in judge(read_txns(history), STRICT).counts and difference(history) is None

@@ -110,7 +110,7 @@ def test_a_violation_in_a_large_file_of_sessions_makes_objects_of_few_transactio
 def test_a_transaction_may_force_more_edges_than_there_are_transactions(tmp_path, monkeypatch):
     path = tmp_path / "history.txt"
     writes = [f"w({key},{txn},1,{txn})" for txn in (1, 2) for key in range(8)]
-    path.write_text("\n".join([*writes, "r(0,1,2,3)", "r(1,2,2,3)", *(f"r({key},2,2,3)" for key in range(2, 7)), "r(7,1,2,3)"]))
+    path.write_text("\n".join([*writes, "r(0,1,2,3)", *(f"r({key},2,2,3)" for key in range(1, 8)), "r(0,2,3,4)", "r(1,1,3,4)"]))
     monkeypatch.setattr(threads, "LEAST", 100)
     by_arrays, plain = both_ways(path, Question(consistency="read-committed"), monkeypatch)
     assert by_arrays.valid is False and by_arrays.counts == plain.counts

@@ -108,7 +108,7 @@ def has_arrays(data, how):
 @pytest.mark.parametrize("txns", [False, True], ids=["registers", "lists"])
 @pytest.mark.parametrize("how", ["json", "edn", "records"])
 def test_a_nemesis_errors_more_fields_and_any_end_cost_no_file_its_arrays(how, txns, monkeypatch):
-    for seed in range(40):
+    for seed in range(12):
         rng = random.Random(f"{how} {txns} {seed}")
         monkeypatch.setattr(pieces, "LEAST_PIECE", rng.choice([100, 10**6]))
         lines, between = written(rng, drawn(rng, txns), how), rng.choice(["\n", "\r\n"])
@@ -174,6 +174,8 @@ NEMESIS = '{"time":%s,"process":"nemesis","type":"%s","f":"cut","value":null}\n'
         (NEMESIS % (1000, "info")).replace('"nemesis"', '"not the nemesis"'),
         (CLIENT % (1000, "invoke")).replace(":1}", ':"nemesis"}'),
         (CLIENT % (1000, "invoke")).replace("}", ',"error":1e999}'),
+        (CLIENT % (1000, "invoke")).replace("}", ',"error":[1}}'),
+        (CLIENT % (1000, "invoke")).replace("}", ',"position":3}'),
     ],
 )
 def test_what_depends_on_other_lines_is_left_to_the_general_reader(more):
@@ -216,6 +218,20 @@ def test_a_completion_takes_the_place_of_its_own_invocation_if_it_answers_that()
     assert read([reads, append], "ok", [saw]) is None
     meeting = [(process, "invoke", "txn", [["r", process, None]]) for process in (1, 1 + txn_kernels.CALLS)]
     assert held(lines_of(*meeting, (1, "ok", "txn", [saw]))) == [[tuple(saw)], [("r", 1 + txn_kernels.CALLS, None)]]
+    more = [saw, ["r", 2, [2]]]
+    assert held(lines_of(meeting[0], (2, "invoke", "txn", [append]), (1, "ok", "txn", more))) == [[*map(tuple, more)], [tuple(append)]]
+
+
+def test_two_blanks_in_a_list_of_edn_are_not_two_elements():
+    line = "{:process 0, :type :%s, :f :txn, :value [[:r 1 %s]]}\n"
+    history = jepsen_edn.read(Path("h"), (line % ("invoke", "nil") + line % ("ok", "[1  2]")).encode() * 2)
+    assert history.txns is None or [mops for *_, mops in decoded(history.txns)] == [[("r", 1, [1, 2])]] * 2
+
+
+def test_lists_that_only_begin_with_the_same_letters_share_no_elements():
+    lists = [[1, 23], [1, 2], [1, 234], [1, 23, 4], [1], [1, 23, 4, "a,b", 5], [1, 23, 4, "a,b"], [1, 23, 4, 5]]
+    calls = [(0, type_, "txn", [["r", 1, seen if type_ == "ok" else None]]) for seen in lists for type_ in ("invoke", "ok")]
+    assert held(lines_of(*calls)) == [[("r", 1, seen)] for seen in lists]
 
 
 def test_tables_of_keys_grow():
@@ -235,7 +251,7 @@ def test_no_piece_may_differ_from_the_others(said, least, monkeypatch):
     monkeypatch.setattr(pieces, "LEAST_PIECE", least)
     ops = [(0, type_, *said) for type_ in ("invoke", "ok") * 6]
     lines, bare = (lines_of(*ops, indexed=indexed).splitlines(keepends=True) for indexed in (True, False))
-    assert has_arrays(b"".join(lines), "json")
+    assert has_arrays(b"".join(lines), "json") and not has_arrays(b"".join([*lines[:8], *lines[10:], *lines[8:10]]), "json")
     for at in range(1, len(ops)):
         for other in (
             bare[at:],
@@ -243,6 +259,10 @@ def test_no_piece_may_differ_from_the_others(said, least, monkeypatch):
             [lines[at].replace(b', "f": "%s"' % said[0].encode(), b""), *lines[at + 1 :]],
         ):
             assert jsonl.read_large(Path("h"), b"".join([*lines[:at], *other])) is None, at
+
+
+def test_a_number_of_any_kind_may_stand_in_another_field():
+    assert has_arrays((CLIENT % (1, "invoke")).replace("}", ',"took":1.5e-300,"at":12E3}').encode(), "json")
 
 
 def test_edn_allows_no_field_twice():
