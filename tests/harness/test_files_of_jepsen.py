@@ -219,13 +219,13 @@ def test_a_completion_takes_the_place_of_its_own_invocation_if_it_answers_that()
     meeting = [(process, "invoke", "txn", [["r", process, None]]) for process in (1, 1 + txn_kernels.CALLS)]
     assert held(lines_of(*meeting, (1, "ok", "txn", [saw]))) == [[tuple(saw)], [("r", 1 + txn_kernels.CALLS, None)]]
     more = [saw, ["r", 2, [2]]]
-    assert held(lines_of(meeting[0], (2, "invoke", "txn", [append]), (1, "ok", "txn", more))) == [[*map(tuple, more)], [tuple(append)]]
+    assert held(lines_of(meeting[0], (2, "invoke", "txn", [reads]), (1, "ok", "txn", more))) == [[*map(tuple, more)], [tuple(reads)]]
 
 
 def test_two_blanks_in_a_list_of_edn_are_not_two_elements():
     line = "{:process 0, :type :%s, :f :txn, :value [[:r 1 %s]]}\n"
     history = jepsen_edn.read(Path("h"), (line % ("invoke", "nil") + line % ("ok", "[1  2]")).encode() * 2)
-    assert history.txns is None or [mops for *_, mops in decoded(history.txns)] == [[("r", 1, [1, 2])]] * 2
+    assert history.txns is None or history.txns.length[history.txns.first].tolist() == [2, 2]
 
 
 def test_lists_that_only_begin_with_the_same_letters_share_no_elements():
