@@ -38,6 +38,7 @@ PEERS = {  # tool -> its arguments before the file
 }
 FOLDER = Path(os.environ.get("PEERS", TOP.parent / "peers"))
 MILLION = 1_000_000
+ONCE_S = 30  # a peer that takes longer runs once
 FEW = 0.00001  # of a million transactions; not every stale read is a violation
 # A process inherits the peak memory of the one that started it (getrusage): a small one starts each tool, and says what that one took.
 LAUNCHER = """
@@ -152,7 +153,8 @@ def measured(row: Row, rounds: int) -> dict[str, Any] | None:
         beside = own_mb(tools[""])
         for _ in range(rounds):
             for tool, command in tools.items():
-                taken[tool].append(run(command))
+                if not (tool and taken[tool] and taken[tool][0][1] > ONCE_S):
+                    taken[tool].append(run(command))
         size = sum(path.stat().st_size for path in ours)
     figures: dict[str, Any] = {"case": row.name, "mb": round(size / 1e6, 1), "rounds": rounds, "own_mb": beside}
     figures["passed"] = all(code == row.want for code, *_ in taken[""])
