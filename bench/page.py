@@ -23,38 +23,39 @@ from splitbrain.targets import FINDINGS
 DOCS = TOP / "docs"
 SPEED = """# Figures: the time of a check
 
-Splitbrain and other checkers side by side: the same histories, one tool after the other, whole processes, medians on two cores that other
-work shared. The number in a history's name counts its operations or transactions. CPU is the time of all cores together. Memory is the most
-that the tool's own process took; for Splitbrain it includes the file, which is read from the kernel's cache.
+Splitbrain and other checkers side by side: the same histories, one tool after the other, whole processes, medians of three runs on two idle
+cores of an AMD EPYC (a virtual machine). The number in a history's name counts its operations or transactions. CPU is the time of all cores
+together. Splitbrain's memory is the most that all its processes had together, beside the file, which it reads from the kernel's cache;
+another tool's is the most that its process had.
 
 `./dev bench peers` measures again (`bench/peers.py` says where it looks for the other tools), `./dev bench page` writes this page.
 Other measurements: [faults](faults.md#measured-from-outside), [consistency levels](pacelc.md#measured),
 [patterns](patterns.md#what-the-runs-showed).
 
-| history | machine | file | time | CPU | memory | other tool | its time | its CPU | its memory | times as fast |
-|---|---|---|---|---|---|---|---|---|---|---|
+| history | file | time | CPU | memory | other tool | its time | its CPU | its memory | times as fast |
+|---|---|---|---|---|---|---|---|---|---|
 """
 SPEED_NOTES = """
-- `machine`: times compare only between rows with the same letter. B takes about twice as long as A. Rows of ten million, and those of a
-  million with Elle, are single runs.
-- `one stale read in 1000`: of the transactions, one in a thousand reads older versions. These histories are invalid, and so are those of kv
-  with stale reads and some of etcd's logs.
-- `by json.dumps`: the same history as Python writes it, with blanks after `:` and `,`.
-- `read-committed`, `read-atomic`, `causal`: histories that know only the order within sessions, in Plume's text.
+- Another tool that took more than 30 s ran once.
+- Histories with stale reads or conflicts are invalid, and so are most of etcd's logs. `a few stale reads`: one transaction in 100,000.
+- `by json.dumps`: as Python writes it, with blanks after `:` and `,`. `by another tool`: also with sorted fields, one more field, a
+  nemesis, CRLF, and no last line end. `by Jepsen`: EDN records, with a nemesis and errors.
+- `kv`: a thousand registers. `read-committed`, `read-atomic`, `causal`: histories that know only the order within sessions.
 - Elle and Porcupine read our JSON lines through a small parser, and AWDIT reads Plume's text, as Splitbrain does. Queues, stacks, priority
   queues and sets are in fastlin's text for both.
 
 ## Where the time goes
 
-By Python's profiler and the CPU time of each compiled function, on machine B.
+By `python -X importtime`, Python's profiler and the CPU time of each compiled function.
 
 | history | what takes the time |
 |---|---|
-| small ones | Loading Python's modules, numpy and LLVM: three quarters of the time for 10,000 transactions. So AWDIT is faster at 80,000. |
-| read committed, a million | A third is that loading. Half is judging, on one core: finding each read's write, and sorting the graph. |
-| list-append, a million | Reading is 60 %, on both cores; judging is 30 %, on one. The arrays take a little more memory than the file. |
-| logs of etcd | Small histories are read (a quarter) and searched in plain Python, each in a process that has a budget. Of the \
-checker's time, 40 % shrinks each violation to a small witness. |
+| ten lines | Loading Python's modules; typer and the list of installed packages are half of that. |
+| from a megabyte on | numpy and LLVM must be loaded too: with linking the compiled code, that is three quarters of what \
+10,000 transactions take longer than ten lines. So AWDIT and Porcupine are faster on small files. |
+| read committed, a million | Two fifths are that loading. Most of the rest is finding each read's write and sorting the graph. |
+| list-append and kv, a million | Of the CPU time after loading, half (kv: three fifths) is parsing, on both cores. |
+| logs of etcd | Read and searched in plain Python, on both cores. A third of that shrinks each violation to a small witness. |
 """
 PROOFS = """# How the checkers are tested
 
@@ -72,9 +73,9 @@ every possible order, written from the definition. The table counts consecutive 
 MUTANTS = """
 ## Against mistakes in the code
 
-One small change at a time is made to a checker's code, and its tests must fail.
+One small change at a time is made to a checker or to the readers of large files, and its tests must fail.
 
-| checkers | changes | noticed | command |
+| code | changes | noticed | command |
 |---|---|---|---|
 """
 RECORDED = """
@@ -161,10 +162,9 @@ def rows(name: str) -> list[dict[str, Any]]:
 def speed() -> Iterator[str]:
     """A line for each history, as last measured."""
     newest = {row["case"]: row for row in rows("peers")}
-    machines = {date: chr(ord("A") + at) for at, date in enumerate(sorted({row["date"] for row in newest.values()}))}
     for name in [row.name for row in peer_rows() if row.name in newest]:
         row = newest[name]
-        own = f"{name} | {machines[row['date']]} | {row['mb']:.0f} MB | {row['s']:.2f} s | {row['cpu_s']:.2f} s | {row['mb_peak']} MB"
+        own = f"{name} | {row['mb']:.0f} MB | {row['s']:.2f} s | {row['cpu_s']:.2f} s | {row['own_mb']} MB"
         if "peer" not in row:
             yield f"{own} | | | | |"
             continue
