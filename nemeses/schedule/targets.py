@@ -5,7 +5,8 @@ Relies on      the view: nodes, roles, who believes to be primary, which nodes e
 
 A spec is a size, "primary", "primary-or-one", "role:NAME", a node, or the name of a line (the nodes that it affected last); several are
 joined by "and" or a comma; "others of" means all nodes except those; a size and "of" mean that many of those: "one of others of cut and
-lost". Nodes may also have their owner's names (harness.called), which `in_our_names` replaces first.
+lost". A size that is joined to others is drawn from the nodes that these leave. Nodes may also have their owner's names (harness.called),
+which `in_our_names` replaces first.
 """
 
 from __future__ import annotations
@@ -110,8 +111,8 @@ async def resolve(spec: Any, view: View) -> list[str]:
         return [node for node in view.nodes if node in spec] or _nobody(f"none of {spec} is a node")
     *prefixes, names = _parts(spec)
     chosen: set[str] = set()
-    for name in names:
-        chosen |= set(await _named(name, view))
+    for name in sorted(names, key=_is_drawn):  # "primary and one" is two nodes
+        chosen |= set(await _named(name, view, chosen))
     meant = [node for node in view.nodes if node in chosen]
     for (prefix,) in reversed(prefixes):
         if prefix == "others":
@@ -121,11 +122,16 @@ async def resolve(spec: Any, view: View) -> list[str]:
     return meant
 
 
-async def _named(name: str, view: View) -> list[str]:
+def _is_drawn(name: str) -> bool:
+    return name != "all" and (name in SIZES or name == "any")
+
+
+async def _named(name: str, view: View, taken: Collection[str]) -> list[str]:
     nodes = list(view.nodes)
     if name == "all":  # nodes without clients are only struck by name
         return [node for node in nodes if node not in view.apart] or nodes
-    if name in SIZES or name == "any":
+    if _is_drawn(name):
+        nodes = [node for node in nodes if node not in taken] or nodes
         return _sized(view, name, nodes) or _nobody(f"{name} of {len(nodes)} nodes is no node")
     if name in PRIMARIES:
         return await _primaries(name, view)

@@ -43,3 +43,12 @@ async def test_who_stands_apart_is_struck_by_name_alone(seed):
     assert set(await resolve("one of n4 and n5", apart)) < {"n4", "n5"}
     with pytest.raises(NoTarget):
         await resolve("minority", view(seed, apart=frozenset(NODES[1:])))
+
+
+@pytest.mark.parametrize("seed", range(20))
+async def test_a_size_beside_other_nodes_is_drawn_from_the_rest(seed):
+    async def first():
+        return ["n1"]
+
+    for spec, many in (("primary and one", 2), ("one and primary", 2), ("one and one", 2), ("n1, n2, one", 3), ("all and one", 6)):
+        assert len(await resolve(spec, view(seed, primaries=first))) == many, spec
