@@ -15,9 +15,10 @@ from typing import NamedTuple
 from splitbrain.harness.errors import EXIT_INTERRUPTED, SetupError, UsageError
 from splitbrain.harness.experiments.batch import ended_together
 from splitbrain.harness.experiments.figure_rows import add_row
-from splitbrain.harness.experiments.track import RISKY, SAFE, SIDES, Finding, Tried, findings_of, stored, try_side
+from splitbrain.harness.experiments.track import RISKY, SAFE, SIDES, Finding, Tried, findings_of, missed, stored, try_side
 from splitbrain.harness.experiments.track_table import conditions, page, told
 from splitbrain.harness.store.runs import written
+from splitbrain.harness.words import counted
 
 SHOWN = ("system", "setting, fault", "anomaly", "found", "first after", "control")
 
@@ -43,9 +44,9 @@ def track_command(names: Sequence[str], folder: Path, asked: Asked) -> int:
     findings, every = findings_of(folder, names), findings_of(folder)
     rows = stored(asked.figures, every)
     _write_page(asked.figures, every, rows)  # before any run, to notice a folder that cannot be written
-    interrupted = False
+    interrupted, unjudged = False, 0
     try:
-        _run(findings, rows, asked)
+        unjudged = _run(findings, rows, asked)
     except KeyboardInterrupt:
         interrupted = True
     _write_page(asked.figures, every, rows)
@@ -53,20 +54,23 @@ def track_command(names: Sequence[str], folder: Path, asked: Asked) -> int:
     if interrupted:
         print(f"interrupted; what was measured is in {asked.figures}, and the same command continues from there", file=sys.stderr)
         return EXIT_INTERRUPTED
-    return _exit_code(findings, rows)
+    if unjudged:
+        print(f"{counted(unjudged, 'run')} had no verdict; the same command makes what is missing", file=sys.stderr)
+    return _exit_code(findings, rows) or (2 if unjudged else 0)
 
 
 def _exit_code(findings: Sequence[Finding], rows: Sequence[Tried]) -> int:
     mine = [row for finding in findings for row in rows if row.finding == finding.name]
     found = {row.finding for row in mine if row.side == RISKY and row.right}
     silent = all(row.valid is not False for row in mine if row.side != RISKY)
-    if not silent or any(row.finding not in found for row in mine if row.side == RISKY and row.valid is True):
+    if not silent or any(row.finding not in found for row in mine if row.side == RISKY and row.valid in (True, False)):
         return 1
-    return 0 if len(found) == len(findings) and all(row.right for row in mine if row.side != RISKY) else 2
+    return 0 if len(found) == len(findings) and all(row.right and row.is_covered for row in mine if row.side != RISKY) else 2
 
 
-def _run(findings: Sequence[Finding], rows: list[Tried], asked: Asked) -> None:
-    """Run what is missing and store each figure. An interruption waits until the runs have healed."""
+def _run(findings: Sequence[Finding], rows: list[Tried], asked: Asked) -> int:
+    """Run what is missing and store each figure; gives how many runs had no verdict. An interruption waits until the runs have healed."""
+    unjudged: list[Tried] = []
 
     def clusters(finding: Finding) -> set[str]:
         return {asked.cluster} if asked.cluster else {row.cluster for row in rows if row.finding == finding.name}
@@ -84,12 +88,14 @@ def _run(findings: Sequence[Finding], rows: list[Tried], asked: Asked) -> None:
             if not rows:  # the others would fail, too
                 raise SetupError(f"{finding.name}, {side}: {seen}", way_out=way_out)
             print(f"{finding.name}, {side}, seed {seed}: no verdict: {seen}", file=sys.stderr, flush=True)
+            unjudged.append(row)
             return
         add_row(asked.figures, row)
         rows.append(row)
-        counted = ", ".join(f"{name} {count}" for name, count in row.counts.items()) or row.says
+        found = ", ".join(f"{name} {count}" for name, count in row.counts.items()) or row.says
+        found += f", but {fact}" if (fact := missed(finding, row)) else ""
         word = {True: "valid", False: "invalid"}.get(row.valid, "unknown")  # type: ignore[arg-type]
-        print(f"{finding.name}, {side}, seed {seed}: {'' if row.right else 'NOT '}as promised: {word} {counted}".rstrip(), flush=True)
+        print(f"{finding.name}, {side}, seed {seed}: {'' if row.right else 'NOT '}as promised: {word} {found}".rstrip(), flush=True)
 
     runs = {RISKY: asked.repeat, SAFE: max(asked.repeat, asked.controls)}
     todo = [(finding, side, seed) for seed in range(1, runs[SAFE] + 1) for finding in findings for side in SIDES if seed <= runs[side]]
@@ -100,6 +106,7 @@ def _run(findings: Sequence[Finding], rows: list[Tried], asked: Asked) -> None:
                 ended.result()
         finally:
             pool.shutdown(cancel_futures=True)
+    return len(unjudged)
 
 
 def _write_page(figures: Path, findings: Sequence[Finding], rows: Sequence[Tried]) -> None:

@@ -31,8 +31,10 @@ def add_row(path: Path, row: msgspec.Struct) -> None:
     """Add one run. SetupError if the file cannot be written."""
     with written(path.parent, "the run itself is there"):
         path.parent.mkdir(parents=True, exist_ok=True)
-        with path.open("ab") as file:
-            file.write(msgspec.json.encode(row) + b"\n")
+        with path.open("a+b") as file:
+            file.seek(max(0, file.tell() - 1))
+            truncated = file.read(1) not in (b"", b"\n")  # this row must not become a part of that line
+            file.write(b"\n" * truncated + msgspec.json.encode(row) + b"\n")
 
 
 def replace_rows(path: Path, rows: Sequence[msgspec.Struct]) -> None:

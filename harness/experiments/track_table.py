@@ -11,6 +11,7 @@ import statistics
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
+from splitbrain.harness.experiments.key_facts import NODES
 from splitbrain.harness.experiments.track import RISKY, SAFE, Finding, Tried
 from splitbrain.harness.words import counted
 
@@ -23,20 +24,30 @@ def told(finding: Finding, rows: Sequence[Tried]) -> dict[str, str]:
     risky, safe = ([row for row in rows if (row.finding, row.side) == (finding.name, side)] for side in (RISKY, SAFE))
     first = [row.first_s for row in risky if row.right and row.first_s is not None]
     versions = sorted({version for row in (*risky, *safe) for version in row.versions})
-    alarms = sum(row.valid is False for row in safe)
-    unknown = sum(row.valid not in (True, False) for row in safe)
     texts = (
         finding.about,
         f"{finding.system} {', '.join(versions)}".strip(),
         f"{_settings(finding)}; {_fault(finding)}",
-        ", ".join(finding.finds) + _lost(risky),
+        ", ".join(finding.finds) + (f" on {NODES[finding.facts.node]}" if finding.facts.node else "") + _lost(risky),
         f"{sum(row.right for row in risky)} of {len(risky)}" if risky else NOT_YET,
         f"{statistics.median(first):.1f} s" if first else "-",
-        f"{counted(len(safe), 'run')}, {counted(alarms, 'alarm')}{f', {unknown} unknown' if unknown else ''}" if safe else NOT_YET,
+        _control(safe) if safe else NOT_YET,
         finding.source or "-",
         f"`splitbrain run {shlex.join(finding.words(RISKY))}`",
     )
     return dict(zip(COLUMNS, texts, strict=True))
+
+
+def _control(safe: Sequence[Tried]) -> str:
+    alarms, unknown, uncovered = _doubts(safe)
+    more = [f"{count} {what}" for count, what in ((unknown, "unknown"), (uncovered, "without coverage")) if count]
+    return ", ".join([counted(len(safe), "run"), counted(alarms, "alarm"), *more])
+
+
+def _doubts(safe: Sequence[Tried]) -> tuple[int, int, int]:
+    """How many controls alarmed, had no clear verdict, did not test what they were to test."""
+    unknown = sum(row.valid not in (True, False) for row in safe)
+    return sum(row.valid is False for row in safe), unknown, sum(not row.is_covered for row in safe)
 
 
 def _lost(risky: Sequence[Tried]) -> str:
@@ -82,9 +93,9 @@ def conditions(findings: Sequence[Finding], rows: Sequence[Tried]) -> str:
     names = {finding.name for finding in findings}
     safe = [row for row in rows if row.side == SAFE and row.finding in names]
     risky = [row for row in rows if row.side == RISKY and row.finding in names]
-    if not rows:
+    if not safe and not risky:
         return "No run yet."
-    alarms = sum(row.valid is False for row in safe)
+    alarms, unknown, uncovered = _doubts(safe)
     clusters = " and ".join(sorted({row.cluster for row in (*safe, *risky)}))
     tried = [finding for finding in findings if any(row.finding == finding.name for row in rows)]
     systems = len({finding.system for finding in tried})
@@ -92,5 +103,6 @@ def conditions(findings: Sequence[Finding], rows: Sequence[Tried]) -> str:
     shown = sum(row.right for row in risky)
     return (
         f"{many} on {counted(systems, 'system')}. Of {counted(len(risky), 'run')} with the risky setting, "
-        f"{shown} showed the anomaly. Of {counted(len(safe), 'run')} with the safe one, {alarms} gave a false alarm. All on {clusters}."
+        f"{shown} showed the anomaly. Of {counted(len(safe), 'run')} with the safe one, {alarms} gave a false alarm"
+        f"{f' and {unknown} had the verdict unknown' if unknown else ''}; coverage passed in {len(safe) - uncovered}. All on {clusters}."
     )

@@ -1,14 +1,19 @@
 """The track record: rows as data, what counts as found, what is measured once, the table."""
 
+import json
+
+import msgspec
 import pytest
 
 from splitbrain.harness.cli import track_command
 from splitbrain.harness.errors import UsageError
 from splitbrain.harness.experiments.batch import Ended
 from splitbrain.harness.experiments.figure_rows import add_row
-from splitbrain.harness.experiments.track import SIDES, findings_of, stored, tried
+from splitbrain.harness.experiments.key_facts import place_of
+from splitbrain.harness.experiments.track import SIDES, findings_of, missed, stored, tried
 from splitbrain.harness.experiments.track_table import page, told
 from splitbrain.harness.registry import find
+from splitbrain.harness.store.results import Results
 from splitbrain.harness.workload import WorkloadContext
 from splitbrain.targets import FINDINGS
 from tests.harness.runs import splitbrain
@@ -31,6 +36,7 @@ def rows(tmp_path):
 
 def ended(valid, **counts):
     results = {"schema": 1, "path": "x/run", "valid": valid, "counts": counts, "versions": {"n1": "7.0", "n2": "7.0"}}
+    results["checkers"] = {"coverage": {"valid": True}}
     return Ended({True: 0, False: 1}.get(valid, 2), results, "")
 
 
@@ -117,3 +123,108 @@ def test_what_steadies_a_finding_is_given_to_both_runs_and_is_not_its_setting(ro
     before, finding.steady = finding.mark("safe"), "-o T=9"
     assert all("T=9" in finding.words(side) for side in SIDES) and finding.mark("safe") != before
     assert told(finding, [])["setting, fault"] == "r=1; partition"
+
+
+def losing(lost, of=100):
+    done = ended(False, nonlinearizable=1)
+    done.results["at_end"] = [{"of": "adds", "acknowledged": of, "on_no_node": lost}]
+    return done
+
+
+def test_an_anomaly_of_another_size_is_not_the_finding(rows, monkeypatch, capsys):
+    (rows / "quorum_store.toml").write_text(ROWS + "facts = { lost = [0.4, 0.9] }")
+    (finding,) = findings_of(rows)
+    assert [tried(finding, "risky", 1, "local", losing(lost), 1.0).right for lost in (3, 50, 95)] == [False, True, False]
+
+    def run(finding, side, seed, cluster, store):
+        return tried(finding, side, seed, "local", ended(True) if side == "safe" else losing(3), 1.0)
+
+    monkeypatch.setattr(track_command, "try_side", run)
+    assert track_command.track_command([], rows, track_command.Asked(1, "", 1, "", rows / "track.jsonl")) == 1
+    assert "but 3 of 100 were lost, not 40 to 90 %" in capsys.readouterr().out
+    finding.facts.lost = (0.01, 0.1)
+    assert [row.right for row in stored(rows / "track.jsonl", [finding])] == [True, True], "facts count as they are now"
+
+
+def test_a_run_whose_place_was_not_recorded_does_not_count_for_a_finding_that_names_one(rows):
+    (finding,) = findings_of(rows)
+    row = tried(finding, "risky", 1, "local", ended(False, nonlinearizable=1), 1.0)
+    for seed, where in enumerate((None, ["replica"], ["struck"])):
+        add_row(rows / "track.jsonl", msgspec.structs.replace(row, seed=seed, where=where))
+    assert len(stored(rows / "track.jsonl", [finding])) == 3
+    finding.facts.node = "struck"
+    runs = stored(rows / "track.jsonl", [finding])
+    assert [(row.seed, row.right) for row in runs] == [(1, False), (2, True)]
+    assert missed(finding, runs[0]) == "it did not show on a node that a fault struck"
+
+
+def test_the_place_of_a_wrong_answer_and_of_a_loss(tmp_path):
+    ops = [("invoke", "write", 1, "n1"), ("ok", "write", 1, "n1"), ("invoke", "read", None, "n2"), ("ok", "read", None, "n2")]
+    lines = [dict(zip(("type", "f", "value", "node"), op, strict=True), index=at, time=10 + at, process=0) for at, op in enumerate(ops)]
+    (tmp_path / "history.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
+    (tmp_path / "events.jsonl").write_text('{"time":5,"event":"primary-changed","primaries":["n1"]}\n')
+    (tmp_path / "schedule.toml").write_text('[[line]]\nat = "1s"\nfault = "kill"\ntarget = ["n3"]\n')
+
+    def place(ops, **end):
+        told = {"schema": 1, "path": "", "valid": False, "anomalies": [{"type": "x", "message": "", "ops": ops}]}
+        return place_of(tmp_path, msgspec.convert({**told, "at_end": [{"of": "adds", **end}]}, Results), ["x"])
+
+    assert place([1, 3]) == ("n2", ["replica"]) and place([0, 1]) == ("n1", [])
+    assert place([1], on_some_nodes=2, not_on={"n1": 1, "n3": 2}) == ("n3", ["some", "struck"])
+    shrank = [{"between_s": [1, 2], "nodes": {"n1": [9, 8], "n3": [9, 2]}}]
+    lost = [{"count": 7, "acknowledged_s": [0, 1], "between_s": [1, 2], "shrank": shrank}]
+    assert place([1], on_no_node=7, lost=lost) == ("n3", ["all", "struck"])
+
+
+def test_runs_under_a_schedule_that_changed_are_not_used(rows):
+    schedule = rows / "faults" / "cut.toml"
+    schedule.parent.mkdir()
+    schedule.write_text('[[line]]\nat = "1s"\nfault = "kill"\ntarget = "one"\n')
+    (rows / "quorum_store.toml").write_text(ROWS.replace("--nemesis partition", f"--schedule {schedule}"))
+    (finding,) = findings_of(rows)
+    add_row(rows / "track.jsonl", tried(finding, "safe", 1, "local", ended(True), 1.0))
+    schedule.write_text('says = "other words" # and a remark\n' + schedule.read_text())
+    assert len(stored(rows / "track.jsonl", [finding])) == 1
+    schedule.write_text(schedule.read_text().replace("one", "all"))
+    assert stored(rows / "track.jsonl", [finding]) == []
+
+
+def test_a_control_that_did_not_meet_its_fault_is_named(rows):
+    (finding,) = findings_of(rows)
+    idle = ended(True)
+    idle.results["coverage"] = {"faults": {"power": {"possible": False, "exercised": 0, "drawn": False}}}
+    runs = [tried(finding, "safe", 1, "local", ended(True), 1.0), tried(finding, "safe", 2, "local", idle, 1.0)]
+    assert told(finding, runs)["control"] == "2 runs, 0 alarms, 1 without coverage"
+    assert "coverage passed in 1." in list(page([finding], runs))[-1]
+
+
+def test_a_run_without_a_verdict_shows_in_the_exit_code(rows, monkeypatch):
+    def run(finding, side, seed, cluster, store):
+        done = Ended(2, {}, "it hung") if seed == 2 else ended(True) if side == "safe" else ended(False, nonlinearizable=1)
+        return tried(finding, side, seed, "local", done, 1.0)
+
+    monkeypatch.setattr(track_command, "try_side", run)
+    assert track_command.track_command([], rows, track_command.Asked(1, "", 1, "", rows / "track.jsonl", controls=2)) == 2
+
+
+def test_a_row_after_one_that_was_cut_short_is_kept(rows):
+    (finding,) = findings_of(rows)
+    (rows / "track.jsonl").write_text('{"finding": "quor')
+    add_row(rows / "track.jsonl", tried(finding, "safe", 1, "local", ended(True), 1.0))
+    assert len(stored(rows / "track.jsonl", [finding])) == 1
+
+
+@pytest.mark.parametrize(
+    "wrong",
+    [
+        ROWS + "facts = { lost = [0.9, 0.1] }",
+        ROWS + 'facts = { node = "n9" }',
+        ROWS + """steady = "-o 'x" """,
+        ROWS.replace('safe = "run quorum_store', 'safe = "quorum_store'),
+        'x = { about = "", risky = "", safe = "run a", finds = [] }',
+    ],
+)
+def test_a_finding_that_is_written_wrongly_is_refused(rows, wrong):
+    (rows / "quorum_store.toml").write_text(wrong)
+    with pytest.raises(UsageError, match=r"quorum_store\.toml"):
+        findings_of(rows)

@@ -1,0 +1,89 @@
+"""The key facts of a finding: how much is lost, and at which node it goes wrong.
+
+Why it exists  an anomaly with the right name may have another cause than the known one. Its size and its place tell them apart.
+Relies on      what a judged run stores: its results, its faults, its changes of the primary.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Annotated, Any, Literal, NamedTuple
+
+import msgspec
+
+from splitbrain.harness.history.read import read_history
+from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.results import Results
+from splitbrain.harness.store.toml_file import load_toml
+
+Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
+NODES = {
+    "struck": "a node that a fault struck",
+    "replica": "a node that was not the primary",
+    "all": "every node",
+    "some": "some nodes only",
+}
+
+
+class Facts(msgspec.Struct, forbid_unknown_fields=True):
+    """What a run must show besides the anomaly's name.
+
+    lost  the least and the greatest share of what was acknowledged that is on no node at the end
+    node  struck, replica: the node that gave the wrong answer, or forgot most; all, some: the nodes that lack what is lost
+    """
+
+    lost: tuple[Share, Share] | None = None
+    node: Literal["", "struck", "replica", "all", "some"] = ""
+
+    def __post_init__(self) -> None:
+        if self.lost is not None and self.lost[0] > self.lost[1]:
+            raise ValueError("lost is [least, most]")
+
+    def missed(self, lost: int, of: int, where: Sequence[str]) -> str:
+        """The fact that a run with these figures does not show; "" if it shows all."""
+        if self.lost is not None and not (of and self.lost[0] <= lost / of <= self.lost[1]):
+            return f"{lost:,} of {of:,} were lost, not {100 * self.lost[0]:g} to {100 * self.lost[1]:g} %"
+        return f"it did not show on {NODES[self.node]}" if self.node and self.node not in where else ""
+
+
+class Place(NamedTuple):
+    """The node at which a run went wrong ("": none stands out), and which keys of NODES are true of the anomaly."""
+
+    node: str
+    where: list[str]
+
+
+def place_of(folder: Path, results: Results, finds: Sequence[str]) -> Place:
+    """Where the first of these anomalies showed."""
+    anomaly = next((each for each in results.anomalies if each.type in finds), None)
+    if anomaly is None:
+        return Place("", [])
+    where, node, time = [], "", 0
+    if ends := [end for end in results.at_end if end.on_no_node or end.on_some_nodes]:
+        where.append("all" if ends[0].on_no_node else "some")
+        shrank = next((each for loss in ends[0].lost for each in loss.shrank), None)
+        if not ends[0].on_no_node and ends[0].not_on:
+            node = max(ends[0].not_on, key=ends[0].not_on.__getitem__)
+        elif shrank is not None:
+            node = max(shrank.nodes, key=lambda name: shrank.nodes[name][0] - shrank.nodes[name][1])
+    elif anomaly.ops:
+        last = max(anomaly.ops)  # the answer that no order explains
+        node, time = next(((op.node or "", op.time) for op in read_history(folder / "history.jsonl").ops if op.index == last), ("", 0))
+    if node and node in _struck(folder):
+        where.append("struck")
+    if node and time and (primaries := _primaries(read_events(folder / "events.jsonl"), time)) and [node] != primaries:
+        where.append("replica")
+    return Place(node, where)
+
+
+def _struck(folder: Path) -> set[str]:
+    path = folder / "schedule.toml"
+    targets = [line.get("target") or [] for line in load_toml(path).get("line", [])] if path.is_file() else []
+    return {node for target in targets for node in ([target] if isinstance(target, str) else target)}
+
+
+def _primaries(events: Sequence[Mapping[str, Any]], time: int) -> list[str]:
+    """The nodes that said last before this time that they are the primary."""
+    said = [event["primaries"] for event in events if event["event"] == "primary-changed" and event["time"] <= time]
+    return list(said[-1]) if said else []
