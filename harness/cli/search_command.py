@@ -6,23 +6,27 @@ Relies on      harness.search for the runs; a search is a folder in the store, w
 
 from __future__ import annotations
 
+import contextlib
+import fcntl
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from splitbrain.harness.cli.options import key_values, listed, seconds
 from splitbrain.harness.cli.run_command import check_numbers
-from splitbrain.harness.errors import EXIT_INTERRUPTED, SetupError, UsageError
+from splitbrain.harness.errors import EXIT_INTERRUPTED, UsageError
 from splitbrain.harness.experiments.batch import ended_together
-from splitbrain.harness.experiments.shrink_run import Shrinking, write_lines
-from splitbrain.harness.experiments.smaller import Small, tidy, told_line
+from splitbrain.harness.experiments.repeats import Rate
+from splitbrain.harness.experiments.smaller import told_line
 from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.search.book import Book, Tried
 from splitbrain.harness.search.searching import Search, Searching
+from splitbrain.harness.search.smallest import files_of, shrink_all, shrunk, waiting
 from splitbrain.harness.store.plan import Plan, locate_files, read_plan, write_plan
 from splitbrain.harness.store.runs import written
+from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.harness.words import counted
 
 SHRINKING = 0.25  # share of the time for the smallest schedule of each anomaly
@@ -38,32 +42,68 @@ class Asked(NamedTuple):
     name: str
     random: bool
     shrink: bool
+    stop: bool = False
 
 
 def search_command(given: Mapping[str, Any], asked: Asked) -> int:
     """Search, shrink what was found, print the table: 0 no anomaly, 1 some, 130 interrupted."""
     if asked.jobs < 1:
         raise UsageError(f"--jobs {asked.jobs} is not a number of runs", way_out="--jobs 1")
+    if "/" in asked.name:
+        raise UsageError(f"--name {asked.name} is a path, not a name", way_out="--store says where searches are kept")
     limit_s, plan = seconds(asked.for_, "--for"), _plan(given)
     folder = Path(plan.store) / f"search-{asked.name or Path(plan.target.partition('.py')[0]).name}"
     search = Search(plan, folder, asked.jobs, asked.random)
     _remember(plan, folder)
-    searching = Searching(search, _tell)
-    if searching.book.runs:
-        print(f"going on after {counted(len(searching.book.runs), 'run')}", flush=True)
-    begun, share = time.monotonic(), 1.0 - SHRINKING if asked.shrink and not asked.random else 1.0
     code = 0
-    try:
-        with ended_together():
-            searching.run(begun + limit_s * share)
-            if share < 1.0:
-                _shrink(searching.book, search, begun + limit_s)
-    except KeyboardInterrupt:
-        code = EXIT_INTERRUPTED
+    with _alone(folder):
+        searching = Searching(search, _tell, _say)
+        searching.take_over()
+        if searching.book.runs:
+            _say(f"going on after {counted(len(searching.book.runs), 'run')}")
+        try:
+            with ended_together():
+                _search(searching, asked, limit_s)
+        except KeyboardInterrupt:
+            code = EXIT_INTERRUPTED
     _table(searching.book, folder)
     if code:
         print("interrupted; the same command goes on from here", file=sys.stderr)
     return code or int(bool(searching.book.anomalies()))
+
+
+def _search(searching: Searching, asked: Asked, limit_s: float) -> None:
+    """Search; the last part of the time goes to shrinking, for as long as there is something to shrink."""
+    book, search, end = searching.book, searching.search, time.monotonic() + limit_s
+
+    def found() -> bool:
+        return asked.stop and bool(book.anomalies())
+
+    def to_shrink() -> bool:
+        due = found() or time.monotonic() >= end - limit_s * SHRINKING
+        return asked.shrink and not asked.random and due and bool(waiting(book, search.folder))
+
+    while time.monotonic() < end:
+        searching.run(end, lambda: found() or to_shrink())
+        if to_shrink():
+            shrink_all(book, search, end, _say)
+        if found():
+            return
+
+
+@contextlib.contextmanager
+def _alone(folder: Path) -> Iterator[None]:
+    """UsageError if another search works in this folder."""
+    with (folder / "plan.toml").open("rb") as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError as error:
+            raise UsageError(f"another search works in {folder}", way_out="give this one a name of its own: --name NAME") from error
+        yield
+
+
+def _say(line: str) -> None:
+    print(line, flush=True)
 
 
 def _plan(given: Mapping[str, Any]) -> Plan:
@@ -109,33 +149,12 @@ def _tell(run: Tried, new: list[str]) -> None:
     print(f"{run.at_s:7.0f} s  run {run.number} ({run.how}): {news}{verdict}", flush=True)
 
 
-def _shrink(book: Book, search: Search, until: float) -> None:
-    """For each anomaly the smallest schedule that still shows it, with an equal share of the time that is left."""
-    nodes = [f"n{number}" for number in range(1, search.plan.nodes + 1)]
-    waiting = [(kind, runs[0]) for kind, runs in book.anomalies().items() if not (search.folder / f"{kind}.toml").exists()]
-    for at, (kind, run) in enumerate(waiting):
-        limit = time.monotonic() + (until - time.monotonic()) / (len(waiting) - at)
-        print(f"{kind}: what is needed for it?", flush=True)
-        shrinking = Shrinking(kind, search.folder / "runs", search.jobs, limit, lambda line: print(f"  {line}", flush=True))
-        case = Small(search.plan, [tidy(line, nodes) for line in run.lines])
-        try:
-            before = shrinking.measure(case, 2)
-        except SetupError as error:
-            print(f"  {error.seen}", flush=True)
-            continue
-        if before.rate.shown:
-            shrinking.usual = before.rate.shown / before.rate.tried
-            write_lines(shrinking.smallest(case, search.plan.nodes), search.folder / f"{kind}.toml")
-        else:
-            print("  it did not show again", flush=True)
-
-
 def _table(book: Book, folder: Path) -> None:
     """What was seen, whether that still grows, and each anomaly with the schedule that shows it."""
     if not book.runs:
         print("no run has ended yet")
         return
-    last = max(run.at_s for run in book.runs)
+    last = max(0.1, *(run.at_s for run in book.runs))
     parts = [0] * QUARTERS
     for run in book.runs:
         parts[min(QUARTERS - 1, int(run.at_s / last * QUARTERS))] += run.new
@@ -149,12 +168,19 @@ def _table(book: Book, folder: Path) -> None:
         print(f"\n{kind} in {len(runs)} of {counted(len(book.runs), 'run')}, first after {first.at_s:.0f} s (run {first.number})")
         if first.run:
             print(f"  seen    splitbrain explain {folder}/runs/{first.run}")
-        schedule = folder / f"{kind}.toml"
-        if schedule.is_file():
-            from splitbrain.harness.store.toml_file import load_toml
-
-            lines = load_toml(schedule).get("line", [])
-            print(f"  needs   {'; '.join(map(told_line, lines)) or 'no fault'}")
-            print(f"  again   splitbrain run {folder}/plan.toml --schedule {schedule}")
+        _smallest(folder, kind)
     if not book.anomalies():
         print("no anomaly was found")
+
+
+def _smallest(folder: Path, kind: str) -> None:
+    """What shrinking has found out about an anomaly."""
+    (plan, schedule), row = files_of(folder, kind), shrunk(folder).get(kind)
+    if not schedule.is_file():
+        if row is not None:
+            print(f"  shows   in none of {counted(row.tried, 'run')} with the faults of run {row.run}: it needs luck")
+        return
+    print(f"  needs   {'; '.join(map(told_line, load_toml(schedule).get('line', []))) or 'no fault'}")
+    if row is not None:
+        print(f"  shows   in {Rate(row.shown, row.tried)}{'' if row.finished else '; more time may make it smaller'}")
+    print(f"  again   splitbrain run {plan if plan.is_file() else f'{folder}/plan.toml --schedule {schedule}'}")

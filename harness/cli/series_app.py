@@ -107,7 +107,8 @@ def search(
     seed: Annotated[int, typer.Option(help="Seed of everything random.")] = 1,
     name: Annotated[str, typer.Option(help="The search's name in the store; default: the target's.")] = "",
     random: Annotated[bool, typer.Option("--random", help="Draw every schedule anew, to compare with.")] = False,
-    shrink: Annotated[bool, typer.Option(help="Use a quarter of the time to find the smallest schedule of each anomaly.")] = True,
+    shrink: Annotated[bool, typer.Option(help="Use up to a quarter of the time to find the smallest schedule of each anomaly.")] = True,
+    stop_on_anomaly: Annotated[bool, typer.Option("--stop-on-anomaly", help="Search no further after the first anomaly.")] = False,
     store: Store = "store",
 ) -> int:
     """Look for schedules of faults that make a system behave in new ways: first drawn ones, then variants of those that showed most.
@@ -121,4 +122,4 @@ def search(
     from splitbrain.harness.experiments.machines import on_scheduler
 
     with on_scheduler(scheduler) as machines:
-        return search_command(given, Asked(for_, max(jobs, machines), name, random, shrink))
+        return search_command(given, Asked(for_, max(jobs, machines), name, random, shrink, stop_on_anomaly))

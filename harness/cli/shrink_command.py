@@ -14,10 +14,11 @@ from typing import Any, NamedTuple
 from splitbrain.harness.cli.options import seconds
 from splitbrain.harness.errors import EXIT_INTERRUPTED, UsageError
 from splitbrain.harness.experiments.batch import ended_together
-from splitbrain.harness.experiments.shrink_run import Shrinking, write_lines
-from splitbrain.harness.experiments.smaller import Small, tidy, told, told_line
+from splitbrain.harness.experiments.shrink_run import Shrinking, write_case
+from splitbrain.harness.experiments.smaller import Small, roles_in, tidy, told, told_line
 from splitbrain.harness.setup import make_target
-from splitbrain.harness.store.plan import locate_files, read_plan, write_plan
+from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.plan import locate_files, read_plan
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import run_folder, written
 from splitbrain.harness.store.toml_file import load_toml
@@ -40,18 +41,17 @@ def shrink_command(run: str, asked: Asked) -> int:
         raise UsageError(f"--jobs {asked.jobs} is not a number of runs", way_out="--jobs 1")
     limit_s = seconds(asked.for_, "--for")
     folder = run_folder(Path(asked.store), run)
-    case, anomaly = _case(folder), asked.anomaly or _anomaly(folder)
+    case, anomaly = _case(folder), _anomaly(folder, asked.anomaly)
     shrinking = Shrinking(anomaly, Path(asked.store), asked.jobs, time.monotonic() + limit_s, lambda line: print(f"  {line}", flush=True))
     print(f"{anomaly} in {folder.name}: {told(case)}", flush=True)
     small = case
     try:
         with ended_together():
-            before = shrinking.measure(case, FIRST)
+            before = shrinking.begin(case, FIRST)
             print(f"  as it was: {before}", flush=True)
             if not before.rate.shown:
                 print(f"\n{anomaly} did not show again. It may need luck: `splitbrain run {folder}/plan.toml` some more times.")
                 return 1
-            shrinking.usual = before.rate.shown / before.rate.tried
             small = shrinking.smallest(case, make_target(case.plan).min_nodes)
             after = shrinking.measure(small)
     except KeyboardInterrupt:
@@ -79,25 +79,25 @@ def _case(folder: Path) -> Small:
     if any(line["fault"] == "command" for line in lines):
         seen = f"{folder} ran an operator's commands, and shrinking would run them again and again"
         raise UsageError(seen, way_out=f"read {folder}/schedule.toml, and shorten it by hand")
-    nodes = [f"n{number}" for number in range(1, plan.nodes + 1)]
+    nodes = list(roles_in(read_events(folder / "events.jsonl")))
     return Small(plan, [tidy(line, nodes) for line in lines])
 
 
-def _anomaly(folder: Path) -> str:
-    """The worst violation of the run."""
+def _anomaly(folder: Path, named: str) -> str:
+    """The named violation of the run, else its worst."""
     import msgspec
 
     path = folder / "results.json"
     results = msgspec.json.decode(path.read_bytes(), type=Results) if path.is_file() else None
     if results is None or results.valid is not False:
         raise UsageError(f"{folder} is not an invalid run", way_out="`splitbrain list runs` shows each run's verdict")
-    return results.broken[0]
+    if named and named not in results.counts:
+        raise UsageError(f"{folder} does not show {named}", way_out=f"--anomaly {' or '.join(results.broken)}")
+    return named or results.broken[0]
 
 
 def _write(small: Small, folder: Path) -> Path:
     with written(folder.parent, "the result is shown above"):
         folder.mkdir(exist_ok=True)
-        write_lines(small, folder / "schedule.toml")
-        small.plan.schedule, small.plan.nemesis = str(folder / "schedule.toml"), []
-        write_plan(small.plan, folder / "plan.toml")
+        write_case(small, folder / "plan.toml", folder / "schedule.toml")
     return folder / "plan.toml"

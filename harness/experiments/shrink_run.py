@@ -20,6 +20,7 @@ from splitbrain.harness.errors import EXIT_INTERRUPTED, SetupError
 from splitbrain.harness.experiments.batch import first_violation_s, run_apart
 from splitbrain.harness.experiments.repeats import Rate, enough
 from splitbrain.harness.experiments.smaller import Small, Variant, earlier, fewer_nodes, less_load, shorter, without_faults
+from splitbrain.harness.store.plan import write_plan
 
 LOST = ("lost", "never-read", "unseen", "not-recovered")  # shows only in the final reads, so the run must not end before them
 AT_LEAST = 5  # runs that the final rate rests on
@@ -49,18 +50,25 @@ class Shrinking:
     def __init__(self, anomaly: str, store: Path, jobs: int, until: float, say: Callable[[str], None]) -> None:
         self.anomaly, self.store, self.jobs, self.until, self.say = anomaly, store, jobs, until, say
         self.runs, self.usual = 0, 1.0
+        self.kept = Rate(0, 0)  # of the smallest case so far
 
     @property
     def over(self) -> bool:
         """Whether the time is up."""
         return time.monotonic() >= self.until
 
+    def begin(self, case: Small, runs: int) -> Shown:
+        """How often the case shows it as it is: variants are compared with that."""
+        before = self.measure(case, runs)
+        self.usual, self.kept = before.rate.shown / before.rate.tried, before.rate
+        return before
+
     def smallest(self, case: Small, least_nodes: int) -> Small:
         """The case with everything left out that is not needed."""
         ways: list[Callable[[Small], Iterator[Variant]]] = [
             without_faults,
+            earlier,  # makes all later tries shorter
             lambda now: fewer_nodes(now, least_nodes),
-            earlier,
             shorter,
             lambda now: less_load(now, now.plan.nodes),
         ]
@@ -92,6 +100,8 @@ class Shrinking:
             shown += sum(one.shows for one in tries)
             answer = enough(shown, tried, self.usual)
         self.say(f"{'still shows' if answer else 'gone' if answer is False else 'out of time'} ({shown} of {tried}): {what}")
+        if answer:
+            self.kept = Rate(shown, tried)
         return answer is True
 
     def measure(self, case: Small, at_least: int = AT_LEAST) -> Shown:
@@ -120,6 +130,12 @@ class Shrinking:
             raise SetupError(f"the run cannot be repeated: {seen}", way_out=way_out)
         self.runs += len(ended)
         return tries
+
+
+def write_case(case: Small, plan: Path, schedule: Path) -> None:
+    """Write a case as a plan that `splitbrain run` repeats from any folder, and its schedule."""
+    write_lines(case, schedule)
+    write_plan(msgspec.structs.replace(case.plan, schedule=str(schedule.absolute()), nemesis=[]), plan)
 
 
 def write_lines(case: Small, path: Path) -> None:

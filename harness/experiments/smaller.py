@@ -6,7 +6,7 @@ Relies on      a recorded schedule: absolute times, named nodes. The order of th
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import msgspec
@@ -15,6 +15,7 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.words import counted
 
 SHORTEST_S, LEAST_RATE = 0.2, 20.0
+ALONE = ("kill", "restart", "stop", "pause", "power", "clock", "clients")  # faults that need no second node
 Line = Mapping[str, Any]
 
 
@@ -40,6 +41,12 @@ def seconds_of(text: Any) -> float:
     """A time as a recorded schedule has it: 1902ms, 1.9s, 2."""
     word = str(text)
     return float(word[:-2]) / 1000 if word.endswith("ms") else float(word.removesuffix("s"))
+
+
+def roles_in(events: Iterable[Mapping[str, Any]]) -> dict[str, str]:
+    """The nodes of a run with their roles: a target may have more than the plan counts."""
+    told = next((event for event in events if event["event"] == "nodes"), {})
+    return {node: (told.get("roles") or {}).get(node, "node") for node in told.get("nodes", ())}
 
 
 def tidy(line: Line, nodes: Sequence[str]) -> dict[str, Any]:
@@ -99,14 +106,15 @@ def less_load(case: Small, nodes: int) -> Iterator[Variant]:
 
 
 def fewer_nodes(case: Small, least: int) -> Iterator[Variant]:
-    """Without the last nodes, if no fault names them except as the other side of a cut."""
+    """Without the last nodes, if no fault names them except among all, or as the other side of a cut."""
     plan = case.plan
-    for count in (3, 5):
-        if plan.attach or not least <= count < plan.nodes:
+    for count in (1, 3, 5):
+        if plan.attach or not least <= count < plan.nodes or (count == 1 and any(line["fault"] not in ALONE for line in case.lines)):
             continue
         kept = {f"n{number}" for number in range(1, count + 1)}
-        if all(set(_named(line)) <= kept for line in case.lines):
-            yield Variant(f"{count} nodes instead of {plan.nodes}", case.but([_within(line, kept) for line in case.lines], nodes=count))
+        if all(set(_named(line)) <= kept or len(_named(line)) == plan.nodes for line in case.lines):
+            lines = [_within(line, kept) for line in case.lines]
+            yield Variant(f"{counted(count, 'node')} instead of {plan.nodes}", case.but(lines, nodes=count))
 
 
 def _named(line: Line) -> Sequence[str]:
@@ -115,6 +123,8 @@ def _named(line: Line) -> Sequence[str]:
 
 
 def _within(line: Line, kept: set[str]) -> Line:
+    if isinstance(line.get("target"), list):
+        line = {**line, "target": [node for node in line["target"] if node in kept]}
     if "pairs" not in line:
         return line
     there = kept | {"all clients"} | {f"clients of {node}" for node in kept}

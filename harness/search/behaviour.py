@@ -1,41 +1,56 @@
 """What a run's system did, as a set of features: two runs with equal features behaved alike.
 
 Why it exists  a search must notice that something new happened before an anomaly shows it, and without a change to the system.
-Relies on      what every run stores: the nodes' log lines, changes of the primary, outcomes of operations, differences of replicas. Texts
-               are taken without numbers, names and addresses, counts as powers of four, so that chance makes few features.
+Relies on      what every run stores: the nodes' log lines, changes of the primary, outcomes of operations, differences of replicas. Chance
+               must make few features, or a search would follow it: texts are taken without numbers, names and addresses, counts as powers
+               of four, and an order between nodes counts only where there is time between its events. The faults are no features.
 """
 
 from __future__ import annotations
 
+import contextlib
+import json
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import pairwise
+from itertools import islice, pairwise
 from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.history.history import History
 from splitbrain.harness.op import INVOKE, OK
+from splitbrain.harness.search.service import courses
 from splitbrain.harness.store.logs import Line, ServiceLines
 
 LONGEST = 80  # characters of a line's shape
-RARE = 4  # a line of this shape came at most so often in the run: its place among others tells something
-MOST_LINES, MOST_ORDERS = 20_000, 200
-_NAMES = re.compile(r"\bn\d+\b|\b(?:\d{1,3}\.){3}\d{1,3}\b|\b[0-9a-f]{6,}\b|'[^']*'|\"[^\"]*\"|\([^)]*\)|\[[^\]]*\]", re.IGNORECASE)
-_NUMBERS = re.compile(r"[-+]?\d[\d.,:]*(?:[a-zµ]{1,2}\b)?")
+MOST_LINES = 20_000  # of each node
+APART_NS = 300_000_000  # lines that are closer may have come in either order
+_CALENDAR = "Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec|Mon|Tue|Wed|Thu|Fri|Sat|Sun"
+_NAMES = re.compile(rf"\b(?:{_CALENDAR})\b|\b[a-f]{{6,}}\b|'[^' ]*'|\"[^\" ]*\"|\([^)]*\)|\[[^\]]*\]")
+_NUMBERS = re.compile(r"[^\s=,;:]*\d[^\s=,;]*")  # any word with a digit
+_REPEATED = re.compile(r"#(?:[\s,:;.-]*#)+")
 _SPACE = re.compile(r"\s+")
 
 
 def features(folder: Path, history: History, events: Sequence[Mapping[str, Any]]) -> frozenset[str]:
-    """All features of a stored run."""
-    end = int(events[-1]["time"]) if events else 0
-    lines = [line for line, _ in zip(ServiceLines(folder / "logs", events).between(0, end), range(MOST_LINES))]
-    return frozenset((*_of_logs(lines), *_of_primaries(events), *_of_operations(history), *_of_replicas(events), *_of_exits(events)))
+    """All features of a stored run, from the beginning of its load to the end of its final reads."""
+    phases = {event["phase"]: int(event["time"]) for event in events if event["event"] == "phase"}
+    begin, end = phases.get("healthy", 0), phases.get("down", int(events[-1]["time"]) if events else 0)
+    lines: dict[str, list[Line]] = {}
+    for line in ServiceLines(folder / "logs", events).between(begin, end):
+        if len(of_node := lines.setdefault(line.node, [])) < MOST_LINES:
+            of_node.append(line)
+    found = (_of_logs(lines), _of_primaries(events), _of_operations(history), _of_replicas(events), _of_exits(events))
+    return frozenset((*(feature for some in found for feature in some), *courses(history, begin, phases.get("settle", end))))
 
 
 def shape(text: str) -> str:
-    """A line without what differs from run to run: `Replica # asks for synchronization`."""
-    return _SPACE.sub(" ", _NUMBERS.sub("#", _NAMES.sub("#", text))).strip()[:LONGEST]
+    """A line without what differs from run to run: `Replica # asks for synchronization`. Of a line of JSON, its message."""
+    if text.startswith("{"):
+        with contextlib.suppress(ValueError):
+            fields = json.loads(text)
+            text = str(fields.get("msg") or fields.get("message") or " ".join(fields))
+    return _SPACE.sub(" ", _REPEATED.sub("#", _NUMBERS.sub("#", _NAMES.sub("#", text)))).strip()[:LONGEST]
 
 
 def about(count: int) -> str:
@@ -46,18 +61,19 @@ def about(count: int) -> str:
     return f"{power}+" if count else "0"
 
 
-def _of_logs(lines: Sequence[Line]) -> Iterator[str]:
-    """Which shapes there were, on how many nodes, about how often; and which rare one followed which on another node."""
-    shapes = [(line.node, shape(line.text)) for line in sorted(lines, key=lambda line: line.time)]
-    counts: Counter[str] = Counter(text for _, text in shapes)
+def _of_logs(lines: Mapping[str, Sequence[Line]]) -> Iterator[str]:
+    """Which shapes there were, and on one node or several; and which shape came first after a quiet time, after which on another node."""
+    shapes = sorted((line.time, node, shape(line.text)) for node, some in lines.items() for line in some)
     nodes: dict[str, set[str]] = {}
-    for node, text in shapes:
+    firsts = []
+    for time, node, text in shapes:
+        if text not in nodes:
+            firsts.append((time, node, text))
         nodes.setdefault(text, set()).add(node)
-    yield from (f"log {text}: {about(count)}" for text, count in counts.items())
-    yield from (f"log {text}: on {len(where)}" for text, where in nodes.items())
-    rare = [(node, text) for node, text in shapes if counts[text] <= RARE]
-    orders = [f"order {first} > {second}: {'same' if one == other else 'other'} node" for (one, first), (other, second) in pairwise(rare)]
-    yield from orders[:MOST_ORDERS]
+    yield from (f"log {text}: on {'one node' if len(where) == 1 else 'several'}" for text, where in nodes.items())
+    begun = [*islice(firsts, 1), *(after for before, after in pairwise(firsts) if after[0] - before[0] >= APART_NS)]
+    for (_, one, first), (_, other, second) in pairwise(begun):
+        yield f"order {first} > {second}: {'same' if one == other else 'other'} node"
 
 
 def _of_primaries(events: Iterable[Mapping[str, Any]]) -> Iterator[str]:
@@ -66,7 +82,7 @@ def _of_primaries(events: Iterable[Mapping[str, Any]]) -> Iterator[str]:
     steps = []
     for event in events:
         if event["event"] == "primary-changed":
-            steps.append("+".join(str(numbers.setdefault(node, len(numbers) + 1)) for node in event["primaries"]))
+            steps.append("+".join(map(str, sorted(numbers.setdefault(node, len(numbers) + 1) for node in event["primaries"]))))
             yield f"primaries {' > '.join(steps[-4:])}"
 
 

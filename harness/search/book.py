@@ -25,6 +25,7 @@ class Tried(msgspec.Struct):
     number    from 1 on; parent: the number of the run whose schedule was varied, 0: drawn anew
     features  what the system did (behaviour.py); new: how many of these no run before had shown
     at_s      seconds of searching until its end
+    nodes     node -> role; time_limit: its seconds of faults. Both are empty where they were not recorded
     """
 
     number: int
@@ -39,6 +40,12 @@ class Tried(msgspec.Struct):
     broken: list[str] = []
     first_s: float | None = None
     run: str = ""
+    nodes: dict[str, str] = {}
+    time_limit: float = 0.0
+
+    def roles(self, planned: int) -> dict[str, str]:
+        """Node -> role; `planned` nodes of one role if the run did not record them."""
+        return self.nodes or {f"n{number}": "node" for number in range(1, planned + 1)}
 
 
 class Book:
@@ -71,7 +78,7 @@ class Book:
         kept = [run for run in self.runs if run.new and run.lines]
         if not kept:
             return None
-        weights = [sum(1 / self.seen[feature] for feature in run.features) / (1 + self.varied[run.number]) for run in kept]
+        weights = [sum(self.seen[feature] ** -2 for feature in run.features) / (1 + self.varied[run.number]) for run in kept]
         return rng.choices(kept, weights)[0]
 
     @property

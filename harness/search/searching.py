@@ -20,12 +20,14 @@ import tomli_w
 
 from splitbrain.harness.errors import EXIT_INTERRUPTED, SetupError
 from splitbrain.harness.experiments.batch import Ended, first_violation_s, run_apart
+from splitbrain.harness.experiments.smaller import roles_in
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.search.behaviour import features
 from splitbrain.harness.search.book import Book, Tried
 from splitbrain.harness.search.variation import Made, varied
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.toml_file import load_toml
 
 FRESH = 0.2  # share of schedules that are drawn anew, so that the search does not stay where it began
@@ -43,35 +45,64 @@ class Search(NamedTuple):
 
 
 class Searching:
-    """A search that goes on from its folder. `told` gets each finished run with its new features."""
+    """A search that goes on from its folder. `told` gets each finished run with its new features, `say` what else happens."""
 
-    def __init__(self, search: Search, told: Callable[[Tried, list[str]], None]) -> None:
-        self.search, self.told = search, told
+    def __init__(self, search: Search, told: Callable[[Tried, list[str]], None], say: Callable[[str], None] = print) -> None:
+        self.search, self.told, self.say = search, told, say
         self.book = Book(search.folder / "runs.jsonl")
         self.lock = threading.Lock()
         self.begun = max((run.number for run in self.book.runs), default=0)
         self.before_s = max((run.at_s for run in self.book.runs), default=0.0)
         self.since = time.monotonic()
-        self.failed = 0
+        self.failed, self.broke = 0, False
 
     @property
     def spent_s(self) -> float:
         """Seconds of searching, those of earlier calls included."""
         return self.before_s + time.monotonic() - self.since
 
-    def run(self, until: float) -> None:
-        """Search until this time.monotonic(). SetupError if the first run cannot begin; KeyboardInterrupt after runs have healed."""
-        with ThreadPoolExecutor(self.search.jobs) as pool:
-            for ended in [pool.submit(self._work, until) for _ in range(self.search.jobs)]:
-                ended.result()
+    def take_over(self) -> None:
+        """Keep the runs that came to their end after their search had died."""
+        for schedule in self.search.folder.glob("schedule-*.toml"):
+            schedule.unlink()
+        seeds = {run.seed for run in self.book.runs}
+        for path in sorted(self.search.folder.glob("runs/*/results.json")):
+            try:
+                results = msgspec.json.decode(path.read_bytes(), type=Results)
+            except msgspec.DecodeError:  # it was killed while it wrote
+                continue
+            if not path.parent.is_symlink() and results.valid is not None and results.seed is not None and results.seed not in seeds:
+                seeds.add(results.seed)
+                self.begun = max(self.begun + 1, results.seed - self.search.plan.seed)
+                ended = Ended(results.exit_code, {**msgspec.to_builtins(results), "path": str(path.parent)}, "")
+                self._keep(self.begun, 0, "left by an earlier search", results.seed, ended, path.parent)
 
-    def _work(self, until: float) -> None:
-        while time.monotonic() < until:
-            with self.lock:
-                self.begun += 1
-                number = self.begun
-                parent, made = self._next(number)
-            self._one(number, parent, made)
+    def run(self, until: float, enough: Callable[[], bool] = lambda: False) -> None:
+        """Search until this time.monotonic(), or until it is enough.
+
+        SetupError if runs cannot begin; KeyboardInterrupt after runs have healed.
+        """
+        self.since = time.monotonic()
+        try:
+            with ThreadPoolExecutor(self.search.jobs) as pool:
+                for ended in [pool.submit(self._work, until, enough) for _ in range(self.search.jobs)]:
+                    ended.result()
+        finally:
+            self.before_s, self.since = self.spent_s, time.monotonic()
+
+    def _work(self, until: float, enough: Callable[[], bool]) -> None:
+        try:
+            while time.monotonic() < until and not self.broke:
+                with self.lock:
+                    if enough():
+                        return
+                    self.begun += 1
+                    number = self.begun
+                    parent, made = self._next(number)
+                self._one(number, parent, made)
+        except BaseException:
+            self.broke = True  # else the error would be told only when the other jobs' time is up
+            raise
 
     def _next(self, number: int) -> tuple[int, Made | None]:
         """The schedule of the next run; None: its faults are drawn by its own seed."""
@@ -79,9 +110,8 @@ class Searching:
         parent = self.book.choose(rng) if len(self.book.runs) >= FIRST and not self.search.random else None
         if parent is None or rng.random() < FRESH:
             return 0, None
-        nodes = [f"n{at}" for at in range(1, self.search.plan.nodes + 1)]
         others = [run.lines for run in self.book.runs if run.new]
-        return parent.number, varied(parent.lines, others, nodes, self.search.plan.time_limit, rng)
+        return parent.number, varied(parent.lines, others, parent.roles(self.search.plan.nodes), self.search.plan.time_limit, rng)
 
     def _one(self, number: int, parent: int, made: Made | None) -> None:
         folder = self.search.folder
@@ -100,9 +130,10 @@ class Searching:
             raise KeyboardInterrupt
         if ended.folder is None:
             self.failed += 1
+            seen, _, way_out = ended.says.partition("\nWay out: ")
             if not self.book.runs or self.failed >= MOST_FAILED:
-                seen, _, way_out = ended.says.partition("\nWay out: ")
                 raise SetupError(f"no run can begin: {seen}", way_out=way_out)
+            self.say(f"run {number} has no verdict: {seen}")
             return  # a schedule that cannot be run, or a run that was lost: the next one is another
         self.failed = 0
         self._keep(number, parent, made.how if made else "drawn", seed, ended, ended.folder)
@@ -117,7 +148,7 @@ class Searching:
             keep = any(kind not in self.book.anomalies() for kind in broken)
             row = Tried(
                 number, parent, how, lines, seed, sorted(found), len(new), round(self.spent_s, 1), ended.results["valid"], broken,
-                first_violation_s(ended), folder.name if keep else "",
+                first_violation_s(ended), folder.name if keep else "", roles_in(events), self.search.plan.time_limit,
             )  # fmt: skip
             self.book.add(row)
             self.told(row, new)

@@ -11,10 +11,13 @@ from random import Random
 from typing import Any, NamedTuple
 
 from splitbrain.harness.experiments.smaller import seconds_of
+from splitbrain.harness.words import counted
 
 MOST_FAULTS = 12
 SHORTEST_S = 0.1
+OF_A_NODE = ("kill", "pause", "restart", "stop", "power", "clock", "partition")  # faults that any node can have by itself
 Line = Mapping[str, Any]
+Roles = Mapping[str, str]
 
 
 class Made(NamedTuple):
@@ -24,22 +27,25 @@ class Made(NamedTuple):
     how: str
 
 
-def varied(parent: Sequence[Line], others: Sequence[Sequence[Line]], nodes: Sequence[str], limit_s: float, rng: Random) -> Made:
-    """One to three changes to a schedule; `others` lend their faults."""
+def varied(parent: Sequence[Line], others: Sequence[Sequence[Line]], nodes: Sequence[str] | Roles, limit_s: float, rng: Random) -> Made:
+    """One to four changes to a schedule; `others` lend their faults. With roles, a fault moves only among nodes of one role."""
+    roles = nodes if isinstance(nodes, Mapping) else dict.fromkeys(nodes, "node")
     lines, how = [dict(line) for line in parent], []
     ways: list[Callable[[list[dict[str, Any]]], str]] = [
         lambda now: _move(now, limit_s, rng),
         lambda now: _stretch(now, limit_s, rng),
-        lambda now: _aim(now, nodes, rng),
+        lambda now: _aim(now, roles, rng),
+        lambda now: _spread(now, list(roles), rng),
+        lambda now: _follow(now, others, roles, rng),
         lambda now: _meet(now, rng),
         lambda now: _borrow(now, others, rng),
         lambda now: _drop(now, rng),
         lambda now: _again(now, limit_s, rng),
     ]
-    for _ in range(rng.choice((1, 1, 2, 3))):
+    for _ in range(rng.choice((1, 2, 2, 3, 4))):
         how.append(rng.choice(ways)(lines))
     kept = sorted((line for line in lines if seconds_of(line["at"]) < limit_s), key=lambda line: seconds_of(line["at"]))
-    return Made(kept[:MOST_FAULTS], ", ".join(word for word in how if word) or "the same again")
+    return Made(kept[:MOST_FAULTS] or parent, ", ".join(word for word in how if word) or "the same again")
 
 
 def _text(seconds: float) -> str:
@@ -63,24 +69,57 @@ def _stretch(lines: list[dict[str, Any]], limit_s: float, rng: Random) -> str:
     return f"{line['fault']} of another length"
 
 
-def _aim(lines: list[dict[str, Any]], nodes: Sequence[str], rng: Random) -> str:
+def _aim(lines: list[dict[str, Any]], roles: Roles, rng: Random) -> str:
     """Another node, or whichever is the primary then."""
     some = [line for line in lines if line.get("target")]
     if not some:
         return ""
     line = rng.choice(some)
-    if rng.random() < 0.3 and line["fault"] in ("partition", "kill", "pause", "restart", "stop", "clock"):
+    if rng.random() < 0.3 and line["fault"] in OF_A_NODE and "exact" not in line:
         line["target"] = "primary-or-one"
         if line.get("shape") == "custom":
             del line["shape"], line["pairs"]
         return f"{line['fault']} of the primary"
-    shuffled = rng.sample(list(nodes), len(nodes))
-    other = dict(zip(nodes, shuffled, strict=True)) | {f"clients of {a}": f"clients of {b}" for a, b in zip(nodes, shuffled, strict=True)}
-    target = line["target"]
+    _shuffle(line, roles, rng)
+    return f"{line['fault']} of other nodes"
+
+
+def _shuffle(line: dict[str, Any], roles: Roles, rng: Random) -> None:
+    """Give each node's part in a fault to a node of its role."""
+    other: dict[str, str] = {}
+    for role in dict.fromkeys(roles.values()):
+        nodes = [node for node in roles if roles[node] == role]
+        other.update(zip(nodes, rng.sample(nodes, len(nodes)), strict=True))
+    other |= {f"clients of {a}": f"clients of {b}" for a, b in other.items()}
+    if "exact" in line:
+        line["exact"] = {other.get(node, node): acts for node, acts in line["exact"].items()}
+    target = line.get("target", "")
     line["target"] = other.get(target, target) if isinstance(target, str) else [other.get(node, node) for node in target]
     if "pairs" in line:
         line["pairs"] = [[other.get(name, name) for name in pair] for pair in line["pairs"]]
-    return f"{line['fault']} of other nodes"
+
+
+def _spread(lines: list[dict[str, Any]], nodes: Sequence[str], rng: Random) -> str:
+    """Another number of nodes."""
+    some = [line for line in lines if line["fault"] in OF_A_NODE and "pairs" not in line and "exact" not in line]
+    if not some:
+        return ""
+    line = rng.choice(some)
+    most = max(1, len(nodes) - 1) if line["fault"] == "partition" else len(nodes)
+    line["target"] = sorted(rng.sample(list(nodes), rng.randint(1, most)))
+    return f"{line['fault']} of {counted(len(line['target']), 'node')}"
+
+
+def _follow(lines: list[dict[str, Any]], others: Sequence[Sequence[Line]], roles: Roles, rng: Random) -> str:
+    """One more fault, of any nodes, just when another ends: a system has then not yet made up for the first."""
+    some = [line for other in (lines, *others) for line in other]
+    if not lines:
+        return ""
+    before, line = rng.choice(lines), dict(rng.choice(some))
+    line["at"] = _text(max(0.0, seconds_of(before["at"]) + seconds_of(before.get("for", 0)) + rng.gauss(0, 0.2)))
+    _shuffle(line, roles, rng)
+    lines.append(line)
+    return f"{line['fault']} after {before['fault']}"
 
 
 def _meet(lines: list[dict[str, Any]], rng: Random) -> str:

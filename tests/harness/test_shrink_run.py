@@ -61,6 +61,8 @@ def test_each_variant_is_smaller():
     assert [seconds_of(variant.case.lines[at]["for"]) for at, variant in enumerate(shorter(case))] == [1.2, 0.8]
     assert [variant.case.plan.time_limit for variant in earlier(case)] == [11.6, 30.0]
     assert [variant.case.plan.nodes for variant in fewer_nodes(case, 1)] == [3] and not list(fewer_nodes(case, 5))
+    (alone, _) = fewer_nodes(case.but([{**KILL, "target": ["n1", "n2", "n3", "n4", "n5"]}]), 1)
+    assert (alone.what, alone.case.lines[0]["target"]) == ("1 node instead of 5", ["n1"])
     assert [(v.case.plan.concurrency, v.case.plan.rate) for v in less_load(case, 5)] == [("5", 200.0), ("2n", 100.0)]
 
 

@@ -1,0 +1,92 @@
+"""The smallest case of each anomaly that a search has found.
+
+Why it exists  a search ends with something that a person can read and repeat, not with twelve faults that happened to meet.
+Relies on      harness.experiments.shrink_run. In the search's folder, ANOMALY.toml has the faults, ANOMALY-plan.toml the run, and
+               shrunk.jsonl how often it showed; what was not finished for lack of time goes on from there.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+import msgspec
+
+from splitbrain.harness.errors import SetupError
+from splitbrain.harness.experiments.figure_rows import add_row, read_rows
+from splitbrain.harness.experiments.shrink_run import Shrinking, write_case
+from splitbrain.harness.experiments.smaller import Small, tidy
+from splitbrain.harness.search.book import Book, Tried
+from splitbrain.harness.search.searching import Search
+from splitbrain.harness.setup import make_target
+from splitbrain.harness.store.plan import read_plan
+from splitbrain.harness.store.toml_file import load_toml
+
+FIRST = 3  # runs that show how often the anomaly usually comes
+
+
+class Shrunk(msgspec.Struct):
+    """How often the smallest case so far showed an anomaly. `run`: the search's run that it comes from."""
+
+    anomaly: str
+    run: int
+    shown: int
+    tried: int
+    finished: bool
+
+
+def shrunk(folder: Path) -> dict[str, Shrunk]:
+    """Anomaly -> how far its shrinking has come."""
+    return {row.anomaly: row for row in read_rows(folder / "shrunk.jsonl", Shrunk)}
+
+
+def files_of(folder: Path, anomaly: str) -> tuple[Path, Path]:
+    """The plan and the schedule of an anomaly's smallest case."""
+    return folder / f"{anomaly}-plan.toml", folder / f"{anomaly}.toml"
+
+
+def waiting(book: Book, folder: Path) -> dict[str, Tried]:
+    """Anomaly -> the run to shrink. If one did not show again, a later run that had it is tried."""
+    known, found = shrunk(folder), {}
+    for kind, runs in book.anomalies().items():
+        row = known.get(kind)
+        if row is None:
+            if not files_of(folder, kind)[1].exists():
+                found[kind] = runs[0]
+        elif (not row.finished) if row.shown else runs[-1].number != row.run:
+            found[kind] = runs[-1]
+    return found
+
+
+def shrink_all(book: Book, search: Search, until: float, say: Callable[[str], None]) -> None:
+    """Shrink what is waiting, each with an equal share of the time that is left."""
+    todo = waiting(book, search.folder)
+    for at, (kind, run) in enumerate(todo.items()):
+        if (left := until - time.monotonic()) <= 0:
+            return
+        say(f"{kind}: what is needed for it?")
+        limit = time.monotonic() + left / (len(todo) - at)
+        shrinking = Shrinking(kind, search.folder / "runs", search.jobs, limit, lambda line: say(f"  {line}"))
+        case = _case(search, kind, run)
+        try:
+            rate = shrinking.begin(case, FIRST).rate
+        except SetupError as error:
+            say(f"  {error.seen}")
+            add_row(search.folder / "shrunk.jsonl", Shrunk(kind, run.number, 0, 0, True))
+            continue
+        if rate.shown:
+            write_case(shrinking.smallest(case, make_target(case.plan).min_nodes), *files_of(search.folder, kind))
+            rate = shrinking.kept
+        else:
+            say("  it did not show again")
+        add_row(search.folder / "shrunk.jsonl", Shrunk(kind, run.number, *rate, not shrinking.over))
+
+
+def _case(search: Search, kind: str, run: Tried) -> Small:
+    """What is left of an earlier shrinking, else the run itself."""
+    plan, schedule = files_of(search.folder, kind)
+    if plan.is_file() and schedule.is_file():
+        return Small(read_plan(plan), load_toml(schedule).get("line", []))
+    lines = [tidy(line, list(run.roles(search.plan.nodes))) for line in run.lines]
+    return Small(search.plan, lines).but(seed=run.seed, time_limit=run.time_limit or search.plan.time_limit)
