@@ -11,7 +11,9 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import io
+import ipaddress
 import os
+import sys
 import tarfile
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
@@ -51,13 +53,15 @@ def on_scheduler(address: str) -> Iterator[int]:
         return
     try:
         from distributed import Client
-        from distributed.scheduler import KilledWorker
     except ImportError as error:
         raise UsageError("--scheduler needs Dask", way_out="pip install distributed") from error
+    if is_exposed(address):
+        print(f"{address} has no TLS: whoever reaches it can run code on its workers (docs/search.md)", file=sys.stderr)
     try:
         client = Client(address, timeout=CONNECT_S, set_as_default=False)  # TLS: as Dask's own configuration says
-    except (OSError, ValueError, TypeError) as error:
-        raise UsageError(f"no Dask scheduler answers at {address}: {error}", way_out="dask scheduler --host 127.0.0.1") from error
+    except (OSError, ValueError, TypeError, RuntimeError) as error:
+        way_out = "give Dask its certificates: docs/search.md" if address.startswith("tls:") else "dask scheduler --host 127.0.0.1"
+        raise UsageError(f"no Dask scheduler answers at {address}: {error}", way_out=way_out) from error
     with client:
         try:
             client.wait_for_workers(1, timeout=CONNECT_S)  # they may have been started just now
@@ -69,23 +73,56 @@ def on_scheduler(address: str) -> Iterator[int]:
         except Exception as error:  # what a worker raises, or why its answer cannot be read
             seen = f"a worker has no Splitbrain: {type(error).__name__}: {error}"
             raise UsageError(seen, way_out="pip install splitbrain on each, in the Python that runs `dask worker`") from error
-
-        def elsewhere(words: Sequence[str], limit_s: float) -> Ended:
-            files, told, store = _packed(words)
-            running = client.submit(run_here, told, files, limit_s, pure=False)
-            while not batch.is_over():
-                try:
-                    returned = Returned(*running.result(timeout=LOOK_S))
-                except TimeoutError:
-                    continue
-                except KilledWorker as error:
-                    return Ended(EXIT_UNKNOWN, {}, f"the workers that began this run died: {error}")
-                return _unpacked(returned, store)
-            running.cancel()
-            return Ended(EXIT_INTERRUPTED, {}, "interrupted; a run that a worker had begun ends there by itself")
-
-        with batch.elsewhere(elsewhere):
+        with batch.elsewhere(_Workers(client, address).run):
             yield sum(worker["nthreads"] for worker in workers.values())
+
+
+def is_exposed(address: str) -> bool:
+    """Whether a scheduler at this address is reached over a network without TLS."""
+    scheme, _, rest = address.rpartition("://")
+    host = rest.rpartition(":")[0].strip("[]") or rest
+    with contextlib.suppress(ValueError):
+        if ipaddress.ip_address(host).is_loopback:
+            return False
+    return scheme not in ("tls", "wss") and host != "localhost"
+
+
+class _Workers:
+    """Makes runs on a cluster, for any thread."""
+
+    def __init__(self, client: Any, address: str) -> None:
+        self.client, self.address, self.deserted = client, address, False
+
+    def run(self, words: Sequence[str], limit_s: float) -> Ended:
+        """One run. SetupError if the scheduler is gone, or a worker cannot make runs."""
+        from distributed.scheduler import KilledWorker
+
+        files, told, store = _packed(words)
+        try:
+            returned = self._wait(self.client.submit(run_here, told, files, limit_s, pure=False))
+        except KilledWorker as error:
+            return Ended(EXIT_UNKNOWN, {}, f"the workers that began this run died: {error}")
+        except Exception as error:  # what a worker raises, or Dask when it has lost its scheduler
+            first = str(error).partition("\n")[0]
+            seen = f"a run did not come back from the cluster at {self.address}: {type(error).__name__}: {first}"
+            raise SetupError(seen, way_out="look at its scheduler and workers; the same command then goes on from here") from error
+        if returned is None:
+            return Ended(EXIT_INTERRUPTED, {}, "interrupted; a run that a worker had begun ends there by itself")
+        return _unpacked(returned, store)
+
+    def _wait(self, running: Any) -> Returned | None:
+        """What a run gives; None if the series is ended before."""
+        while not batch.is_over():
+            try:
+                return Returned(*running.result(timeout=LOOK_S))
+            except TimeoutError:
+                before, self.deserted = self.deserted, not self.client.nthreads()
+                if self.deserted and not before:
+                    print(
+                        f"no worker is left: waiting for `dask worker --nthreads 1 {self.address}`, or Ctrl-C", file=sys.stderr, flush=True
+                    )
+        running.cancel()
+        return None
 
 
 def _is_there() -> str:

@@ -1,15 +1,17 @@
 """Runs on the workers of a Dask cluster: what travels there, what comes back, what is said if it cannot be."""
 
 import json
+import socket
 import subprocess
 import sys
+import threading
 from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.experiments import machines
-from splitbrain.harness.experiments.machines import _packed, on_scheduler, run_here
+from splitbrain.harness.errors import SetupError, UsageError
+from splitbrain.harness.experiments import batch, machines
+from splitbrain.harness.experiments.machines import _packed, is_exposed, on_scheduler, run_here
 from splitbrain.harness.store.plan import Plan, write_plan
 from splitbrain.harness.store.toml_file import load_toml
 from tests.harness.runs import gone, splitbrain
@@ -43,10 +45,30 @@ def test_what_a_run_needs_travels_with_it(tmp_path):
     assert words == ["quorum_store", "--schedule", "failover"] and store == Path("x")
 
 
-def test_a_scheduler_that_is_not_there_is_named(monkeypatch):
+@pytest.fixture
+def nobody():
+    """An address of our own at which nothing listens."""
+    with socket.socket() as held:
+        held.bind(("127.0.0.1", 0))
+        yield f"127.0.0.1:{held.getsockname()[1]}"
+
+
+def test_a_scheduler_that_is_not_there_is_named(monkeypatch, nobody):
     monkeypatch.setattr(machines, "CONNECT_S", 1)
-    with pytest.raises(UsageError, match="no Dask scheduler answers at"), on_scheduler("tcp://127.0.0.1:1"):
+    with pytest.raises(UsageError, match="no Dask scheduler answers at"), on_scheduler(f"tcp://{nobody}"):
         pass
+
+
+def test_tls_without_certificates_says_what_is_missing(monkeypatch, nobody):
+    monkeypatch.setattr(machines, "CONNECT_S", 1)
+    with pytest.raises(UsageError) as refused, on_scheduler(f"tls://{nobody}"):
+        pass
+    assert "certificates" in refused.value.way_out
+
+
+def test_only_loopback_goes_without_tls():
+    assert not any(map(is_exposed, ("tcp://127.0.0.1:8786", "localhost:8786", "tcp://[::1]:8786", "tls://db.example:8786")))
+    assert all(map(is_exposed, ("tcp://192.0.2.1:8786", "db.example:8786", "tcp://127.0.0.1.example:8786")))
 
 
 def test_a_run_on_a_worker_leaves_nothing_there(tmp_path):
@@ -78,3 +100,29 @@ def test_a_series_on_workers_gives_the_same_table(tmp_path):
     assert [row["right"] for row in rows] == [True, True]
     assert all((tmp_path / "store" / row["run"] / "history.jsonl").is_file() for row in rows)
     assert splitbrain("show", rows[0]["run"], "--store", tmp_path / "store").returncode in (0, 1)
+
+
+@pytest.mark.slow
+def test_the_end_of_all_workers_and_of_the_scheduler_is_told(tmp_path, capsys):
+    told = tmp_path / "scheduler.json"
+    processes = [begin("scheduler", "--host", "127.0.0.1", "--port", 0, "--no-dashboard", "--scheduler-file", told)]
+    try:
+        assert gone(lambda: not (told.exists() and told.read_text().endswith("}")), 60), "no scheduler"
+        address = json.loads(told.read_text())["address"]
+        processes.append(begin("worker", address, "--host", "127.0.0.1", "--nthreads", 1, "--no-nanny", "--no-dashboard"))
+        said = []
+
+        def end_the_scheduler():
+            gone(lambda: not (said.append(capsys.readouterr().err) or "no worker is left" in "".join(said)), 60)
+            processes[0].kill()
+
+        with on_scheduler(address):
+            processes[1].kill()
+            threading.Thread(target=end_the_scheduler).start()
+            with pytest.raises(SetupError, match="a run did not come back from the cluster"):
+                batch.run_line(["nosuch"], 30)
+        assert "".join(said).count("no worker is left") == 1
+    finally:
+        for process in processes:
+            process.kill()
+            process.wait()
