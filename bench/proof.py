@@ -12,7 +12,7 @@ import shlex
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Any
 
@@ -45,6 +45,22 @@ def splitbrain(*arguments: str, timeout_s: float = 600, env: dict[str, str] | No
         env={**os.environ, **(env or {})},
     )
     return ended.returncode, ended.stdout, time.monotonic() - start
+
+
+def number(option: str, default: int) -> int:
+    """The value of `--option=N` on the command line."""
+    text = next((word.partition("=")[2] for word in sys.argv if word.startswith(f"--{option}=")), str(default))
+    if not text.isdecimal() or int(text) < 1:
+        sys.exit(f"--{option}={text} is no number above 0; leave it out for {default}")
+    return int(text)
+
+
+def named(cases: Collection[str]) -> list[str]:
+    """The cases that the command line names, else all."""
+    asked = [word for word in sys.argv[1:] if not word.startswith("-")]
+    if unknown := [word for word in asked if word not in cases]:
+        sys.exit(f"there is no case {unknown[0]!r}; there are: {', '.join(cases)}")
+    return asked or list(cases)
 
 
 class Proof:

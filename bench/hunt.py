@@ -1,0 +1,104 @@
+"""Machine time for what is not in the track record: published findings that have not come here yet, and searches under safe settings.
+
+./dev bench hunt [NAME]... [--runs=3] [--for=600] [--jobs=1]: runs of each published finding; seconds of each search; runs at once.
+A case passes if it was judged, whatever the verdict. Runs stay in store/; docs/track-record.md has the sums.
+"""
+
+from __future__ import annotations
+
+import json
+import shlex
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from proof import TOP, Proof, named, number, splitbrain
+
+from splitbrain.harness.search.book import Book
+
+NATS, ETCD = "https://github.com/nats-io/nats-server/issues/", "https://github.com/etcd-io/etcd/issues/"
+SET = "--cluster docker --workload set --healthy 2"
+PUBLISHED = {  # name -> what was published, where, and a run that may show it
+    "nats-7567": (
+        "NATS: a power cut of one server, which then forms a majority with one that was away, loses writes",
+        f"{NATS}7567",
+        f"nats {SET} -o version=2.12.1 --schedule amnesia-majority --time-limit 25",
+    ),
+    "nats-7549": (
+        "NATS: flipped bits in the message files of a minority lose writes, even if each is synced",
+        f"{NATS}7549",
+        f"nats {SET} -o version=2.12.1 -o sync=always --schedule bench/schedules/damaged-blocks.toml --time-limit 25",
+    ),
+    "nats-majority-power": (
+        "NATS 2.9.10: power cuts of two servers of three lose writes",
+        f"{NATS}7564",
+        f"nats {SET} -o version=2.9.10 --schedule bench/schedules/majority-blackout.toml --time-limit 25",
+    ),
+    "etcd-14370": (
+        "etcd up to 3.5.4: a single member that is killed loses an acknowledged write",
+        f"{ETCD}14370",
+        f"etcd {SET} -o version=3.5.1 --nodes 1 --schedule kill-all-fast --rate 1100 --concurrency 24 --op-timeout 1 --time-limit 30",
+    ),
+    "etcd-20418": (
+        "etcd: linearizable reads are stale after the leader was paused",
+        f"{ETCD}20418",
+        "etcd --cluster docker --workload register --healthy 2 --schedule zombie-leader --concurrency 8n --op-timeout 8 --time-limit 40",
+    ),
+    "etcd-14140": (
+        "etcd 3.5: a stale read after power cuts, on five members",
+        f"{ETCD}14140",
+        "etcd --cluster docker --workload register --healthy 2 -o version=3.5.1 --nodes 5 --nemesis power --interval 5 --time-limit 30",
+    ),
+    "galera-kill-partition": (
+        "Galera loses writes under kills and partitions, even if each commit is synced",
+        "https://jepsen.io/blog/2026-03-16-mariadb-galera-cluster-12.1.2",
+        f"mariadb {SET} -o topology=galera --nemesis kill,partition --time-limit 30",
+    ),
+}
+SEARCHES = {
+    "etcd": "etcd --workload register --rate 100",
+    "nats": "nats --workload set -o sync=always --rate 100",
+    "pysyncobj": "examples/raft_library/target.py --nemesis partition,kill,pause --rate 100 --time-limit 10 -o entries=100",
+}
+
+
+def published(name: str, seed: int) -> dict[str, Any]:
+    """One run."""
+    _, said, _ = splitbrain("run", *shlex.split(PUBLISHED[name][2]), "--seed", str(seed), "--quiet", "--json", timeout_s=1200)
+    results = json.loads(next((line for line in said.splitlines() if line.startswith("{")), "{}"))
+    if not results:
+        return {"passed": False, "said": said.splitlines()[-3:]}
+    figures = {"passed": True, "published": name, "line": PUBLISHED[name][2], "seed": seed, "run": Path(results["path"]).name}
+    return {**figures, **{key: results[key] for key in ("valid", "broken", "reason")}}
+
+
+def search(name: str, limit_s: int, jobs: int) -> dict[str, Any]:
+    """Go on with a search; the figures are those of all its runs."""
+    words = [*shlex.split(SEARCHES[name]), "--for", f"{limit_s}s", "--jobs", str(jobs), "--name", name, "--no-shrink"]
+    code, said, _ = splitbrain("search", *words, timeout_s=limit_s + 1200)
+    print(said, flush=True)
+    book = Book(TOP / "store" / f"search-{name}" / "runs.jsonl")
+    if code not in (0, 1) or not book.runs:
+        return {"passed": False, "said": said.splitlines()[-3:]}
+    figures = {"passed": True, "search": name, "line": SEARCHES[name], "runs": len(book.runs), "searched_s": book.runs[-1].at_s}
+    figures |= {"unknown": sum(run.valid not in (True, False) for run in book.runs), "behaviours": len(book.seen)}
+    return {**figures, "unseen": round(book.unseen, 3), "anomalies": {kind: len(runs) for kind, runs in book.anomalies().items()}}
+
+
+def main() -> int:
+    """All, or those named."""
+    proof, names, jobs, limit_s = Proof("hunt"), named([*PUBLISHED, *SEARCHES]), number("jobs", 1), number("for", 600)
+    seeds = range(1, number("runs", 3) + 1)
+    cases = {f"{name}, seed {seed}": partial(published, name, seed) for seed in seeds for name in names if name in PUBLISHED}
+    with ThreadPoolExecutor(jobs) as pool:
+        list(pool.map(proof.case, cases, cases.values()))
+    for name in names:
+        if name in SEARCHES:
+            proof.case(f"search {name}, {limit_s} s", partial(search, name, limit_s, jobs))
+    return proof.finish()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,59 @@
+"""`--stop-on-anomaly` ends a run of two minutes at its first proof, for each kind of anomaly that a running load can prove.
+
+./dev prove first_proof [KIND]...
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+import tempfile
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from proof import Proof, named, splitbrain
+
+from splitbrain.harness.store.events import read_events
+
+LIMIT_S = 120
+KINDS = {
+    "lost-elements": "redis --nodes 1 --workload set -w reads=0.05 -o topology=single -o persistence=none --nemesis kill --interval 3",
+    "stale-register": "quorum_store --workload register -o mode=lww -o r=1 -o w=1 --nemesis partition --interval 3",
+    "duplicate-ids": "redis --nodes 1 --workload unique-ids -o topology=single -o persistence=none --nemesis kill --interval 3",
+    "two-lock-holders": "quorum_store --workload lock -o mode=paxos -o lease=0.5 --schedule bounded-skew",
+    "cycle-of-transactions": "postgres --nodes 1 --consistency serializable",
+}
+
+
+def stopped(line: str) -> dict[str, Any]:
+    """Whether the run was proved wrong while its load went on, and then healed, read and judged."""
+    with tempfile.TemporaryDirectory(prefix="splitbrain-") as store:
+        limits = f"--healthy 1 --time-limit {LIMIT_S} --seed 1 --stop-on-anomaly --quiet --json"
+        code, said, _ = splitbrain("run", *line.split(), *limits.split(), "--store", store)
+        results = json.loads(next((text for text in said.splitlines() if text.startswith("{")), "{}"))
+        if not results:
+            return {"passed": False, "exit": code, "said": said.splitlines()[-3:]}
+        events = read_events(Path(results["path"]) / "events.jsonl")
+    phases = {event["phase"]: event["time"] / 1e9 for event in events if event["event"] == "phase"}
+    proved = next((event for event in events if event["event"] == "proved"), {})
+    load_s = round(phases["heal"] - phases["healthy"], 1)
+    return {
+        "passed": code == 1 and bool(proved) and load_s < LIMIT_S / 2 and "final" in phases,
+        "proved": proved.get("type"),
+        "wrong_after_s": round(proved["at_s"] - phases["healthy"], 1) if proved else None,
+        "load_s": load_s,
+        "verdict": results["broken"],
+    }
+
+
+def main() -> int:
+    """All kinds, or those named."""
+    proof = Proof("first_proof")
+    for name in named(KINDS):
+        proof.case(name, partial(stopped, KINDS[name]))
+    return proof.finish()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

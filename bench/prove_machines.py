@@ -1,0 +1,125 @@
+"""Series on a Dask cluster of two workers on loopback, each with a folder of its own; one is killed during a run. Nothing may be missing.
+
+./dev prove machines [track|matrix|search|track-with-tls]...
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import psutil
+from proof import Proof, named, splitbrain
+
+LAX = "quorum_store --workload register -o mode=lww -o r=1 -o w=1 --nemesis partition"
+FINDING = f"""
+[stale]
+about = "reads of one replica are stale"
+risky = "run {LAX} --healthy 1 --time-limit 3"
+safe = "run quorum_store --workload register -o mode=abd --nemesis partition --healthy 1 --time-limit 3"
+finds = ["nonlinearizable"]
+"""
+SERIES = {  # name -> its command, its file of figures, how many runs that must have (a search: at least, and without a gap)
+    "track": ("track --findings . --repeat 2", "track.jsonl", 4),
+    "matrix": ("matrix quorum_store --pattern durability", "matrix*.jsonl", 4),
+    "search": (f"search {LAX} --time-limit 3 --for 30s --no-shrink", "search-*/runs.jsonl", 3),
+    "track-with-tls": ("track --findings . --repeat 1", "track.jsonl", 2),
+}
+WAIT_S = 120
+
+
+def wait_for(done: Callable[[], Any], what: str) -> None:
+    """TimeoutError if it does not happen."""
+    until = time.monotonic() + WAIT_S
+    while not done():
+        if time.monotonic() > until:
+            raise TimeoutError(f"{what} within {WAIT_S} s")
+        time.sleep(0.1)
+
+
+def certificates(place: Path) -> dict[str, str]:
+    """Dask's settings for TLS with one certificate that all sides have and demand."""
+    key, certificate = str(place / "key.pem"), str(place / "certificate.pem")
+    making = "openssl req -x509 -newkey rsa:2048 -nodes -days 1 -subj /CN=splitbrain"
+    subprocess.run([*making.split(), "-keyout", key, "-out", certificate], check=True, capture_output=True)
+    settings = {"TLS__CA_FILE": certificate, "REQUIRE_ENCRYPTION": "True"}
+    for side in ("SCHEDULER", "WORKER", "CLIENT"):
+        settings |= {f"TLS__{side}__CERT": certificate, f"TLS__{side}__KEY": key}
+    return {f"DASK_DISTRIBUTED__COMM__{name}": value for name, value in settings.items()}
+
+
+@contextlib.contextmanager
+def cluster(place: Path, tls: dict[str, str]) -> Iterator[tuple[str, list[psutil.Popen]]]:
+    """The scheduler's address; the scheduler and two workers."""
+    processes: list[psutil.Popen] = []
+
+    def begin(name: str, *words: str) -> None:
+        (place / name).mkdir()
+        env = {**os.environ, **tls, "TMPDIR": str(place / name)}
+        with (place / f"{name}.log").open("w") as log:
+            processes.append(psutil.Popen([sys.executable, "-m", "dask", *words], cwd=place / name, env=env, stdout=log, stderr=log))
+
+    told = place / "scheduler.json"
+    try:
+        where = ["--host", "127.0.0.1", "--port", "0", "--protocol", "tls" if tls else "tcp", "--dashboard-address", ":0"]
+        begin("scheduler", "scheduler", *where, "--scheduler-file", str(told))
+        wait_for(lambda: told.exists() and told.read_text().endswith("}"), "no scheduler")
+        address = json.loads(told.read_text())["address"]
+        for name in ("a", "b"):
+            begin(name, "worker", address, "--nthreads", "1", "--no-nanny")
+        wait_for(lambda: all("Registered to" in (place / f"{name}.log").read_text() for name in "ab"), "no workers")
+        yield address, processes
+    finally:
+        for process in processes:
+            with contextlib.suppress(psutil.NoSuchProcess):
+                process.kill()
+            process.wait()
+
+
+def series(name: str) -> dict[str, Any]:
+    """Run one series, and kill a worker as soon as its first run has a history."""
+    line, figures, runs = SERIES[name]
+    with tempfile.TemporaryDirectory(prefix="sb-") as scratch:
+        place, store = Path(scratch), Path(scratch) / "store"
+        (place / "quorum_store.toml").write_text(FINDING)
+        tls = certificates(place) if name.endswith("tls") else {}
+        with cluster(place, tls) as (address, processes), ThreadPoolExecutor(1) as aside:
+            words = [scratch if word == "." else word for word in line.split()]
+            running = aside.submit(splitbrain, *words, "--scheduler", address, "--store", str(store), env=tls)
+            wait_for(lambda: running.done() or any((place / "a").glob("*/store/*/history.jsonl")), "no run on the first worker")
+            listening = {each.laddr.ip for process in processes for each in process.net_connections() if each.status == "LISTEN"}
+            orphans = processes[1].children()
+            processes[1].kill()
+            code, said, _ = running.result()
+            left = psutil.wait_procs(orphans, WAIT_S)[1]
+        print(said, flush=True)
+        rows = [json.loads(text) for path in store.glob(figures) for text in path.read_text().splitlines()]
+        back = sum(any(store.glob(f"**/{row['run']}/history.jsonl")) for row in rows if row.get("run"))
+        numbers = sorted(row["number"] for row in rows if "number" in row)
+        whole = len(rows) >= runs and numbers == list(range(1, len(rows) + 1)) if name == "search" else len(rows) == runs
+    came_back = 0 < back == sum(bool(row.get("run")) for row in rows)
+    passed = code == (name == "search") and whole and came_back and bool(orphans) and not left and listening == {"127.0.0.1"}
+    told = {"exit": code, "runs": len(rows), "folders_back": back, "runs_of_the_killed": len(orphans), "left": len(left)}
+    return {"passed": passed, **told, "protocol": address.partition(":")[0], "listening": sorted(listening)}
+
+
+def main() -> int:
+    """All series, or those named."""
+    proof = Proof("machines")
+    for name in named(SERIES):
+        proof.case(name, partial(series, name))
+    return proof.finish()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

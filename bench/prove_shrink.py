@@ -1,0 +1,82 @@
+"""Invalid runs under many faults, shrunk by `splitbrain shrink`; each result is then replayed with the command that it prints.
+
+./dev prove shrink [CASE]... [--for=600] [--jobs=2]: seconds for each case, and runs at once.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from proof import Proof, named, number, splitbrain
+
+from splitbrain.harness.store.toml_file import load_toml
+
+ALL = "--interval 4 --healthy 1 --time-limit 10 --rate 100 --nemesis"
+CASES = {  # name -> the anomaly, and a run that has it
+    "stale-reads": ("nonlinearizable", f"quorum_store --workload register -o mode=lww -o r=1 -o w=1 {ALL} partition,pause,kill"),
+    "dropped-tombstones": (
+        "resurrected",
+        "quorum_store --nodes 1 --concurrency 6 --workload set -w removes=0.3 -o mode=lww -o removable=true -o compaction=0.2 "
+        f"-o compaction_flaw=tombstones {ALL} kill,pause,slow_cpu",
+    ),
+    "no-hints": (
+        "lost-write",
+        f"quorum_store --workload set -o mode=lww -o read_level=LOCAL -o w=1 --final-wait 1 {ALL} partition,clock,delay",
+    ),
+    "redis-no-persistence": ("lost-write", f"redis --nodes 1 --workload set -o topology=single -o persistence=none {ALL} kill,pause,clock"),
+    "redis-every-second": ("lost-write", f"redis --nodes 1 --workload set -o topology=single {ALL} power,pause,kill"),
+}
+SEEDS, REPLAYS = 5, 3
+
+
+def shows(anomaly: str, store: str, *words: str) -> Path | None:
+    """The folder of a run, if it shows the anomaly."""
+    _, said, _ = splitbrain("run", *words, "--store", store, "--quiet", "--json")
+    results = json.loads(next((line for line in said.splitlines() if line.startswith("{")), "{}"))
+    return Path(results["path"]) if anomaly in results.get("broken", ()) else None
+
+
+def shrink(anomaly: str, line: str) -> dict[str, Any]:
+    """Find an invalid run, shrink it, replay the result."""
+    jobs, limit_s = number("jobs", 2), number("for", 600)
+    with tempfile.TemporaryDirectory(prefix="splitbrain-") as store:
+        run = next(filter(None, (shows(anomaly, store, *line.split(), "--seed", str(seed)) for seed in range(1, SEEDS + 1))), None)
+        if run is None:
+            return {"passed": False, "said": f"no {anomaly} in {SEEDS} runs"}
+        words = [str(run), "--anomaly", anomaly, "--for", f"{limit_s}s", "--jobs", str(jobs), "--store", store]
+        code, said, _ = splitbrain("shrink", *words, timeout_s=limit_s + 900)
+        print(said, flush=True)
+        if code:
+            return {"passed": False, "said": said.replace(store, "store").splitlines()[-3:]}
+        result = [(text[:8].strip(), text[8:]) for text in said.rpartition("\n\n")[2].splitlines()]
+        told, plan = dict(result), dict(result)["again"].removeprefix("splitbrain run ")
+        with ThreadPoolExecutor(jobs) as pool:
+            replayed = sum(map(bool, pool.map(lambda _: shows(anomaly, store, plan), range(REPLAYS))))
+        before, after = (len(load_toml(folder / "schedule.toml")["line"]) for folder in (run, run / "shrunk"))
+    return {
+        "passed": after < before and 2 * replayed > REPLAYS,
+        "anomaly": anomaly,
+        **{key: told[key] for key in ("before", "after", "shows", "took")},
+        "faults": [text for key, text in result if not key],
+        "replayed": replayed,
+        "replays": REPLAYS,
+        "limit_s": limit_s,
+    }
+
+
+def main() -> int:
+    """All cases, or those named."""
+    proof = Proof("shrink")
+    for name in named(CASES):
+        proof.case(name, partial(shrink, *CASES[name]))
+    return proof.finish()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,87 @@
+"""A library as a target: node.py makes a small store of PySyncObj, which PyPI has as source only.
+
+pip wheel pysyncobj==0.3.17 -w /tmp/wheels
+PIP_FIND_LINKS=/tmp/wheels splitbrain search examples/raft_library/target.py --nemesis partition,kill,pause --for 10m
+"""
+
+import asyncio
+import contextlib
+import json
+from pathlib import Path
+from typing import Any, ClassVar
+
+import splitbrain as sb
+
+PORT, PEERS = 8000, 8001
+
+
+class Client:
+    errors = sb.ErrorTable(())  # whatever goes wrong after a request was sent, it may still take effect
+
+    def __init__(self, access: sb.Access) -> None:
+        self.access = access
+        self.writer: asyncio.StreamWriter | None = None
+
+    async def open(self) -> None:
+        self.reader, self.writer = await asyncio.open_connection(*self.access.endpoint(PORT), limit=1 << 26)
+
+    def close(self) -> None:
+        if self.writer is not None:
+            self.writer.close()
+        self.writer = None
+
+    async def ask(self, *request: Any) -> Any:
+        if self.writer is None:
+            await self.open()
+        assert self.writer is not None
+        try:
+            self.writer.write(json.dumps(request).encode() + b"\n")
+            answer = json.loads(await self.reader.readline())
+        except BaseException:  # a late answer must not pass for that of the next request
+            self.close()
+            raise
+        if "error" in answer:
+            raise sb.Indefinite(f"PySyncObj says {answer['error']}")
+        return answer["value"]
+
+    async def read(self, key: str, ext: Any = None) -> Any:
+        return await self.ask("read", key)
+
+    async def write(self, key: str, value: Any, ext: Any = None) -> None:
+        await self.ask("write", key, value)
+
+    async def cas(self, key: str, old: Any, new: Any, ext: Any = None) -> bool:
+        return bool(await self.ask("cas", key, old, new))
+
+    async def add(self, name: str, element: Any, ext: Any = None) -> None:
+        await self.ask("add", name, element)
+
+    async def elements(self, name: str, ext: Any = None) -> list[Any]:
+        return await self.ask("read", name) or []
+
+
+async def once(access: sb.Access, *request: Any) -> Any:
+    """The answer to one request, on a connection of its own."""
+    with contextlib.closing(Client(access)) as client:
+        return await client.ask(*request)
+
+
+class RaftLibrary(sb.Target):
+    name, workloads, ports = "pysyncobj", ["set", "register"], {"client": PORT, "peer": PEERS}
+    title = "a store of registers and sets on the Raft library PySyncObj"
+    options: ClassVar = {"entries": sb.Option(5000, "entries after which a node compacts its log (logCompactionMinEntries)")}
+    failover_s = 1.5
+
+    def client_class(self) -> type[Client]:
+        return Client
+
+    async def ready(self, access: sb.Access) -> None:
+        await once(access, "read", "ready")
+
+    def recipe(self) -> sb.Recipe:
+        return sb.Recipe(python=True, packages=("pysyncobj==0.3.17",), files={"node.py": Path(__file__).with_name("node.py")})
+
+    def service(self, node: sb.Node, site: sb.Site) -> sb.Service:
+        members = [f"{site.address(each)}:{PEERS}" for each in (node, *(other for other in site.nodes if other != node))]
+        at = [f"{site.listen(node)}:{port}" for port in (PORT, PEERS)]
+        return sb.Service([site.program("python3"), site.file("node.py"), site.data(node), str(self.opt["entries"]), *at, *members])
