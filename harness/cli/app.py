@@ -116,6 +116,7 @@ def run(
     timeout: Annotated[float, typer.Option(help="Seconds that each checker may take.")] = 120.0,
     memory: Annotated[int, typer.Option(help="MB that each checker may take.")] = 4096,
     quiet: Annotated[bool, typer.Option("--quiet", help="No live view; only the verdict.")] = False,
+    no_html: Annotated[bool, typer.Option("--no-html", help="Leave report.html to `splitbrain open`.")] = False,
     details: Details = False,
     junit: Junit = None,
     json: Json = False,

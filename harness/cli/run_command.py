@@ -26,7 +26,7 @@ from splitbrain.harness.words import printable_lines
 
 _RENAMED = {"option": "target_options", "workload_option": "workload_options", "timeout": "check_timeout", "memory": "check_memory_mb"}
 MOST_NODES = 100  # a node has a fixed address in a network of 254
-_NOT_IN_PLAN = {"quiet", "details", "junit", "client", "json", "allow_commands"}
+_NOT_IN_PLAN = {"quiet", "details", "junit", "client", "json", "allow_commands", "no_html"}
 
 
 def run_command(given: Mapping[str, Any], explicit: set[str]) -> int:
@@ -38,7 +38,7 @@ def run_command(given: Mapping[str, Any], explicit: set[str]) -> int:
         _not_judged(asked, str(error), given["junit"], bool(given["json"]))
         raise
     quiet, details = bool(given["quiet"]) or bool(given["json"]), bool(given["details"])
-    return run_and_report(plan, quiet, bool(given["json"]), allowed, details, given["junit"])
+    return run_and_report(plan, quiet, bool(given["json"]), allowed, details, given["junit"], not given.get("no_html"))
 
 
 def _planned(given: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, bool]:
@@ -85,7 +85,13 @@ def _take_measured(plan: Plan) -> None:
 
 
 def run_and_report(
-    plan: Plan, quiet: bool = False, as_json: bool = False, allow_commands: bool = True, details: bool = False, junit: Path | None = None
+    plan: Plan,
+    quiet: bool = False,
+    as_json: bool = False,
+    allow_commands: bool = True,
+    details: bool = False,
+    junit: Path | None = None,
+    html: bool = True,
 ) -> int:
     """Run a plan, judge it, print the verdict; returns the exit code."""
     from splitbrain.harness.report.text import run_text
@@ -106,7 +112,8 @@ def run_and_report(
         print(run_text(ended.folder, ended.results, details), flush=True)
     if ended.results is not None:
         for_ci([(ended.results, time.monotonic() - start)], junit, as_json, plan)
-        _write_page(ended.folder)
+        if html:
+            _write_page(ended.folder)
     elif ended.exit_code != EXIT_INTERRUPTED:
         _not_judged(plan, ended.error or f"the run ended without a verdict; its log is in {ended.folder}", junit, as_json)
     return ended.exit_code

@@ -129,15 +129,16 @@ def ended_together() -> Iterator[None]:
         _runs.over = False
 
 
-def run_apart(plan: Plan) -> Ended:
+def run_apart(plan: Plan, html: bool = True) -> Ended:
     """Run a plan in a separate process. A run that exceeds its deadline is healed and ended, and reported.
 
-    In other threads than the main one it must run within `ended_together`, which ends it.
+    In other threads than the main one it must run within `ended_together`, which ends it. `html`: with report.html, which takes a quarter
+    of a short run's CPU time.
     """
     with tempfile.TemporaryDirectory(prefix="splitbrain-") as scratch:
         path = Path(scratch) / "plan.toml"
         write_plan(plan, path)
-        return run_line([str(path)], plan.healthy + plan.time_limit + plan.check_timeout + SLACK_S)
+        return run_line([str(path), *([] if html else ["--no-html"])], plan.healthy + plan.time_limit + plan.check_timeout + SLACK_S)
 
 
 def run_line(words: Sequence[str], limit_s: float, cwd: str | None = None) -> Ended:

@@ -121,7 +121,7 @@ class Shrinking:
             same = msgspec.structs.replace(case.plan, schedule=str(schedule), nemesis=[], store=folder, stop_on_anomaly=stop)
             plans = [msgspec.structs.replace(same, seed=same.seed + before + number) for number in range(times)]
             with ThreadPoolExecutor(times) as pool:
-                ended = list(pool.map(run_apart, plans))
+                ended = list(pool.map(lambda plan: run_apart(plan, html=False), plans))
             tries = [Try(self.anomaly in one.results.get("counts", ()) and one.exit_code == 1, first_violation_s(one)) for one in ended]
         if any(one.exit_code == EXIT_INTERRUPTED for one in ended):
             raise KeyboardInterrupt

@@ -123,7 +123,7 @@ class Searching:
             schedule.write_text(tomli_w.dumps({"line": [dict(line) for line in made.lines]}))
             plan.schedule, plan.nemesis = str(schedule), []
         try:
-            ended = run_apart(plan)
+            ended = run_apart(plan, html=False)
         finally:
             schedule.unlink(missing_ok=True)
         if ended.exit_code == EXIT_INTERRUPTED:

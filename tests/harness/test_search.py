@@ -124,7 +124,7 @@ class Runs:
     def __init__(self, finds):
         self.finds, self.plans = finds, []
 
-    def __call__(self, plan):
+    def __call__(self, plan, html=False):
         self.plans.append(plan)
         folder = stored(Path(plan.store) / f"run-{len(self.plans)}-{plan.seed}", 20)
         lines = load_toml(Path(plan.schedule))["line"] if plan.schedule else [CUT, KILL]
@@ -177,7 +177,7 @@ def test_two_searches_do_not_share_a_folder(tmp_path):
 def test_an_error_in_one_job_ends_the_others(tmp_path, monkeypatch):
     runs = Runs(finds=False)
 
-    def run(plan):
+    def run(plan, html):
         if plan.seed == 3:
             raise SetupError("the disk is full", way_out="free some space")
         return runs(plan)
@@ -226,6 +226,8 @@ def test_a_search_finds_shrinks_and_continues(tmp_path):
     assert done.returncode == 1 and "nonlinearizable in" in done.stdout, done.stdout + done.stderr
     rows = (tmp_path / "search-quorum_store" / "runs.jsonl").read_text().count("\n")
     assert rows >= 2 and folder_of(tmp_path).name == "search-quorum_store"
+    (kept,) = (tmp_path / "search-quorum_store" / "runs").glob("2*")
+    assert (kept / "report.md").is_file() and not (kept / "report.html").exists()
     again = splitbrain("search", *lax, "--for", "1s", "--no-shrink", "--store", tmp_path)
     assert f"going on after {rows} runs" in again.stdout
     other = splitbrain("search", *lax, "--nodes", 5, "--store", tmp_path)
