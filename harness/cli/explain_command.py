@@ -119,7 +119,9 @@ def _minimize(path: Path, case: Case, results: Results, question: Question, tell
     left = f"{target}: {after} of {before} operations, still {type_}"
     end = "Nothing more can be left out" if shrunk.smallest else "It may shrink further with a higher --patience"
     print(left + f". {end} (asked {times(shrunk.asked)}).\n", flush=True)
-    again = judge_case(case._replace(path=str(target), history=shrunk.history), question)
-    print(_told(case._replace(history=shrunk.history), again, telling.most, type_))
+    small = case._replace(history=shrunk.history)
+    again = judge_case(small.clients_only() if case.context.is_run else small, question)  # a run's plan and logs are in its folder
+    again.path = str(target)
+    print(_told(small, again, telling.most, type_))
     _draw(again, telling, type_)
     return results.exit_code

@@ -9,6 +9,7 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.op import Op
 from splitbrain.harness.report.explain import explain
 from splitbrain.harness.verdict import Anomaly
+from tests.harness.stored_runs import stored
 
 TOOLD = [  # (process, type, f, value): process 2 reads 1 after 2 was written and acknowledged; around it much that does not matter
     *((9, type_, "write", {"key": "b", "value": n}) for n in range(5) for type_ in ("invoke", "ok")),
@@ -149,3 +150,11 @@ def test_a_read_that_asks_with_a_key_and_is_answered_a_list_has_no_key(tmp_path,
     out = tmp_path / "small.jsonl"
     assert main(["explain", written(tmp_path / "h.jsonl", ops), "--minimize", "--out", str(out)]) == 1
     assert "still" in capsys.readouterr().out and main(["check", str(out)]) == 1
+
+
+def test_a_run_is_minimized_like_a_file(tmp_path, capsys):
+    folder = stored(tmp_path / "20260101T000000-x-abcdef", 2000)
+    assert main(["explain", str(folder), "--minimize", "--out", str(tmp_path / "small.jsonl")]) == 1
+    said = capsys.readouterr().out
+    assert "still nonlinearizable" in said and "── 1 of 1" in said
+    assert main(["check", str(tmp_path / "small.jsonl")]) == 1
