@@ -38,7 +38,7 @@ class RabbitMQ(Target):
         "password": Option("", "env:NAME, the variable that has the password", secret=True),
         "vhost": Option("", "the virtual host of the run's queues; / if nothing is said"),
         "tls": Option(False, "connect by TLS"),
-        "ready_timeout": Option(120.0, "seconds that the whole cluster may take to become ready"),
+        "ready_timeout": Option(300.0, "seconds that the whole cluster may take to become ready"),
     }
     workloads: ClassVar[Sequence[str]] = ("ack-queue", "set", "total-queue", "queue")
     ports: ClassVar[Mapping[str, int]] = {"client": places.PORT}
