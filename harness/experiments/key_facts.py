@@ -13,9 +13,11 @@ from typing import Annotated, Any, Literal, NamedTuple
 import msgspec
 
 from splitbrain.harness.history.read import read_history
+from splitbrain.harness.op import OK
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.toml_file import load_toml
+from splitbrain.harness.verdict import AtEnd
 
 Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
 NODES = {
@@ -30,7 +32,7 @@ class Facts(msgspec.Struct, forbid_unknown_fields=True):
     """What a run must show besides the anomaly's name.
 
     lost  the least and the greatest share of what was acknowledged that is on no node at the end
-    node  struck, replica: the node that gave the wrong answer, or forgot most; all, some: the nodes that lack what is lost
+    node  struck, replica: a node that answered a read of the proof, or the one that forgot most; all, some: the nodes that lack what is lost
     """
 
     lost: tuple[Share, Share] | None = None
@@ -59,22 +61,25 @@ def place_of(folder: Path, results: Results, finds: Sequence[str]) -> Place:
     anomaly = next((each for each in results.anomalies if each.type in finds), None)
     if anomaly is None:
         return Place("", [])
-    where, node, time = [], "", 0
     if ends := [end for end in results.at_end if end.on_no_node or end.on_some_nodes]:
-        where.append("all" if ends[0].on_no_node else "some")
-        shrank = next((each for loss in ends[0].lost for each in loss.shrank), None)
-        if not ends[0].on_no_node and ends[0].not_on:
-            node = max(ends[0].not_on, key=ends[0].not_on.__getitem__)
-        elif shrank is not None:
-            node = max(shrank.nodes, key=lambda name: shrank.nodes[name][0] - shrank.nodes[name][1])
-    elif anomaly.ops:
-        last = max(anomaly.ops)  # the answer that no order explains
-        node, time = next(((op.node or "", op.time) for op in read_history(folder / "history.jsonl").ops if op.index == last), ("", 0))
-    if node and node in _struck(folder):
-        where.append("struck")
-    if node and time and (primaries := _primaries(read_events(folder / "events.jsonl"), time)) and [node] != primaries:
-        where.append("replica")
-    return Place(node, where)
+        node = _forgot_most(ends[0])
+        return Place(node, ["all" if ends[0].on_no_node else "some", *(["struck"] if node in _struck(folder) else [])])
+    named = set(anomaly.ops)  # of several reads that contradict each other, any may be the wrong one
+    ops = read_history(folder / "history.jsonl").ops
+    reads = [(op.node, op.time) for op in ops if op.index in named and (op.type, op.f) == (OK, "read") and op.node]
+    events, struck = read_events(folder / "events.jsonl"), _struck(folder)
+    nodes = {
+        "replica": [node for node, time in reads if _primaries(events, time) not in ([], [node])],
+        "struck": [node for node, _ in reads if node in struck],
+    }
+    return Place(next((node for some in nodes.values() for node in some), ""), [word for word, some in nodes.items() if some])
+
+
+def _forgot_most(end: AtEnd) -> str:
+    if not end.on_no_node:
+        return max(end.not_on, key=end.not_on.__getitem__, default="")
+    shrank = next((each.nodes for loss in end.lost for each in loss.shrank), {})
+    return max(shrank, key=lambda node: shrank[node][0] - shrank[node][1], default="")
 
 
 def _struck(folder: Path) -> set[str]:

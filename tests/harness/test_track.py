@@ -160,6 +160,7 @@ def test_a_run_whose_place_was_not_recorded_does_not_count_for_a_finding_that_na
 
 def test_the_place_of_a_wrong_answer_and_of_a_loss(tmp_path):
     ops = [("invoke", "write", 1, "n1"), ("ok", "write", 1, "n1"), ("invoke", "read", None, "n2"), ("ok", "read", None, "n2")]
+    ops += [("invoke", "read", None, "n1"), ("ok", "read", 1, "n1")]
     lines = [dict(zip(("type", "f", "value", "node"), op, strict=True), index=at, time=10 + at, process=0) for at, op in enumerate(ops)]
     (tmp_path / "history.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
     (tmp_path / "events.jsonl").write_text('{"time":5,"event":"primary-changed","primaries":["n1"]}\n')
@@ -169,7 +170,7 @@ def test_the_place_of_a_wrong_answer_and_of_a_loss(tmp_path):
         told = {"schema": 1, "path": "", "valid": False, "anomalies": [{"type": "x", "message": "", "ops": ops}]}
         return place_of(tmp_path, msgspec.convert({**told, "at_end": [{"of": "adds", **end}]}, Results), ["x"])
 
-    assert place([1, 3]) == ("n2", ["replica"]) and place([0, 1]) == ("n1", [])
+    assert place([1, 3, 5]) == ("n2", ["replica"]) and place([1, 5]) == ("", [])
     assert place([1], on_some_nodes=2, not_on={"n1": 1, "n3": 2}) == ("n3", ["some", "struck"])
     shrank = [{"between_s": [1, 2], "nodes": {"n1": [9, 8], "n3": [9, 2]}}]
     lost = [{"count": 7, "acknowledged_s": [0, 1], "between_s": [1, 2], "shrank": shrank}]
