@@ -32,7 +32,7 @@ class Facts(msgspec.Struct, forbid_unknown_fields=True):
     """What a run must show besides the anomaly's name.
 
     lost  the least and the greatest share of what was acknowledged that is on no node at the end
-    node  struck, replica: a node that answered a read of the proof, or the one that forgot most; all, some: the nodes that lack what is lost
+    node  struck, replica: a node that answered a read of the proof, or the one that forgot most; all, some: which nodes lack what is lost
     """
 
     lost: tuple[Share, Share] | None = None
