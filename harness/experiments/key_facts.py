@@ -63,7 +63,8 @@ def place_of(folder: Path, results: Results, finds: Sequence[str]) -> Place:
         return Place("", [])
     if ends := [end for end in results.at_end if end.on_no_node or end.on_some_nodes]:
         node = _forgot_most(ends[0])
-        return Place(node, ["all" if ends[0].on_no_node else "some", *(["struck"] if node in _struck(folder) else [])])
+        true = {"all": ends[0].on_no_node, "some": ends[0].on_some_nodes, "struck": node in _struck(folder)}
+        return Place(node, [word for word in true if true[word]])
     named = set(anomaly.ops)  # of several reads that contradict each other, any may be the wrong one
     ops = read_history(folder / "history.jsonl").ops
     reads = [(op.node, op.time) for op in ops if op.index in named and (op.type, op.f) == (OK, "read") and op.node]
