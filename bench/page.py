@@ -15,10 +15,7 @@ from typing import Any
 from matrix import write_pages
 from peers import rows as peer_rows
 from proof import FIGURES, TOP
-
-from splitbrain.harness.experiments.track import findings_of, stored
-from splitbrain.harness.experiments.track_table import page
-from splitbrain.targets import FINDINGS
+from series_pages import write_series
 
 DOCS = TOP / "docs"
 SPEED = """# Figures: the time of a check
@@ -94,16 +91,6 @@ A case is a run, or a series of runs, with its own seed or time of a fault.
 | each workload finds the defect of a small system in memory, and passes the same system without it (simulated time, 10 seeds) | 780 | 780 \
 | `./dev test tests/workloads/test_twins.py` |
 """
-TRACK = """# Track record
-
-Known anomalies of real systems, each with a control: nearly the same run, which must be valid. `splitbrain track` repeats them
-([search.md](search.md#known-findings)); `./dev bench page` writes this page from `bench/figures/track.jsonl`.
-
-- **found**: runs that showed the anomaly; **first after**: seconds of load until the first violation, in the median. Losses show only in
-  the final reads.
-- **control**: runs with the safe setting, and how many of them gave a false alarm.
-
-"""
 LONG = """
 ## Long runs
 
@@ -133,6 +120,8 @@ HOLDS = {
     "etcd": "etcd's stale reads are found; its linearizable reads are valid under four kinds of fault",
     "13766": "the writes that etcd 3.5.1 loses after kills are found; 3.4.23 is valid",
     "specs": "the counterexamples of the TLA+ specs happen on real nodes, and the pattern prevents them",
+    "first_proof": "`--stop-on-anomaly` ends the load at a lost element, a stale register, a duplicate id, two lock holders, a cycle",
+    "machines": "`track`, `matrix` and `search` on two Dask workers, with TLS too, miss no run if one worker is killed",
     "kill9": "no fault remains if the harness or its agent is killed at any moment",
     "replay": "a replay makes the same faults at the same times",
     "determinism": "the same history gives byte-identical results",
@@ -200,12 +189,6 @@ def runs() -> Iterator[str]:
             yield f"{holds} | {len(newest)} | {sum(newest.values())} | `./dev prove {name}`"
 
 
-def record() -> str:
-    """The table of known findings."""
-    findings = findings_of(FINDINGS)
-    return "\n".join([*page(findings, stored(FIGURES / "track.jsonl", findings)), ""])
-
-
 def long_runs() -> Iterator[str]:
     """A line for each system."""
     for row in {row["case"]: row for row in rows("long_runs") if row["case"].endswith(", 10 minutes")}.values():
@@ -229,7 +212,7 @@ def main() -> int:
         del pages["figures.md"]  # nothing was measured side by side yet: the page stays as it is
     for name, parts in pages.items():
         (DOCS / name).write_text("".join(heading + "".join(f"| {line} |\n" for line in lines) for heading, lines in parts))
-    (DOCS / "track-record.md").write_text(TRACK + record())
+    write_series()
     write_pages()
     print(f"{', '.join(pages)}: {sum((DOCS / name).read_text().count(chr(10)) for name in pages)} lines")
     return 0

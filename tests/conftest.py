@@ -23,8 +23,8 @@ CLUSTERS = re.compile(
     r"example_project|extend_pages|fault_command|interpreter|journal|live|local|own_code|project_tests|machines|recipes|relay|run_local|search|service_process|"
     r"look_hosts|shrink_run|so_far|specs|ssh|tutorial)"
 )
-LONGEST = re.compile(  # minutes each; CI sets WITHOUT_LONGEST and leaves them out, so that it stays below half an hour
-    r"tests/(harness/test_tutorial\.py::test_the_tutorial|targets/test_track_runs\.py)|"
+LONGEST = re.compile(  # minutes each; CI sets WITHOUT_LONGEST and leaves them out
+    r"tests/harness/test_tutorial\.py::test_the_tutorial|"
     r"tests/targets/test_maelstrom\.py::test_(each_workload_finds_the_wrong_node_alone|every_command_of_the_page)"
 )
 SLOW, SLOW_S = Path(__file__).with_name("slow.txt"), 1.0  # all cases of a test together

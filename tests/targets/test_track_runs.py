@@ -2,22 +2,36 @@
 
 import pytest
 
+from splitbrain.harness.experiments.track import findings_of, stored
+from splitbrain.targets import FINDINGS
 from tests.harness.runs import splitbrain
+from tests.harness.test_docker_cluster import why_not
 
-CHEAP = (
-    "etcd/stale-reads",
-    "mariadb/lost-updates",
-    "postgres/read-committed",
-    "redis/no-persistence",
-)
+CHEAP = {  # finding -> its cluster: local where that needs no more than CI installs
+    "etcd/stale-reads": "docker",
+    "mariadb/lost-updates": "local",
+    "nats/power-cut": "docker",
+    "postgres/read-committed": "local",
+    "quorum_store/retry-after-a-lost-answer": "local",
+    "rabbitmq/mirrored-autoheal": "docker",
+    "redis/abandoned-primary": "local",
+    "zookeeper/stale-reads": "docker",
+}
+IN_DOCKER = [pytest.mark.docker, pytest.mark.skipif(bool(why_not()), reason=why_not() or "Docker")]
+
+
+def test_no_system_is_left_out():
+    assert {finding.system for finding in findings_of(FINDINGS, list(CHEAP))} == {finding.system for finding in findings_of(FINDINGS)}
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("finding", CHEAP)
+@pytest.mark.timeout(1200)  # RabbitMQ starts slowly on a busy machine
+@pytest.mark.parametrize("finding", [pytest.param(name, marks=IN_DOCKER if on == "docker" else ()) for name, on in CHEAP.items()])
 def test_what_is_known_of_a_system_is_found_again(finding, tmp_path):
-    for _ in range(2):  # once more if chance, or a busy machine, hid it: what counts as found is kept
-        done = splitbrain("track", finding, "--cluster", "local", "--repeat", 1, "--store", tmp_path, timeout=280)
+    for runs in (1, 2):  # once more if chance or a busy machine hid it, or left the control without a verdict
+        done = splitbrain("track", finding, "--cluster", CHEAP[finding], "--repeat", runs, "--jobs", 2, "--store", tmp_path, timeout=590)
         if done.returncode == 0:
             break
-        (tmp_path / "track.jsonl").unlink(missing_ok=True)
-    assert done.returncode == 0, done.stdout + done.stderr
+    rows = stored(tmp_path / "track.jsonl", findings_of(FINDINGS, [finding]))
+    assert not any(row.side == "safe" and row.valid is False for row in rows), done.stdout
+    assert {row.side for row in rows if row.right} == {"risky", "safe"}, done.stdout + done.stderr
