@@ -19,7 +19,7 @@ from proof import TOP, Proof, named, number, splitbrain
 from splitbrain.harness.search.book import Book
 
 NATS, ETCD = "https://github.com/nats-io/nats-server/issues/", "https://github.com/etcd-io/etcd/issues/"
-SET = "--cluster docker --workload set --healthy 2"
+SET = "--workload set --healthy 2"
 PUBLISHED = {  # name -> what was published, where, and a run that may show it
     "nats-7567": (
         "NATS: a power cut of one server, which then forms a majority with one that was away, loses writes",
@@ -44,17 +44,17 @@ PUBLISHED = {  # name -> what was published, where, and a run that may show it
     "etcd-20418": (
         "etcd: linearizable reads are stale after the leader was paused",
         f"{ETCD}20418",
-        "etcd --cluster docker --workload register --healthy 2 --schedule zombie-leader --concurrency 8n --op-timeout 8 --time-limit 40",
+        "etcd --workload register --healthy 2 --schedule zombie-leader --concurrency 8n --op-timeout 8 --time-limit 40",
     ),
     "etcd-14140": (
         "etcd 3.5: a stale read after power cuts, on five members",
         f"{ETCD}14140",
-        "etcd --cluster docker --workload register --healthy 2 -o version=3.5.1 --nodes 5 --nemesis power --interval 5 --time-limit 30",
+        "etcd --workload register --healthy 2 -o version=3.5.1 --nodes 5 --nemesis power --interval 5 --time-limit 30",
     ),
     "galera-kill-partition": (
         "Galera loses writes under kills and partitions, even if each commit is synced",
         "https://jepsen.io/blog/2026-03-16-mariadb-galera-cluster-12.1.2",
-        f"mariadb {SET} -o topology=galera --nemesis kill,partition --time-limit 30",
+        f"mariadb --cluster docker {SET} -o topology=galera --nemesis kill,partition --time-limit 30",
     ),
 }
 SEARCHES = {
