@@ -17,7 +17,7 @@ from proof import Proof, named, number, splitbrain
 
 from splitbrain.harness.store.toml_file import load_toml
 
-ALL = "--interval 4 --healthy 1 --time-limit 10 --rate 100 --nemesis"
+ALL = "--interval 4 --healthy 1 --time-limit 8 --rate 60 --nemesis"
 CASES = {  # name -> the anomaly, and a run that has it
     "stale-reads": ("nonlinearizable", f"quorum_store --workload register -o mode=lww -o r=1 -o w=1 {ALL} partition,pause,kill"),
     "dropped-tombstones": (
