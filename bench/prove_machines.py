@@ -36,6 +36,7 @@ SERIES = {  # name -> its command, its file of figures, how many runs that must 
     "track-with-tls": ("track --findings . --repeat 1", "track.jsonl", 2),
 }
 WAIT_S = 120
+DASHBOARD = ("--dashboard-address", "127.0.0.1:0")  # else Dask serves HTTP on all interfaces, whatever --host says
 
 
 def wait_for(done: Callable[[], Any], what: str) -> None:
@@ -71,12 +72,12 @@ def cluster(place: Path, tls: dict[str, str]) -> Iterator[tuple[str, list[psutil
 
     told = place / "scheduler.json"
     try:
-        where = ["--host", "127.0.0.1", "--port", "0", "--protocol", "tls" if tls else "tcp", "--dashboard-address", ":0"]
+        where = ["--host", "127.0.0.1", "--port", "0", "--protocol", "tls" if tls else "tcp", *DASHBOARD]
         begin("scheduler", "scheduler", *where, "--scheduler-file", str(told))
         wait_for(lambda: told.exists() and told.read_text().endswith("}"), "no scheduler")
         address = json.loads(told.read_text())["address"]
         for name in ("a", "b"):
-            begin(name, "worker", address, "--nthreads", "1", "--no-nanny")
+            begin(name, "worker", address, "--nthreads", "1", "--no-nanny", *DASHBOARD)
         wait_for(lambda: all("Registered to" in (place / f"{name}.log").read_text() for name in "ab"), "no workers")
         yield address, processes
     finally:

@@ -31,6 +31,9 @@ from splitbrain.harness.store.plan import Plan, write_plan
 CONNECT_S = 10
 MOST_FILES = 200  # beside a target's own file
 LOOK_S = 0.5
+# without --dashboard-address both serve HTTP on all interfaces, whatever --host says
+SCHEDULER = "dask scheduler --host 127.0.0.1 --dashboard-address 127.0.0.1:8787"
+WORKER = "dask worker --nthreads 1 --dashboard-address 127.0.0.1:0"
 
 
 class Returned(NamedTuple):
@@ -60,13 +63,13 @@ def on_scheduler(address: str) -> Iterator[int]:
     try:
         client = Client(address, timeout=CONNECT_S, set_as_default=False)  # TLS: as Dask's own configuration says
     except (OSError, ValueError, TypeError, RuntimeError) as error:
-        way_out = "give Dask its certificates: docs/search.md" if address.startswith("tls:") else "dask scheduler --host 127.0.0.1"
+        way_out = "give Dask its certificates: docs/search.md" if address.startswith("tls:") else SCHEDULER
         raise UsageError(f"no Dask scheduler answers at {address}: {error}", way_out=way_out) from error
     with client:
         try:
             client.wait_for_workers(1, timeout=CONNECT_S)  # they may have been started just now
         except TimeoutError as error:
-            raise UsageError(f"the scheduler at {address} has no workers", way_out=f"dask worker --nthreads 1 {address}") from error
+            raise UsageError(f"the scheduler at {address} has no workers", way_out=f"{WORKER} {address}") from error
         workers = client.scheduler_info(n_workers=-1)["workers"]
         try:
             client.run(_is_there)
@@ -118,9 +121,7 @@ class _Workers:
             except TimeoutError:
                 before, self.deserted = self.deserted, not self.client.nthreads()
                 if self.deserted and not before:
-                    print(
-                        f"no worker is left: waiting for `dask worker --nthreads 1 {self.address}`, or Ctrl-C", file=sys.stderr, flush=True
-                    )
+                    print(f"no worker is left: waiting for `{WORKER} {self.address}`, or Ctrl-C", file=sys.stderr, flush=True)
         running.cancel()
         return None
 

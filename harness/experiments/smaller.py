@@ -80,7 +80,7 @@ def shorter(case: Small) -> Iterator[Variant]:
         half = seconds_of(line.get("for", 0)) / 2
         if half >= SHORTEST_S:
             less = {**line, "for": f"{half:.1f}s"}
-            yield Variant(f"{told_line(line)} for {half:.1f} s", case.but([*case.lines[:at], less, *case.lines[at + 1 :]]))
+            yield Variant(f"{told_line(less)} instead of {2 * half:.1f} s", case.but([*case.lines[:at], less, *case.lines[at + 1 :]]))
 
 
 def earlier(case: Small) -> Iterator[Variant]:

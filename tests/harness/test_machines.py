@@ -55,8 +55,9 @@ def nobody():
 
 def test_a_scheduler_that_is_not_there_is_named(monkeypatch, nobody):
     monkeypatch.setattr(machines, "CONNECT_S", 1)
-    with pytest.raises(UsageError, match="no Dask scheduler answers at"), on_scheduler(f"tcp://{nobody}"):
+    with pytest.raises(UsageError, match="no Dask scheduler answers at") as refused, on_scheduler(f"tcp://{nobody}"):
         pass
+    assert "--host 127.0.0.1 --dashboard-address 127.0.0.1:" in refused.value.way_out
 
 
 def test_tls_without_certificates_says_what_is_missing(monkeypatch, nobody):
@@ -77,6 +78,7 @@ def test_a_run_on_a_worker_leaves_nothing_there(tmp_path):
 
 
 def begin(*words):
+    words = (*words, "--dashboard-address", "127.0.0.1:0")  # without a dashboard, too, Dask serves HTTP there
     return subprocess.Popen([sys.executable, "-m", "dask", *map(str, words)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 

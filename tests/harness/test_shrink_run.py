@@ -59,6 +59,7 @@ def test_each_variant_is_smaller():
     case = Small(Plan("x", nodes=5, time_limit=30.0, rate=200.0), [tidy(CUT, ["n1", "n2", "n3"]), KILL])
     assert [len(variant.case.lines) for variant in without_faults(case)] == [1, 1]
     assert [seconds_of(variant.case.lines[at]["for"]) for at, variant in enumerate(shorter(case))] == [1.2, 0.8]
+    assert next(shorter(case)).what == "partition of n1 at 1.9 s for 1.2 s instead of 2.4 s"
     assert [variant.case.plan.time_limit for variant in earlier(case)] == [11.6, 30.0]
     assert [variant.case.plan.nodes for variant in fewer_nodes(case, 1)] == [3] and not list(fewer_nodes(case, 5))
     (alone, _) = fewer_nodes(case.but([{**KILL, "target": ["n1", "n2", "n3", "n4", "n5"]}]), 1)
