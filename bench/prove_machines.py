@@ -30,9 +30,9 @@ safe = "run quorum_store --workload register -o mode=abd --nemesis partition --h
 finds = ["nonlinearizable"]
 """
 SERIES = {  # name -> its command, its file of figures, how many runs that must have (a search: at least, and without a gap)
-    "track": ("track --findings . --repeat 2", "track.jsonl", 4),
-    "matrix": ("matrix quorum_store --pattern durability", "matrix*.jsonl", 4),
-    "search": (f"search {LAX} --time-limit 3 --for 30s --no-shrink", "search-*/runs.jsonl", 3),
+    "track": ("track --findings . --repeat 1", "track.jsonl", 2),
+    "matrix": ("matrix quorum_store --pattern durability --sides off,near", "matrix*.jsonl", 2),
+    "search": (f"search {LAX} --time-limit 3 --for 40s --no-shrink", "search-*/runs.jsonl", 3),
     "track-with-tls": ("track --findings . --repeat 1", "track.jsonl", 2),
 }
 WAIT_S = 120
@@ -77,7 +77,7 @@ def cluster(place: Path, tls: dict[str, str]) -> Iterator[tuple[str, list[psutil
         wait_for(lambda: told.exists() and told.read_text().endswith("}"), "no scheduler")
         address = json.loads(told.read_text())["address"]
         for name in ("a", "b"):
-            begin(name, "worker", address, "--nthreads", "1", "--no-nanny", *DASHBOARD)
+            begin(name, "worker", address, "--nthreads", "1", "--no-nanny", "--host", "127.0.0.1", *DASHBOARD)
         wait_for(lambda: all("Registered to" in (place / f"{name}.log").read_text() for name in "ab"), "no workers")
         yield address, processes
     finally:

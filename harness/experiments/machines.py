@@ -31,9 +31,9 @@ from splitbrain.harness.store.plan import Plan, write_plan
 CONNECT_S = 10
 MOST_FILES = 200  # beside a target's own file
 LOOK_S = 0.5
-# without --dashboard-address both serve HTTP on all interfaces, whatever --host says
+# without --host both listen on all interfaces, and without --dashboard-address they serve HTTP there
 SCHEDULER = "dask scheduler --host 127.0.0.1 --dashboard-address 127.0.0.1:8787"
-WORKER = "dask worker --nthreads 1 --dashboard-address 127.0.0.1:0"
+WORKER = "dask worker --nthreads 1 --host 127.0.0.1 --dashboard-address 127.0.0.1:0"
 
 
 class Returned(NamedTuple):
