@@ -47,7 +47,7 @@ def track() -> Iterator[str]:
 
 
 def published() -> Iterator[str]:
-    """Published findings that were tried."""
+    """Published findings that are not in the record."""
     lines = []
     for name, (about, source, line) in PUBLISHED.items():
         if mine := [row for row in rows("hunt") if (row.get("published"), row.get("line")) == (name, line)]:
@@ -55,6 +55,8 @@ def published() -> Iterator[str]:
             came = "; ".join(f"{verdict}: {verdicts.count(verdict)}" for verdict in sorted(set(verdicts)))
             tried = f"{counted(len(mine), 'run')}, {sum(row['seconds'] for row in mine) / 60:.0f} min"
             lines.append((about, source, tried, came, f"`splitbrain run {line}`"))
+        else:
+            lines.append((about, source, "not yet", "-", f"`splitbrain run {line}`"))
     return table("finding | source | tried | verdicts | command", lines)
 
 
@@ -71,7 +73,7 @@ def searches() -> Iterator[str]:
         )
         for row in newest.values()
     )
-    return table("search | time | runs | behaviours | anomalies", lines)
+    return table("search | time | runs | behaviours | anomalies", lines) if newest else iter(["None has run yet."])
 
 
 def _first(trials: Sequence[Row]) -> tuple[float, str]:
