@@ -1,0 +1,95 @@
+"""The key facts of a finding: how much is lost, and at which node it goes wrong.
+
+Why it exists  an anomaly with the right name may have another cause than the known one. Its size and its place tell them apart.
+Relies on      what a judged run stores: its results, its faults, its changes of the primary.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Annotated, Any, Literal, NamedTuple
+
+import msgspec
+
+from splitbrain.harness.history.read import read_history
+from splitbrain.harness.op import OK
+from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.results import Results
+from splitbrain.harness.store.toml_file import load_toml
+from splitbrain.harness.verdict import AtEnd
+
+Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
+NODES = {
+    "struck": "a node that a fault struck",
+    "replica": "a node that was not the primary",
+    "all": "every node",
+    "some": "some nodes only",
+}
+
+
+class Facts(msgspec.Struct, forbid_unknown_fields=True):
+    """What a run must show besides the anomaly's name.
+
+    lost  the least and the greatest share of what was acknowledged that is on no node at the end
+    node  struck, replica: a node that answered a read of the proof, or the one that forgot most; all, some: which nodes lack what is lost
+    """
+
+    lost: tuple[Share, Share] | None = None
+    node: Literal["", "struck", "replica", "all", "some"] = ""
+
+    def __post_init__(self) -> None:
+        if self.lost is not None and self.lost[0] > self.lost[1]:
+            raise ValueError("lost is [least, most]")
+
+    def missed(self, lost: int, of: int, where: Sequence[str]) -> str:
+        """The fact that a run with these figures does not show; "" if it shows all."""
+        if self.lost is not None and not (of and self.lost[0] <= lost / of <= self.lost[1]):
+            return f"{lost:,} of {of:,} were lost, not {100 * self.lost[0]:g} to {100 * self.lost[1]:g} %"
+        return f"it did not show on {NODES[self.node]}" if self.node and self.node not in where else ""
+
+
+class Place(NamedTuple):
+    """The node at which a run went wrong ("": none stands out), and which keys of NODES are true of the anomaly."""
+
+    node: str
+    where: list[str]
+
+
+def place_of(folder: Path, results: Results, finds: Sequence[str]) -> Place:
+    """Where the first of these anomalies showed."""
+    anomaly = next((each for each in results.anomalies if each.type in finds), None)
+    if anomaly is None:
+        return Place("", [])
+    if ends := [end for end in results.at_end if end.on_no_node or end.on_some_nodes]:
+        node = _forgot_most(ends[0])
+        true = {"all": ends[0].on_no_node, "some": ends[0].on_some_nodes, "struck": node in _struck(folder)}
+        return Place(node, [word for word in true if true[word]])
+    named = set(anomaly.ops)  # of several reads that contradict each other, any may be the wrong one
+    ops = read_history(folder / "history.jsonl").ops
+    reads = [(op.node, op.time) for op in ops if op.index in named and (op.type, op.f) == (OK, "read") and op.node]
+    events, struck = read_events(folder / "events.jsonl"), _struck(folder)
+    nodes = {
+        "replica": [node for node, time in reads if _primaries(events, time) not in ([], [node])],
+        "struck": [node for node, _ in reads if node in struck],
+    }
+    return Place(next((node for some in nodes.values() for node in some), ""), [word for word, some in nodes.items() if some])
+
+
+def _forgot_most(end: AtEnd) -> str:
+    if not end.on_no_node:
+        return max(end.not_on, key=end.not_on.__getitem__, default="")
+    shrank = next((each.nodes for loss in end.lost for each in loss.shrank), {})
+    return max(shrank, key=lambda node: shrank[node][0] - shrank[node][1], default="")
+
+
+def _struck(folder: Path) -> set[str]:
+    path = folder / "schedule.toml"
+    targets = [line.get("target") or [] for line in load_toml(path).get("line", [])] if path.is_file() else []
+    return {node for target in targets for node in ([target] if isinstance(target, str) else target)}
+
+
+def _primaries(events: Sequence[Mapping[str, Any]], time: int) -> list[str]:
+    """The nodes that said last before this time that they are the primary."""
+    said = [event["primaries"] for event in events if event["event"] == "primary-changed" and event["time"] <= time]
+    return list(said[-1]) if said else []
