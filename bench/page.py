@@ -33,7 +33,7 @@ Other measurements: [faults](faults.md#measured-from-outside), [consistency leve
 |---|---|---|---|---|---|---|---|---|---|
 """
 SPEED_NOTES = """
-- Another tool that took more than 30 s ran once.
+- Another tool that took more than 30 s ran once. The machine's speed varies by a third within minutes, so compare within a row.
 - Histories with stale reads or conflicts are invalid, and so are most of etcd's logs. `a few stale reads`: one transaction in 100,000.
 - `by json.dumps`: as Python writes it, with blanks after `:` and `,`. `by another tool`: also with sorted fields, one more field, a
   nemesis, CRLF, and no last line end. `by Jepsen`: EDN records, with a nemesis and errors.
@@ -47,11 +47,12 @@ By `python -X importtime`, Python's profiler and the CPU time of each compiled f
 
 | history | what takes the time |
 |---|---|
-| ten lines | Loading Python's modules; typer and the list of installed packages are half of that. |
-| from a megabyte on | numpy and LLVM must be loaded too: with linking the compiled code, that is three quarters of what \
+| ten lines | Loading Python's modules; typer and the list of installed packages are a third of that. |
+| from a megabyte on | numpy and LLVM must be loaded too: with linking the compiled code, that is more than half of what \
 10,000 transactions take longer than ten lines. So AWDIT and Porcupine are faster on small files. |
 | read committed, a million | Two fifths are that loading. Most of the rest is finding each read's write and sorting the graph. |
 | list-append and kv, a million | Of the CPU time after loading, half (kv: three fifths) is parsing, on both cores. |
+| converting | Every operation becomes a Python object; from EDN that is half of the time, rewriting it as JSON an eighth. |
 | logs of etcd | Read and searched in plain Python, on both cores. A third of that shrinks each violation to a small witness. |
 """
 PROOFS = """# How the checkers are tested
