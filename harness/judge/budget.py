@@ -70,7 +70,7 @@ def _here(job: Job, timeout_s: float, memory_mb: int) -> Verdict:
         resource.setrlimit(resource.RLIMIT_DATA, (_data_limit(memory_mb), limits[1]))
         return msgspec.json.decode(msgspec.json.encode(job.judge(), enc_hook=str), type=Verdict)  # as if it had come through a pipe
     except SplitbrainError as error:
-        return Verdict("unknown", reason=str(error))
+        return _refused(error)
     except BaseException:
         os._exit(1)
     finally:
@@ -100,7 +100,7 @@ def _judge(job: Job, writing: int, memory_mb: int) -> NoReturn:
         try:
             verdict = job.judge()
         except SplitbrainError as error:
-            verdict = Verdict("unknown", reason=str(error))
+            verdict = _refused(error)
         except MemoryError:
             verdict = Verdict("unknown", reason=f"the checker needed more than its budget of {memory_mb} MB (--memory)")
         except RecursionError:
@@ -112,6 +112,11 @@ def _judge(job: Job, writing: int, memory_mb: int) -> NoReturn:
             answer = answer[os.write(writing, answer) :]
     finally:
         os._exit(0)
+
+
+def _refused(error: SplitbrainError) -> Verdict:
+    """A reason is one line."""
+    return Verdict("unknown", reason=str(error).replace("\nWay out: ", " Way out: ").removesuffix("."))
 
 
 def _at(error: BaseException) -> str:

@@ -81,6 +81,10 @@ def _of_file(path: Path, question: Question) -> Case:
     if ".py" not in question.as_model:  # a user's model has its own names of operations
         spell_usually(history)
     name = question.as_model or infer_model(history)
+    if ".py" in name and not question.as_model:  # a history may come from anybody
+        raise UsageError(
+            f"{path}: its header names code as the model, {name!r}", way_out="read that file; if you trust it, give it with --as"
+        )
     unproved = "" if question.as_model else why_nothing_is_proved(history, name)
     if unproved or (not name and not any(op.is_client for op in history.ops)):
         stats = CheckerSpec("stats", {"unproved": unproved} if unproved else {})

@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from splitbrain.harness.errors import HistoryError
 from splitbrain.harness.judge.budget import Job, run_jobs
 from splitbrain.harness.verdict import Verdict
 
@@ -22,6 +23,10 @@ def raises():
     raise KeyError("k7")
 
 
+def refuses():
+    raise HistoryError("op 3 has no value", way_out="give it one")
+
+
 def dies():
     os.kill(os.getpid(), 9)
 
@@ -36,6 +41,7 @@ def good():
         (hang_in_c, "budget of 1 s"),
         (eat_memory, "budget of 200 MB"),
         (raises, "KeyError: 'k7' (harness/test_budget.py:"),
+        (refuses, "op 3 has no value. Way out: give it one"),
         (dies, "signal 9"),
     ],
 )

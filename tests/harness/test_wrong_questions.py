@@ -159,3 +159,11 @@ def test_lists_show_what_stands_in_brackets(capsys, monkeypatch):
 
 def test_a_command_that_is_nearly_one(capsys):
     assert main(["chek"]) == 254 and "Did you mean 'check'" in capsys.readouterr().err
+
+
+def test_code_that_a_header_names_is_not_run(tmp_path):
+    (tmp_path / "model.py").write_text(f"open({str(tmp_path / 'ran')!r}, 'w')\n")
+    path = file(tmp_path, *STALE)
+    path.write_text(json.dumps({"splitbrain": 1, "model": f"{tmp_path}/model.py:Model"}) + "\n" + path.read_text())
+    assert "its header names code" in judge_path(path, Question()).error and not (tmp_path / "ran").exists()
+    assert judge_path(path, Question(as_model="register")).valid is False
