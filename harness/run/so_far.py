@@ -23,6 +23,7 @@ import msgspec
 EVERY_S, IDLE = 1.0, 4  # pause at least so long, and so many times as long as the last judgement took
 LOOK_S = 0.1
 LIMIT_S = 30.0
+LONGEST = 4000  # characters of a proof's message: an answer must fit into the pipe's reader
 
 
 class Proof(msgspec.Struct):
@@ -36,10 +37,10 @@ class Proof(msgspec.Struct):
 async def first_proof(folder: Path, hint: Callable[[], bool]) -> Proof:
     """Wait for the run's first certain violation. `hint` is asked often; once it is true, the next judgement comes at once."""
     hinted = False
-    with tempfile.TemporaryDirectory(prefix="splitbrain-") as copy:
+    with tempfile.TemporaryDirectory(prefix="splitbrain-") as copy, contextlib.closing(_Judge(folder, Path(copy))) as judge:
         while True:
             begun = time.monotonic()
-            proof = await _judged_apart(folder, Path(copy))
+            proof = await judge.ask()
             if proof.type:
                 return proof
             until = time.monotonic() + max(EVERY_S, IDLE * (time.monotonic() - begun))
@@ -48,22 +49,36 @@ async def first_proof(folder: Path, hint: Callable[[], bool]) -> Proof:
             hinted = hinted or hint()
 
 
-async def _judged_apart(folder: Path, copy: Path) -> Proof:
-    command = [sys.executable, "-P", "-m", "splitbrain.harness.run.so_far", str(folder), str(copy)]
-    with (folder / "harness.log").open("ab") as log:
-        child = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE, stderr=log, start_new_session=True)
+class _Judge:
+    """A process that answers each line with a judgement. It stays, because to start it takes longer than to judge a short run."""
+
+    def __init__(self, folder: Path, copy: Path) -> None:
+        self.folder, self.copy = folder, copy
+        self.child: asyncio.subprocess.Process | None = None
+
+    async def ask(self) -> Proof:
+        """The first violation so far. A process that fails or takes too long is replaced at the next question."""
+        child = self.child or await self._start()
+        assert child.stdin is not None and child.stdout is not None
         try:
-            said, _ = await asyncio.wait_for(child.communicate(), LIMIT_S)
-        except TimeoutError:
+            child.stdin.write(b"\n")
+            return msgspec.json.decode(await asyncio.wait_for(child.stdout.readline(), LIMIT_S), type=Proof)
+        except (OSError, RuntimeError, ValueError, msgspec.DecodeError):  # harness.log has the reason; the run is judged at its end anyway
+            self.close()
             return Proof()
-        finally:
-            if child.returncode is None:
-                with contextlib.suppress(ProcessLookupError):
-                    os.killpg(child.pid, signal.SIGKILL)  # its checkers, too
-    try:
-        return msgspec.json.decode(said, type=Proof)
-    except msgspec.DecodeError:  # it failed, and harness.log has the reason: the run is judged at its end
-        return Proof()
+
+    async def _start(self) -> asyncio.subprocess.Process:
+        command, pipe = [sys.executable, "-P", "-m", __name__, str(self.folder), str(self.copy)], asyncio.subprocess.PIPE
+        with (self.folder / "harness.log").open("ab") as log:
+            self.child = await asyncio.create_subprocess_exec(*command, stdin=pipe, stdout=pipe, stderr=log, start_new_session=True)
+        return self.child
+
+    def close(self) -> None:
+        """End the process, and its checkers."""
+        if self.child is not None and self.child.returncode is None:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self.child.pid, signal.SIGKILL)
+        self.child = None
 
 
 def judge_so_far(folder: Path, copy: Path) -> Proof:
@@ -98,6 +113,16 @@ def _add_lines(source: Path, copy: Path) -> bool:
     return copy.exists() and copy.stat().st_size > 0
 
 
-if __name__ == "__main__":
+def _serve(folder: Path, copy: Path) -> None:
+    """Answer until the run's process closes the pipe, or dies."""
     os.nice(10)
-    sys.stdout.buffer.write(msgspec.json.encode(judge_so_far(Path(sys.argv[1]), Path(sys.argv[2]))))
+    answers = os.fdopen(os.dup(1), "wb")
+    os.dup2(2, 1)  # a user's checker may print
+    for _ in sys.stdin.buffer:
+        proof = judge_so_far(folder, copy)
+        answers.write(msgspec.json.encode(msgspec.structs.replace(proof, says=proof.says[:LONGEST])) + b"\n")
+        answers.flush()
+
+
+if __name__ == "__main__":
+    _serve(Path(sys.argv[1]), Path(sys.argv[2]))

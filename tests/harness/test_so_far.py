@@ -1,8 +1,11 @@
 """A run that ends at its first proof."""
 
+import asyncio
 import json
+import os
+import signal
 
-from splitbrain.harness.run.so_far import judge_so_far
+from splitbrain.harness.run.so_far import _Judge, judge_so_far
 from tests.harness.runs import folder_of, phases, splitbrain
 from tests.harness.stored_runs import stored
 
@@ -24,6 +27,24 @@ def test_nothing_is_proved_before_anything_is_recorded(tmp_path):
     copy.mkdir()
     (folder / "history.jsonl").unlink()
     assert not judge_so_far(folder, copy).type
+
+
+def test_one_process_judges_again_and_again_and_is_replaced_if_it_dies(tmp_path):
+    folder, copy = stored(tmp_path / "20260101T000000-x-abcdef", 2000), tmp_path / "copy"
+    copy.mkdir()
+
+    async def ask():
+        judge = _Judge(folder, copy)
+        answers = [((await judge.ask()).type, judge.child) for _ in range(2)]
+        os.kill(judge.child.pid, signal.SIGKILL)
+        answers += [((await judge.ask()).type, judge.child) for _ in range(2)]
+        last = judge.child
+        judge.close()
+        return answers, await last.wait()
+
+    answers, code = asyncio.run(ask())
+    assert [type_ for type_, _ in answers] == ["nonlinearizable", "nonlinearizable", "", "nonlinearizable"]
+    assert answers[0][1] is answers[1][1] is not answers[3][1] and code == -signal.SIGKILL
 
 
 def test_the_load_ends_at_the_first_proof(tmp_path):
