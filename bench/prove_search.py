@@ -1,27 +1,30 @@
 """The search against random faults of the same tool: how soon each finds an anomaly that needs more than luck, and how much it sees.
 
-./dev prove search [FINDING]... [--trials=10] [--cap=600] [--behaviours=1800] [--pairs=1]
+./dev prove search [FINDING]... [--trials=10] [--cap=600] [--behaviours=1800] [--jobs=7] [--for=SECONDS]
 
-Both sides of a trial run at the same time with the same seed, so they share the machine's load and their first drawn schedules. Both get
-the default mix of faults: neither is told which fault matters. A trial ends at its first anomaly or after `cap` seconds; the first trial
-goes on for `behaviours` seconds, and counts them. `pairs` trials run at once. All of it takes more than a day, and can be continued.
+Both sides get the default mix of faults: neither is told which fault matters. A trial ends at its first anomaly, after `cap` seconds, or
+when it has lasted too long to change its side's median. The first trial goes on for `behaviours` seconds, and counts them.
+All trials advance in turns of a minute, `jobs` at once, so both sides meet the same load. `for` ends the whole early; the same command
+continues it, from store/prove-search.
 """
 
 from __future__ import annotations
 
+import math
 import sys
-import tempfile
+import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from pathlib import Path
 from typing import Any
 
-from proof import Proof, named, number, splitbrain
+from proof import TOP, Proof, named, number, splitbrain
 
 from splitbrain.harness.search.book import Book
 from splitbrain.harness.store.plan import Plan, write_plan
 
 SIDES = {"search": [], "random": ["--random"]}
+PLACE, TURN_S = TOP / "store" / "prove-search", 60
 QUORUMS = {"mode": "lww", "r": 2, "w": 2, "read_repair": "blocking"}
 
 
@@ -32,8 +35,6 @@ def store(workload: str, options: dict[str, Any], **more: Any) -> Plan:
 
 FINDINGS = {
     "unsynced-majority": store("set", {**QUORUMS, "fsync": "never"}),
-    "unsynced-register": store("register", {"mode": "abd", "fsync": "never"}),
-    "sloppy-quorum": store("set", {**QUORUMS, "n": 3, "hints": True, "sloppy": True}, nodes=5, workload_options={"reads": "0.1"}),
     "wall-clock-stamps": store("register", {**QUORUMS, "r": 1, "w": 3, "stamps": "wall"}),
     "compaction-order": store(
         "set", {"mode": "lww", "removable": True, "compaction": "0.2", "compaction_flaw": "order"}, nodes=1, concurrency="6"
@@ -57,40 +58,92 @@ FINDINGS = {
         "lock", {"mode": "paxos", "lease": 1.0, "lease_margin": 0.3}, workload_options={"use": "true"}, op_timeout=5.0, concurrency="4n"
     ),
     "redis-every-second": Plan("redis", nodes=1, workload="set", target_options={"topology": "single"}, time_limit=8.0, rate=60.0),
+    "redis-no-persistence": Plan(
+        "redis", workload="set", target_options={"persistence": "none", "down_after": 20}, time_limit=8.0, rate=60.0
+    ),
+    "redis-wait-for-one": Plan("redis", nodes=5, workload="set", target_options={"wait": 1}, time_limit=15.0, rate=60.0),
+    "etcd-no-fsync": Plan("etcd", workload="set", target_options={"unsafe_no_fsync": True}, time_limit=8.0, rate=60.0),
 }
 
 
-def side(name: str, how: str, trial: int, cap_s: int, behaviours_s: int) -> dict[str, Any]:
+class Trial:
     """One search from nothing."""
-    limit_s = max(cap_s, behaviours_s) if trial == 1 else cap_s
-    with tempfile.TemporaryDirectory(prefix="splitbrain-") as place:
-        write_plan(FINDINGS[name], Path(place) / "plan.toml")
-        words = [f"{place}/plan.toml", "--for", f"{limit_s}s", "--seed", str(trial * 10_000), "--name", "it", "--store", place, *SIDES[how]]
-        code, said, _ = splitbrain("search", *words, "--no-shrink", *["--stop-on-anomaly"] * (trial > 1), timeout_s=limit_s + 600)
-        runs = Book(Path(place) / "search-it" / "runs.jsonl").runs
-    first = next((run for run in runs if run.broken and run.at_s <= cap_s), None)
-    figures = {"passed": code in (0, 1), "finding": name, "side": how, "trial": trial, "cap_s": cap_s, "runs": len(runs)}
-    figures |= {"first_s": first and first.at_s, "first_run": first and first.number, "anomalies": first and first.broken}
-    if trial == 1:
-        within = [run for run in runs if run.at_s <= behaviours_s]
-        figures |= {"behaviours_s": behaviours_s, "behaviours": len({feature for run in within for feature in run.features})}
-        figures |= {"within": len(within), "invalid": sum(bool(run.broken) for run in within)}
-    return figures if figures["passed"] else {**figures, "said": said.splitlines()[-3:]}
+
+    def __init__(self, name: str, how: str, trial: int) -> None:
+        self.name, self.how, self.trial, self.busy, self.said = name, how, trial, False, ""
+        self._read()
+
+    def _read(self) -> None:
+        self.runs = Book(PLACE / self.name / f"search-{self.how}-{self.trial}" / "runs.jsonl").runs
+        self.searched_s = max((run.at_s for run in self.runs), default=0.0)
+        self.first = next((run for run in self.runs if run.broken), None)
+
+    def go_on(self, for_s: float) -> None:
+        """Take a turn. `said` has the end of the output if the search failed."""
+        words = [f"{PLACE / self.name}/plan.toml", "--for", f"{for_s:.0f}s", "--seed", str(self.trial * 10_000), *SIDES[self.how]]
+        words += ["--name", f"{self.how}-{self.trial}", "--store", str(PLACE / self.name), "--no-shrink"]
+        code, said, _ = splitbrain("search", *words, *["--stop-on-anomaly"] * (self.first is None), timeout_s=for_s + 900)
+        self.said = "" if code in (0, 1) else " ".join(said.splitlines()[-3:])
+        self._read()
+
+
+class Side:
+    """All trials of one side on one finding."""
+
+    def __init__(self, name: str, how: str) -> None:
+        self.trials = [Trial(name, how, trial) for trial in range(1, number("trials", 10) + 1)]
+        self.cap_s, self.behaviours_s = number("cap", 600), number("behaviours", 1800)
+
+    def left_s(self, trial: Trial) -> float:
+        """How much longer a trial must be searched."""
+        firsts = sorted(each.first.at_s if each.first else math.inf for each in self.trials)
+        until_s = 0.0 if trial.first else min(self.cap_s, firsts[len(firsts) // 2])
+        return 0.0 if trial.said else max(until_s, self.behaviours_s * (trial.trial == 1)) - trial.searched_s
+
+    def figures(self) -> dict[str, Any]:
+        """Of each trial the time of its first anomaly, if any, and how long it was searched; of the first, behaviours after each minute."""
+        one, runs = self.trials[0], [run for trial in self.trials for run in trial.runs]
+        minutes = range(1, int(one.searched_s // 60) + 1)
+        return {
+            "passed": not any(trial.said for trial in self.trials),
+            "finding": one.name,
+            "side": one.how,
+            "cap_s": self.cap_s,
+            "first_s": [trial.first and trial.first.at_s for trial in self.trials],
+            "searched_s": [trial.searched_s for trial in self.trials],
+            "anomalies": sorted({kind for run in runs for kind in run.broken}),
+            "runs": len(runs),
+            "invalid": sum(bool(run.broken) for run in runs),
+            "behaviours": [sum(run.new for run in one.runs if run.at_s <= 60 * minute) for minute in minutes],
+            "said": [trial.said for trial in self.trials if trial.said],
+        }
+
+
+def take_turns(sides: list[Side], until: float, lock: threading.Lock) -> None:
+    """Again and again, let the trial go on that has had the least time."""
+    while time.monotonic() < until:
+        with lock:
+            due = [(trial, left_s) for side in sides for trial in side.trials if not trial.busy and (left_s := side.left_s(trial)) > 0]
+            if not due:
+                return
+            trial, left_s = min(due, key=lambda each: (each[0].searched_s // TURN_S, each[0].trial, each[0].name))
+            trial.busy = True
+        trial.go_on(min(TURN_S, math.ceil(left_s)))
+        trial.busy = False
 
 
 def main() -> int:
-    """Trial by trial over all findings, so that an early end leaves as many trials of each."""
-    proof, cap_s, behaviours_s = Proof("search"), number("cap", 600), number("behaviours", 1800)
-
-    def pair(trial: int, name: str) -> None:
-        limits = f"{cap_s} s" + f", behaviours in {behaviours_s} s" * (trial == 1)
-        cases = {f"{name}, {how}, trial {trial}, {limits}": partial(side, name, how, trial, cap_s, behaviours_s) for how in SIDES}
-        with ThreadPoolExecutor(len(SIDES)) as both:
-            list(both.map(proof.case, cases, cases.values()))
-
-    todo = [(trial, name) for trial in range(1, number("trials", 10) + 1) for name in named(FINDINGS)]
-    with ThreadPoolExecutor(number("pairs", 1)) as pool:
-        list(pool.map(pair, *zip(*todo, strict=True)))
+    """Advance all trials, then store a row for each side of each finding."""
+    proof, jobs, until, lock = Proof("search"), number("jobs", 7), time.monotonic() + number("for", 10**9), threading.Lock()
+    for name in named(FINDINGS):
+        (PLACE / name).mkdir(parents=True, exist_ok=True)
+        write_plan(FINDINGS[name], PLACE / name / "plan.toml")
+    sides = {f"{name}, {how}": Side(name, how) for name in named(FINDINGS) for how in SIDES}
+    with ThreadPoolExecutor(jobs) as pool:
+        list(pool.map(partial(take_turns, list(sides.values()), until), [lock] * jobs))
+    proof.again = True  # the trials' own folders say what is done
+    for case, side in sides.items():
+        proof.case(case, side.figures)
     return proof.finish()
 
 

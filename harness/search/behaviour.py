@@ -19,7 +19,7 @@ from typing import Any
 
 from splitbrain.harness.history.history import History
 from splitbrain.harness.op import INVOKE, OK
-from splitbrain.harness.search.service import courses
+from splitbrain.harness.search.service import Timed, timed_courses
 from splitbrain.harness.store.logs import Line, ServiceLines
 
 LONGEST = 80  # characters of a line's shape
@@ -34,14 +34,22 @@ _SPACE = re.compile(r"\s+")
 
 def features(folder: Path, history: History, events: Sequence[Mapping[str, Any]]) -> frozenset[str]:
     """All features of a stored run, from the beginning of its load to the end of its final reads."""
+    return frozenset(first_seen(folder, history, events))
+
+
+def first_seen(folder: Path, history: History, events: Sequence[Mapping[str, Any]]) -> dict[str, float | None]:
+    """Each feature with the second of the fault phase in which it first showed; None: it is one of the whole run."""
     phases = {event["phase"]: int(event["time"]) for event in events if event["event"] == "phase"}
     begin, end = phases.get("healthy", 0), phases.get("down", int(events[-1]["time"]) if events else 0)
     lines: dict[str, list[Line]] = {}
     for line in ServiceLines(folder / "logs", events).between(begin, end):
         if len(of_node := lines.setdefault(line.node, [])) < MOST_LINES:
             of_node.append(line)
-    found = (_of_logs(lines), _of_primaries(events), _of_operations(history), _of_replicas(events), _of_exits(events))
-    return frozenset((*(feature for some in found for feature in some), *courses(history, begin, phases.get("settle", end))))
+    found: dict[str, float | None] = dict.fromkeys((*_of_replicas(events), *_of_exits(events)))
+    for some in (_of_logs(lines), _of_primaries(events), _of_operations(history), timed_courses(history, begin, phases.get("settle", end))):
+        for feature, time in some:
+            found.setdefault(feature, (time - phases.get("fault", begin)) / 1e9)
+    return found
 
 
 def shape(text: str) -> str:
@@ -61,7 +69,7 @@ def about(count: int) -> str:
     return f"{power}+" if count else "0"
 
 
-def _of_logs(lines: Mapping[str, Sequence[Line]]) -> Iterator[str]:
+def _of_logs(lines: Mapping[str, Sequence[Line]]) -> Iterator[Timed]:
     """Which shapes there were, and on one node or several; and which shape came first after a quiet time, after which on another node."""
     shapes = sorted((line.time, node, shape(line.text)) for node, some in lines.items() for line in some)
     nodes: dict[str, set[str]] = {}
@@ -70,33 +78,35 @@ def _of_logs(lines: Mapping[str, Sequence[Line]]) -> Iterator[str]:
         if text not in nodes:
             firsts.append((time, node, text))
         nodes.setdefault(text, set()).add(node)
-    yield from (f"log {text}: on {'one node' if len(where) == 1 else 'several'}" for text, where in nodes.items())
+    yield from ((f"log {text}: on {'one node' if len(nodes[text]) == 1 else 'several'}", time) for time, _, text in firsts)
     begun = [*islice(firsts, 1), *(after for before, after in pairwise(firsts) if after[0] - before[0] >= APART_NS)]
-    for (_, one, first), (_, other, second) in pairwise(begun):
-        yield f"order {first} > {second}: {'same' if one == other else 'other'} node"
+    for (_, one, first), (time, other, second) in pairwise(begun):
+        yield f"order {first} > {second}: {'same' if one == other else 'other'} node", time
 
 
-def _of_primaries(events: Iterable[Mapping[str, Any]]) -> Iterator[str]:
+def _of_primaries(events: Iterable[Mapping[str, Any]]) -> Iterator[Timed]:
     """The sequence of primaries, by the order in which they came: 1 > 1+2 > 2."""
     numbers: dict[str, int] = {}
     steps = []
     for event in events:
         if event["event"] == "primary-changed":
             steps.append("+".join(map(str, sorted(numbers.setdefault(node, len(numbers) + 1) for node in event["primaries"]))))
-            yield f"primaries {' > '.join(steps[-4:])}"
+            yield f"primaries {' > '.join(steps[-4:])}", int(event["time"])
 
 
-def _of_operations(history: History) -> Iterator[str]:
+def _of_operations(history: History) -> Iterator[Timed]:
     """How operations failed, about how often, and on how many nodes."""
     ended: Counter[tuple[str, str, str]] = Counter()
     where: dict[tuple[str, str, str], set[str]] = {}
+    first: dict[tuple[str, str, str], int] = {}
     for op in history.ops:
         if op.is_client and op.type not in (INVOKE, OK):
             kind = (op.f, op.type, shape(str(op.error or "")))
             ended[kind] += 1
+            first.setdefault(kind, op.time)
             where.setdefault(kind, set()).add(op.node or "")
     for (f, type_, error), count in ended.items():
-        yield f"op {f} {type_} {error}: {about(count)} on {len(where[f, type_, error])}"
+        yield f"op {f} {type_} {error}: {about(count)} on {len(where[f, type_, error])}", first[f, type_, error]
 
 
 def _of_replicas(events: Iterable[Mapping[str, Any]]) -> Iterator[str]:

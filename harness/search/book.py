@@ -17,15 +17,19 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.experiments.figure_rows import add_row, read_rows
+from splitbrain.harness.search.steps import Prospects, Step
+
+RECENT = 8  # runs by which a way to make schedules is judged
 
 
 class Tried(msgspec.Struct):
     """One run of a search.
 
-    number    from 1 on; parent: the number of the run whose schedule was varied, 0: drawn anew
+    number    from 1 on; parent: the number of the run whose schedule was varied, 0: drawn or composed anew
     features  what the system did (behaviour.py); new: how many of these no run before had shown
     at_s      seconds of searching until its end
     nodes     node -> role; time_limit: its seconds of faults. Both are empty where they were not recorded
+    steps     of a schedule that was composed
     """
 
     number: int
@@ -42,6 +46,7 @@ class Tried(msgspec.Struct):
     run: str = ""
     nodes: dict[str, str] = {}
     time_limit: float = 0.0
+    steps: list[Step] = []
 
     def roles(self, planned: int) -> dict[str, str]:
         """Node -> role; `planned` nodes of one role if the run did not record them."""
@@ -80,6 +85,19 @@ class Book:
             return None
         weights = [sum(self.seen[feature] ** -2 for feature in run.features) / (1 + self.varied[run.number]) for run in kept]
         return rng.choices(kept, weights)[0]
+
+    def prospects(self) -> Prospects:
+        """What steps of each sort have brought."""
+        return Prospects(((run.steps, run.features) for run in self.runs), self.seen)
+
+    def varying_pays(self) -> float:
+        """Of the features that recent varied and composed schedules alone have shown, the share of the varied ones."""
+
+        def brought(runs: Sequence[Tried]) -> float:
+            return (1 + sum(self.seen[feature] == 1 for run in runs for feature in run.features)) / (1 + len(runs))
+
+        varied = brought([run for run in self.runs if run.parent][-RECENT:])
+        return varied / (varied + brought([run for run in self.runs if run.steps][-RECENT:]))
 
     @property
     def unseen(self) -> float:

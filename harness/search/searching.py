@@ -1,4 +1,4 @@
-"""Searches: runs schedules, keeps those that led to new behaviour, and varies these.
+"""Searches: composes schedules of what has led to new behaviour, keeps those that did, and varies these.
 
 Why it exists  random faults repeat what was seen already; most of the time they tell nothing new.
 Relies on      runs in processes of their own; each finished one is on disk, so the search survives its own end.
@@ -9,7 +9,7 @@ from __future__ import annotations
 import shutil
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from random import Random
@@ -22,26 +22,37 @@ from splitbrain.harness.errors import EXIT_INTERRUPTED, SetupError
 from splitbrain.harness.experiments.batch import Ended, first_violation_s, run_apart
 from splitbrain.harness.experiments.smaller import roles_in
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.search.behaviour import features
+from splitbrain.harness.search.behaviour import first_seen
 from splitbrain.harness.search.book import Book, Tried
+from splitbrain.harness.search.composition import composed, moves_of
+from splitbrain.harness.search.steps import Step, credited
 from splitbrain.harness.search.variation import Made, varied
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.toml_file import load_toml
 
-FRESH = 0.2  # share of schedules that are drawn anew, so that the search does not stay where it began
+FRESH = 0.1  # share of schedules that are drawn at random, so that the search reaches whatever random faults reach
+LEAST = 0.2  # share of the others that are varied, and that are composed, however little that has brought
 MOST_FAILED = 10  # runs in a row without a verdict
-FIRST = 5  # so many are drawn before any is varied
+FIRST = 5  # so many runs end before any is varied
 
 
 class Search(NamedTuple):
-    """What is searched: a plan whose faults are drawn or varied. `folder` keeps everything; random: never vary, for comparisons."""
+    """What is searched: a plan whose faults are drawn or varied. `folder` keeps everything; random: only draw, for comparisons."""
 
     plan: Plan
     folder: Path
     jobs: int
     random: bool = False
+
+
+class Next(NamedTuple):
+    """The faults of a run: varied from the run `parent`, composed of `steps`, or without `made` drawn by its own seed."""
+
+    made: Made | None = None
+    parent: int = 0
+    steps: Sequence[Step] = ()
 
 
 class Searching:
@@ -55,6 +66,8 @@ class Searching:
         self.before_s = max((run.at_s for run in self.book.runs), default=0.0)
         self.since = time.monotonic()
         self.failed, self.broke = 0, False
+        self.moves = moves_of(search.plan) if search.plan.nemesis and not search.random else None
+        self.tried = {step.traits[0] for run in self.book.runs for step in run.steps}  # moves, also those of runs that still go on
 
     @property
     def spent_s(self) -> float:
@@ -75,7 +88,7 @@ class Searching:
                 seeds.add(results.seed)
                 self.begun = max(self.begun + 1, results.seed - self.search.plan.seed)
                 ended = Ended(results.exit_code, {**msgspec.to_builtins(results), "path": str(path.parent)}, "")
-                self._keep(self.begun, 0, "left by an earlier search", results.seed, ended, path.parent)
+                self._keep(self.begun, Next(Made((), "left by an earlier search")), results.seed, ended, path.parent)
 
     def run(self, until: float, enough: Callable[[], bool] = lambda: False) -> None:
         """Search until this time.monotonic(), or until it is enough.
@@ -98,29 +111,36 @@ class Searching:
                         return
                     self.begun += 1
                     number = self.begun
-                    parent, made = self._next(number)
-                self._one(number, parent, made)
+                    faults = self._next(number)
+                self._one(number, faults)
         except BaseException:
             self.broke = True  # else the error would be told only when the other jobs' time is up
             raise
 
-    def _next(self, number: int) -> tuple[int, Made | None]:
-        """The schedule of the next run; None: its faults are drawn by its own seed."""
-        rng = Random(f"{self.search.plan.seed} {number}")
-        parent = self.book.choose(rng) if len(self.book.runs) >= FIRST and not self.search.random else None
-        if parent is None or rng.random() < FRESH:
-            return 0, None
+    def _next(self, number: int) -> Next:
+        """Each move once; then composed and varied schedules, more of those that have lately brought more."""
+        plan, moves, rng = self.search.plan, self.moves, Random(f"{self.search.plan.seed} {number}")
+        untried = moves is not None and any(move.name not in self.tried for move in moves.moves)
+        if self.search.random or (not untried and rng.random() < FRESH):
+            return Next()
+        parent = self.book.choose(rng) if len(self.book.runs) >= FIRST and not untried else None
+        if moves is not None and moves.moves and (parent is None or rng.random() > min(1 - LEAST, max(LEAST, self.book.varying_pays()))):
+            made, steps = composed(moves, self.book.prospects(), self.tried, rng)
+            self.tried.update(step.traits[0] for step in steps)
+            return Next(made, steps=steps)
+        if parent is None:
+            return Next()
         others = [run.lines for run in self.book.runs if run.new]
-        return parent.number, varied(parent.lines, others, parent.roles(self.search.plan.nodes), self.search.plan.time_limit, rng)
+        return Next(varied(parent.lines, others, parent.roles(plan.nodes), plan.time_limit, rng), parent.number)
 
-    def _one(self, number: int, parent: int, made: Made | None) -> None:
-        folder = self.search.folder
+    def _one(self, number: int, faults: Next) -> None:
+        folder, made = self.search.folder, faults.made
         seed = self.search.plan.seed + number
         known = bool(self.book.anomalies())  # an end at the first proof would hide what else there is
         plan = msgspec.structs.replace(self.search.plan, seed=seed, store=str(folder / "runs"), stop_on_anomaly=not known)
         schedule = folder / f"schedule-{number}.toml"
         if made is not None:
-            schedule.write_text(tomli_w.dumps({"line": [dict(line) for line in made.lines]}))
+            schedule.write_text(tomli_w.dumps({"drawn": True, "line": [dict(line) for line in made.lines]}))
             plan.schedule, plan.nemesis = str(schedule), []
         try:
             ended = run_apart(plan, html=False)
@@ -136,19 +156,21 @@ class Searching:
             self.say(f"run {number} has no verdict: {seen}")
             return  # a schedule that cannot be run, or a run that was lost: the next one is another
         self.failed = 0
-        self._keep(number, parent, made.how if made else "drawn", seed, ended, ended.folder)
+        self._keep(number, faults, seed, ended, ended.folder)
 
-    def _keep(self, number: int, parent: int, how: str, seed: int, ended: Ended, folder: Path) -> None:
+    def _keep(self, number: int, faults: Next, seed: int, ended: Ended, folder: Path) -> None:
         events, history = read_events(folder / "events.jsonl"), read_history(folder / "history.jsonl")
-        found = features(folder, history, events)
+        found = first_seen(folder, history, events)
         lines: list[dict[str, Any]] = load_toml(folder / "schedule.toml").get("line", []) if (folder / "schedule.toml").is_file() else []
+        features, how = sorted(found), faults.made.how if faults.made else "drawn"
+        steps = credited(faults.steps, lines, [found[feature] for feature in features], self.moves.failover_s) if self.moves else []
         broken = list(ended.results["broken"])
         with self.lock:
-            new = self.book.new(found)
+            new = self.book.new(features)
             keep = any(kind not in self.book.anomalies() for kind in broken)
             row = Tried(
-                number, parent, how, lines, seed, sorted(found), len(new), round(self.spent_s, 1), ended.results["valid"], broken,
-                first_violation_s(ended), folder.name if keep else "", roles_in(events), self.search.plan.time_limit,
+                number, faults.parent, how, lines, seed, features, len(new), round(self.spent_s, 1), ended.results["valid"], broken,
+                first_violation_s(ended), folder.name if keep else "", roles_in(events), self.search.plan.time_limit, steps,
             )  # fmt: skip
             self.book.add(row)
             self.told(row, new)

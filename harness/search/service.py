@@ -18,18 +18,25 @@ STEP_NS = 200_000_000
 LASTS = 2  # steps: nodes never change at the very same moment
 DEEPEST = 3  # states in a row that make one feature
 SERVES, FAILS = "+", "-"
+Timed = tuple[str, int]  # a feature, and when it showed
 
 
 def courses(history: History, begin: int, end: int) -> Iterator[str]:
     """`service +-+ ++- +++`: three states in a row, with a word for each node; in each state it served (+) or did not (-)."""
-    states = _states(history, begin, end)
+    return (feature for feature, _ in timed_courses(history, begin, end))
+
+
+def timed_courses(history: History, begin: int, end: int) -> Iterator[Timed]:
+    """The same, each with the time at which its last state began."""
+    since = _states(history, begin, end)
+    states = [state for state, _ in since]
     for depth in range(2, DEEPEST + 1):
         for at in range(len(states) - depth + 1):
-            yield "service " + " ".join(sorted(map("".join, zip(*states[at : at + depth], strict=True))))
+            yield "service " + " ".join(sorted(map("".join, zip(*states[at : at + depth], strict=True)))), since[at + depth - 1][1]
 
 
-def _states(history: History, begin: int, end: int) -> list[tuple[str, ...]]:
-    """The states of all nodes that lasted, in their order."""
+def _states(history: History, begin: int, end: int) -> list[tuple[tuple[str, ...], int]]:
+    """The states of all nodes that lasted, in their order, each with its beginning."""
     served: dict[str, set[int]] = {}
     for op in history.ops:
         if op.is_client and op.node and op.type != INVOKE:
@@ -40,5 +47,6 @@ def _states(history: History, begin: int, end: int) -> list[tuple[str, ...]]:
         tuple(SERVES if {step, step + 1} & steps else FAILS for steps in served.values())  # a gap of one step is chance
         for step in range((end - begin) // STEP_NS - 1)
     ]
-    lasting = [state for state, steps in groupby(seen) if len(list(steps)) >= LASTS]
-    return [state for state, _ in groupby(lasting)]
+    stretches = ((state, list(steps)) for state, steps in groupby(range(len(seen)), seen.__getitem__))
+    lasting = [(state, begin + (steps[0] + 1) * STEP_NS) for state, steps in stretches if len(steps) >= LASTS]
+    return [next(same) for _, same in groupby(lasting, lambda each: each[0])]

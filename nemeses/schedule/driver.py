@@ -22,6 +22,7 @@ from splitbrain.nemeses.schedule.generator import schedule_generator, thread_of
 from splitbrain.nemeses.schedule.line import Frame, Line
 from splitbrain.nemeses.schedule.lines import SHIPPED, read_lines, read_schedule, schedule_path
 from splitbrain.nemeses.schedule.record import recorded
+from splitbrain.nemeses.schedule.targets import simplest
 from splitbrain.nemeses.schedule.worker import NemesisWorker
 from splitbrain.nemeses.shared.client_sides import names_clients
 
@@ -50,7 +51,7 @@ class ScheduleDriver:
         mechanisms: Mapping[str, Mechanism] | None = None,
         known: Sequence[Known] = (),
     ) -> None:
-        self.seed, self.time_limit_s = seed, time_limit_s
+        self.seed, self.time_limit_s, self.nodes = seed, time_limit_s, nodes
         mixed = any(name in MIXES for name in nemesis)
         nemesis = [name for name in nemesis if name not in MIXES]
         made = {name: find("faults", name)() for name in dict.fromkeys([*names("faults"), *nemesis])}
@@ -90,6 +91,20 @@ class ScheduleDriver:
             for number, line in enumerate(self.lines)
             if self.faults[line.fault].effect == "command"
         ]
+
+    def strikes(self) -> list[dict[str, Any]]:
+        """What each line does first, as a line of a file without its times; `instant`: it takes no `for`.
+
+        Sizes that mean as many nodes have one name. What no cluster of this size can make is left out.
+        """
+        found = []
+        for line in self.lines:
+            fault, strike = self.faults[line.fault], line.turn(0)
+            target = simplest(strike.target, len(self.nodes))
+            if target is not None and (len(self.nodes) > 1 or fault.effect != "links"):
+                params = {key: value for key, value in strike.params.items() if value != fault.params[key]}
+                found.append({"fault": line.fault, "target": target, **params, "instant": getattr(fault, "instant", False)})
+        return found
 
     def possible(self, mechanisms: Mapping[str, Mechanism]) -> dict[str, dict[str, Any]]:
         """For each fault of the schedule, whether this cluster can make it, and why not. drawn: only a mix chose it."""

@@ -40,7 +40,7 @@ class Line(msgspec.Struct, frozen=True):
     until   conditions that end its fault early, any of them
     times   how often it begins at most; 0: no limit
     seed    decides, with the turn, what is drawn for Spans and Picks among its values
-    loose   drawn by a mix: nobody asked for this particular line
+    loose   drawn by a mix or a search: nobody asked for this particular line
     """
 
     fault: str

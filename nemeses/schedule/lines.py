@@ -12,13 +12,15 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from splitbrain.harness.errors import UsageError
 from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.nemeses.schedule import targets
 from splitbrain.nemeses.schedule.line import Frame, Line, read_line
 from splitbrain.nemeses.schedule.mix import draw_mix
 
-TOP = ("says", "line", "mix", "kind")
+TOP = ("says", "drawn", "line", "mix", "kind")
 NAME = re.compile(r"[A-Za-z][\w-]*")
 SHIPPED = Path(__file__).parent.parent / "schedules"
 
@@ -51,7 +53,9 @@ def read_schedule(path: Path, frame: Frame) -> list[Line]:
         raise UsageError(f"{path} has no [[line]]", way_out='write one [[line]] per fault, with at = "5s", fault = "partition", ...')
     if unknown := sorted(set(data) - set(TOP)):
         raise UsageError(f"{path}: {unknown[0]!r} means nothing in a schedule", way_out=f"there are: {', '.join(TOP)}")
-    read = read_lines(lines, str(path), frame)
+    if not isinstance(drawn := data.get("drawn", False), bool):
+        raise UsageError(f"{path}: drawn = {drawn!r} is neither true nor false", way_out="drawn = true, or leave it out")
+    read = [msgspec.structs.replace(line, loose=drawn) for line in read_lines(lines, str(path), frame)]
     if "mix" in data:
         read += draw_mix(data, str(path), frame, len(read))
     return read

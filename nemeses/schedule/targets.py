@@ -85,6 +85,16 @@ def check(spec: Any, nodes: Sequence[str], where: str, lines: Collection[str] = 
     raise UsageError(f"{where}: target {spec!r} names no node", way_out=f"nodes are {there}{named}; specs: {', '.join(NAMES)}")
 
 
+def simplest(spec: Any, nodes: int) -> str | None:
+    """A spec as text. Of a size the first name that means as many of these nodes, None if it means none: of three, a minority is one."""
+    if not isinstance(spec, str):
+        return " and ".join(spec)
+    if spec not in SIZES:
+        return spec
+    count = SIZES[spec](nodes)
+    return next(name for name in ("one", "all", *SIZES) if SIZES[name](nodes) == count) if count else None
+
+
 def is_spec(name: str) -> bool:
     """True for a keyword, which therefore cannot be the name of a line."""
     return name in SIZES or name in ("any", "others", "of", "and", *PRIMARIES)

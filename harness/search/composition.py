@@ -1,0 +1,116 @@
+"""New schedules, step by step: first each move once, then the moves and successions that promise the most new behaviour.
+
+Why it exists  random faults come by fixed weights, so a rare one such as a power cut of all nodes takes dozens of runs, and two certain
+               ones in a row take hundreds.
+Relies on      the same faults as a random run of the plan would draw. A move is a kind of fault with its shape and whom it strikes.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Sequence
+from random import Random
+from typing import Any, NamedTuple
+
+import msgspec
+
+from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.search.steps import Prospects, Step
+from splitbrain.harness.search.variation import MOST_FAULTS, Made
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.target import Target
+
+DRAWS = 1000  # about so many random faults are looked at to learn which moves there are
+LENGTHS_T = {"short": (0.2, 0.8), "long": (1.3, 3.0)}  # over before a failover, or not
+GAP_T = (0.3, 1.0)
+SHORTEST_S = 0.4
+ONE, PRIMARY = "one", "primary-or-one"
+AFTER, MEETS, DURING = WHENS = ("after", "at the end of", "during")
+
+
+class Move(NamedTuple):
+    """A kind of fault with its shape and target; `drawn`: the lines of it that random faults have, with their parameters."""
+
+    name: str
+    drawn: Sequence[dict[str, Any]]
+
+
+class Moves(NamedTuple):
+    """What schedules of a plan are made of; failover_s: T."""
+
+    moves: Sequence[Move]
+    nodes: int
+    failover_s: float
+    limit_s: float
+
+
+class _Placed(NamedTuple):
+    """A step with its line, and the target of its move."""
+
+    step: Step
+    line: dict[str, Any]
+    whom: str
+
+
+def moves_of(plan: Plan) -> Moves:
+    """The moves that the plan's random faults consist of."""
+    setup = set_up(msgspec.structs.replace(plan))
+    long = msgspec.structs.replace(plan, time_limit=DRAWS * max(plan.interval, 3 * setup.failover_s, 2.0))
+    has_primary = type(setup.target).primaries is not Target.primaries and len(setup.nodes) > 1
+    found: dict[str, list[dict[str, Any]]] = {}
+    for line in setup._replace(plan=long).schedule(setup.nodes).strikes():
+        if line["target"] == PRIMARY and not has_primary:
+            line["target"] = ONE
+        whom = {PRIMARY: "the primary"}.get(line["target"], line["target"])
+        name = " ".join(filter(None, (line["fault"], line.get("shape"), whom and f"of {whom}")))
+        found.setdefault(name, []).append(line)
+    return Moves([Move(name, drawn) for name, drawn in found.items()], len(setup.nodes), setup.failover_s, plan.time_limit)
+
+
+def composed(moves: Moves, prospects: Prospects, tried: Collection[str], rng: Random) -> tuple[Made, list[Step]]:
+    """A schedule that fills the time limit. `tried`: moves that an earlier schedule has; the others come first, each by itself."""
+    placed: list[_Placed] = []
+    untried = [move for move in moves.moves if move.name not in tried]
+    how = "faults not tried yet" if untried else "composed"
+    while len(placed) < MOST_FAULTS:
+        choices = [(move, _placed(move, placed, moves, not untried, rng)) for move in untried or moves.moves]
+        weights = [math.sqrt(len(move.drawn)) * math.prod(map(prospects.of, each.step.traits)) for move, each in choices]
+        move, chosen = rng.choices(choices, weights)[0]
+        if placed and chosen.step.at_s + SHORTEST_S > moves.limit_s:
+            break
+        placed.append(chosen)
+        untried = [other for other in untried if other is not move]
+    return Made([each.line for each in placed], how), [each.step for each in placed]
+
+
+def _placed(move: Move, before: Sequence[_Placed], moves: Moves, close: bool, rng: Random) -> _Placed:
+    """A step with this move that follows those before; close: it may meet the last one."""
+    line = dict(rng.choice(move.drawn))
+    fault, whom, length = line["fault"], line["target"], rng.choice(list(LENGTHS_T))
+    at_s, for_s = 0.0, max(SHORTEST_S, rng.uniform(*LENGTHS_T[length]) * moves.failover_s)
+    traits = [move.name, f"{length} {fault}"]
+    if before:
+        last = before[-1]
+        when = rng.choice(WHENS if last.step.fault != fault else (AFTER, MEETS)) if close else AFTER
+        at_s = _moment(when, before, moves.failover_s, rng)
+        where = rng.choice(("the same node", "another node")) if whom == ONE and last.whom in (ONE, PRIMARY) and moves.nodes > 1 else ""
+        if where:
+            line["target"] = last.line["name"] if where == "the same node" else f"one of others of {last.line['name']}"
+        traits += [f"{when}, {where}", f"{fault} {when} {last.step.fault}, {where}"]
+    for_s = max(SHORTEST_S, min(for_s, moves.limit_s - at_s))
+    line |= {"name": f"step{len(before) + 1}", "at": round(at_s, 3)}
+    if line.pop("instant", False):
+        for_s = SHORTEST_S
+    else:
+        line["for"] = round(for_s, 3)
+    return _Placed(Step(fault, traits, round(at_s, 3), round(for_s, 3)), line, whom)
+
+
+def _moment(when: str, before: Sequence[_Placed], failover_s: float, rng: Random) -> float:
+    """When a step begins: during the last one, at its end, or after all have ended."""
+    last = before[-1].step
+    if when == DURING:
+        return last.at_s + rng.uniform(0.3, 0.9) * last.for_s
+    if when == MEETS:
+        return last.at_s + last.for_s + rng.uniform(-0.05, 0.05)
+    return max(each.step.at_s + each.step.for_s for each in before) + rng.uniform(*GAP_T) * failover_s
