@@ -253,7 +253,7 @@ class TransactionalLog(Log, Protocol):
 class Watch(Protocol):
     """An endless stream of changes below a prefix after a revision. Each item is an event {revision, key, kind: put | delete, value, prev?,
     create?}, a list of events delivered together, or {"progress": revision}: all events up to there were delivered. A blocking client
-    returns an iterator that yields None about every tenth of a second between items."""
+    returns an iterator that yields None about every tenth of a second between items. Raises Compacted if those changes are gone."""
 
     def watch(self, prefix: str, from_revision: int, ext: Ext = None) -> AsyncIterator[Any] | Iterator[Any]: ...
 

@@ -51,6 +51,14 @@ class Definite(Exception):
     """Raised by a client: the operation certainly had no effect. Completes `fail`."""
 
 
+class Compacted(Definite):
+    """Raised by a client's watch: the system no longer has the changes that were asked for. It has those after the revision `after`."""
+
+    def __init__(self, after: int) -> None:
+        super().__init__("the changes that were asked for are compacted")
+        self.after = after
+
+
 class Indefinite(Exception):
     """Raised by a client: it is unknown whether the operation had an effect. Completes `info`."""
 

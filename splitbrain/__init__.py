@@ -2,7 +2,8 @@
 
 Why it exists  a user's file needs only this import, and these names are stable. By purpose:
 
-    a target     Target, Client, ErrorTable, Result, Definite, Indefinite, Access, Node, Site, Recipe, Wheel, Service, Option, Membership
+    a target     Target, Client, ErrorTable, Result, Definite, Indefinite, Access, Node, Site, Recipe, Wheel, Service, Option, Membership,
+                 Compacted
     a workload   Workload, WorkloadContext, Completion, Require, CheckerSpec, Op, on_every_node, insist; modules: capabilities, generators
     a fault      Fault, Outcome, View, FaultPlane, ClockChange, proved, undone, Unsupported
     a checker    Invariant, Act, Anomaly; for full control Checker, CheckContext, History, Verdict, Model, Seen
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
     from splitbrain.harness.checker import CheckerSpec as CheckerSpec
     from splitbrain.harness.checker import Model as Model
     from splitbrain.harness.checker import Require as Require
+    from splitbrain.harness.errors import Compacted as Compacted
     from splitbrain.harness.errors import Definite as Definite
     from splitbrain.harness.errors import Indefinite as Indefinite
     from splitbrain.harness.errors import SetupError as SetupError
@@ -80,6 +82,7 @@ _HOME = {
     "Client": "splitbrain.harness.capabilities",
     "ClockChange": "splitbrain.harness.plane",
     "Completion": "splitbrain.harness.workload",
+    "Compacted": "splitbrain.harness.errors",
     "Definite": "splitbrain.harness.errors",
     "ErrorTable": "splitbrain.harness.capabilities",
     "Fault": "splitbrain.harness.fault",

@@ -4,8 +4,8 @@ Runs       etcd with its defaults (heartbeat 100 ms, election 1 s, fsync before 
 Ready      a linearizable read through the member answers, so it has a leader and a quorum
 Primary    the member whose status names itself as leader; a cut-off leader does so until its election timeout
 Options    version=3.4.23 (Debian) | 3.5.1 (PyPI; loses acknowledged writes on kill -9 under load, etcd issue 13766);
-           reads=linearizable | serializable (each member's own state, stale by design); unsafe_no_fsync; fencing; user, password and tls
-           for one that runs already
+           reads=linearizable | serializable (each member's own state, stale by design); unsafe_no_fsync; fencing; snapshot_count;
+           compaction; user, password and tls for one that runs already
 Promises   linearizable; with reads=serializable stale reads; with unsafe_no_fsync nothing after a power loss
 Log        stderr
 """
@@ -46,6 +46,8 @@ class Etcd(Target):
         ),
         "unsafe_no_fsync": Option(False, "acknowledge before syncing: a power cut loses acknowledged writes"),
         "fencing": Option(True, "a lock's holder writes only if etcd finds its token still valid; false: it trusts its lease"),
+        "snapshot_count": Option(0, "entries between two snapshots, which a member gets that missed 5,000; 0: etcd's 100,000"),
+        "compaction": Option(0, "seconds after which old revisions are compacted; 0: never"),
         "user": Option("", "who logs in"),
         "password": Option("", "env:NAME, the variable that has the password", secret=True),
         "tls": Option(False, "connect by TLS"),
@@ -79,6 +81,10 @@ class Etcd(Target):
         }
         if self.opt["unsafe_no_fsync"]:
             arguments["unsafe-no-fsync"] = "true"
+        if self.opt["snapshot_count"]:
+            arguments["snapshot-count"] = str(self.opt["snapshot_count"])
+        if self.opt["compaction"]:
+            arguments |= {"auto-compaction-mode": "periodic", "auto-compaction-retention": f"{self.opt['compaction']}s"}
         return Service([site.program("etcd"), *(f"--{name}={value}" for name, value in arguments.items())])
 
     @classmethod

@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Mapping
 from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.harness.capabilities import Ext, LeasedLock, Result
-from splitbrain.harness.errors import Definite, Indefinite
+from splitbrain.harness.errors import Compacted, Definite, Indefinite
 from splitbrain.harness.target import Access
 from splitbrain.targets.etcd_client import EtcdClient, below, key_text, put_of, value_of
 
@@ -109,6 +109,8 @@ class CoordinatingClient(EtcdClient):
         async with contextlib.aclosing(self.http.stream("/v3/watch", request)) as answers:
             async for answer in answers:
                 result = answer.get("result")
+                if result and (oldest := int(result.get("compact_revision", 0))) > 0:
+                    raise Compacted(oldest - 1)
                 if not result or result.get("canceled"):
                     raise Indefinite(f"the watch ended: {answer}")
                 if result.get("events"):

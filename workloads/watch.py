@@ -4,7 +4,7 @@ Ops        put {"key", "value": n}, delete {"key"}: their completions' ext has t
            watch {"from": revision, "prefix"} -> the events within `seconds`, in order
 Values     ints through the whole run
 Load       one half of the threads writes few keys, a tenth of it deletes; the others watch all of them, from node to node. One watch of
-           four starts further back, where events must be repeated
+           four starts further back, where events must be repeated. If that is compacted, the next one starts at the oldest revision
 Final      a last write, and on every node a watch that must reach it
 Judged by  watch: events that are missing, twice, in another order, or that never happened
 Needs      WatchedKeys
@@ -20,7 +20,8 @@ from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.harness.capabilities import Result, WatchedKeys
 from splitbrain.harness.checker import CheckerSpec, Require
-from splitbrain.harness.generators import PENDING, Context, Dice, Generator, phases
+from splitbrain.harness.errors import Compacted
+from splitbrain.harness.generators import PENDING, Context, Dice, Generator, limit, phases, until_ok
 from splitbrain.harness.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.options import Option
 from splitbrain.harness.workload import Completion, Workload, WorkloadContext
@@ -71,9 +72,7 @@ class WatchWorkload(Workload):
             return None
         first, highest = self.revisions
         value = {"from": max(first, highest - FINAL_BACK), "prefix": self.prefix, "until": LAST}
-        watches = on_every_node(
-            self.context.nodes, self.context.concurrency, lambda node: [insist({"f": "watch", "value": value, "node": node}, tries=5)]
-        )
+        watches = on_every_node(self.context.nodes, self.context.concurrency, lambda node: [until_ok(limit(5, _Last(value, node)))])
         return phases(insist({"f": "put", "value": {"key": f"{self.prefix}0", "value": LAST}}), watches)
 
     def apply(self, client: Any, op: Op) -> Any:
@@ -98,6 +97,8 @@ class WatchWorkload(Workload):
         """The events; for a last watch only if it reached the last write."""
         if op.f != "watch":
             return Completion(value=op.value)
+        if isinstance(answer, Compacted):
+            return Completion(FAIL, op.value, str(answer), {"compacted": answer.after})
         if op.value.get("until") and not _has(answer, op.value["until"]):
             return Completion(FAIL, op.value, f"the last write did not come within {FINAL_S:g} s")
         return Completion(value=answer)
@@ -116,7 +117,7 @@ def _has(deliveries: Any, value: Any) -> bool:
     return any(event.get("value") == value for event in events)
 
 
-async def _collect(stream: Any, seconds: float, until: Any) -> list[Any]:
+async def _collect(stream: Any, seconds: float, until: Any) -> list[Any] | Compacted:
     """Collect events for some seconds, or until a value arrives; keeps those of a broken stream."""
     came: list[Any] = []
     try:
@@ -128,6 +129,8 @@ async def _collect(stream: Any, seconds: float, until: Any) -> list[Any]:
                     break
     except TimeoutError:
         pass
+    except Compacted as error:
+        return came or error
     except Exception:
         if not came:
             raise
@@ -137,13 +140,37 @@ async def _collect(stream: Any, seconds: float, until: Any) -> list[Any]:
     return came
 
 
-def _collect_blocking(stream: Iterator[Any], seconds: float, until: Any) -> list[Any]:
-    came, end = [], time.monotonic() + seconds
-    for item in stream:
-        came += [item] if item is not None else []
-        if time.monotonic() > end or (until is not None and item is not None and _has([item], until)):
-            break
+def _collect_blocking(stream: Iterator[Any], seconds: float, until: Any) -> list[Any] | Compacted:
+    came, end = list[Any](), time.monotonic() + seconds
+    try:
+        for item in stream:
+            came += [item] if item is not None else []
+            if time.monotonic() > end or (until is not None and item is not None and _has([item], until)):
+                break
+    except Compacted as error:
+        return came or error
     return came
+
+
+def _compacted(event: Op) -> int | None:
+    """The revision after which the next watch can start, if this one failed for that reason."""
+    return (event.ext or {}).get("compacted") if event.type == FAIL else None
+
+
+class _Last(Generator):
+    """A node's last watch, again and again."""
+
+    __slots__ = ("node", "value")
+
+    def __init__(self, value: Mapping[str, Any], node: str) -> None:
+        self.value, self.node = value, node
+
+    def op(self, ctx: Context) -> tuple[Any, Any]:
+        return Op(-1, ctx.time, ctx.process_of[ctx.free[0]], INVOKE, "watch", self.value, None, self.node) if ctx.free else PENDING, self
+
+    def update(self, ctx: Context, event: Op) -> Generator:
+        after = _compacted(event)
+        return self if after is None else _Last({**self.value, "from": max(after, self.value["from"])}, self.node)
 
 
 class _Rules(NamedTuple):
@@ -157,7 +184,7 @@ class _Rules(NamedTuple):
 
 
 class _Load(Generator):
-    """`first`: the first revision that was acknowledged; `seen`: thread -> the last one that its watches delivered."""
+    """`first`: the oldest revision that a watch can start after; `seen`: thread -> the last one that its watches delivered."""
 
     __slots__ = ("first", "n", "rules", "seen")
 
@@ -180,6 +207,8 @@ class _Load(Generator):
         return Op(-1, ctx.time, process, INVOKE, "put", {"key": key, "value": self.n}), following
 
     def update(self, ctx: Context, event: Op) -> Generator:
+        if (after := _compacted(event)) is not None and self.first is not None:
+            return _Load(self.rules, self.n, max(after, self.first), self.seen)
         if event.type != OK:
             return self
         if event.f == "watch":

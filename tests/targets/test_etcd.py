@@ -11,7 +11,7 @@ import pytest_asyncio
 
 from splitbrain.harness.capabilities import CasRegister, Register, Replica, Set, Transactions, missing
 from splitbrain.harness.clusters.recipes import local_programs
-from splitbrain.harness.errors import Definite, Indefinite, SetupError, UsageError
+from splitbrain.harness.errors import Compacted, Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.options import read_options
 from splitbrain.harness.target import Node, declared_options
 from splitbrain.targets.etcd import RECIPES, Etcd
@@ -296,3 +296,13 @@ async def test_a_watch_gives_the_changes_below_its_prefix_after_its_revision(lab
         {"revision": first + 4, "key": "w/b", "kind": "put", "value": None, "create": True},
     ]
     assert await two.read("x") == 0
+
+
+async def test_a_watch_of_compacted_changes_says_where_one_can_start(lab):
+    one = await lab.client("n1")
+    revisions = [(await one.put("c/a", value)).ext["revision"] for value in range(3)]
+    await one.call("kv/compaction", {"revision": revisions[2], "physical": True})
+    with pytest.raises(Compacted) as caught:
+        await anext(one.watch("c/", revisions[0]))
+    async with contextlib.aclosing(one.watch("c/", caught.value.after)) as watch:
+        assert [(event["revision"], event["value"]) for event in await anext(watch)] == [(revisions[2], 2)]

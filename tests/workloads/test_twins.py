@@ -8,7 +8,7 @@ from tests.workloads.twins.play import beginnings, play
 from tests.workloads.twins.queues import Containers, Deliveries, Losing, Reliable
 from tests.workloads.twins.registers import Copies, Elements, Followers
 from tests.workloads.twins.transactions import Optimistic, Replicas, Snapshots
-from tests.workloads.twins.watched import Watched
+from tests.workloads.twins.watched import Compacting, Watched
 
 TWINS = {  # name: (workload, its options and those of `play`, twin, how an anomaly begins that the broken one must show)
     "register": ("register", {}, Copies, "nonlinearizable"),
@@ -56,6 +56,7 @@ TWINS = {  # name: (workload, its options and those of `play`, twin, how an anom
     "log, subscribe": ("log", {"subscribe": True}, Logs, ("inconsistent-offsets", "lost-write")),
     "log, txn": ("log", {"txn": True}, Logs, ("inconsistent-offsets", "lost-write")),
     "watch": ("watch", {}, Watched, "watch-gap"),
+    "watch, compacted": ("watch", {"seconds": 3.0}, Compacting, "watch-resume"),
     "set-object": ("set-object", {}, Elements, "nonlinearizable"),
 }
 

@@ -3,6 +3,7 @@
 import asyncio
 
 from splitbrain.harness.capabilities import Result
+from splitbrain.harness.errors import Compacted
 from tests.workloads.twins.play import Twin
 
 
@@ -45,3 +46,18 @@ class Watched(Twin):
             if at < len(events):
                 yield events[at]
                 at += 1
+
+
+class Compacting(Watched):
+    """Only the last few changes can be watched. Broken: the oldest of them is left out."""
+
+    async def watch(self, prefix, from_revision, ext=None):
+        await self.there()
+        events = self.held["events"]
+        oldest = max(0, len(events) // 10 * 10 - 10)
+        if from_revision < oldest:
+            raise Compacted(oldest)
+        at = from_revision + (self.broken and from_revision == oldest)
+        while True:
+            yield events[at : (at := len(events))] or None
+            await self.a_while()
