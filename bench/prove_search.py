@@ -2,7 +2,7 @@
 
 ./dev prove search [FINDING]... [--trials=10] [--cap=600] [--behaviours=1800] [--jobs=7] [--for=SECONDS]
 
-Both sides get the default mix of faults: neither is told which fault matters. A trial ends at its first anomaly, after `cap` seconds, or
+Both sides get the default mix of faults: neither is told which fault matters. A trial ends at that anomaly, after `cap` seconds, or
 when it has lasted too long to change its side's median. The first trial goes on for `behaviours` seconds, and counts them.
 All trials advance in turns of a minute, `jobs` at once, so both sides meet the same load. `for` ends the whole early; the same command
 continues it, from store/prove-search.
@@ -20,7 +20,7 @@ from typing import Any
 
 from proof import TOP, Proof, named, number, splitbrain
 
-from splitbrain.harness.search.book import Book
+from splitbrain.harness.search.book import Book, Tried
 from splitbrain.harness.store.plan import Plan, write_plan
 
 SIDES = {"search": [], "random": ["--random"]}
@@ -57,6 +57,7 @@ FINDINGS = {
     "lock-without-fencing": store(
         "lock", {"mode": "paxos", "lease": 1.0, "lease_margin": 0.3}, workload_options={"use": "true"}, op_timeout=5.0, concurrency="4n"
     ),
+    "lease-by-clock": store("lock", {"mode": "paxos", "lease": 0.5, "lease_margin": 0.2}),
     "redis-every-second": Plan("redis", nodes=1, workload="set", target_options={"topology": "single"}, time_limit=8.0, rate=60.0),
     "redis-no-persistence": Plan(
         "redis", workload="set", target_options={"persistence": "none", "down_after": 20}, time_limit=8.0, rate=60.0
@@ -76,13 +77,19 @@ class Trial:
     def _read(self) -> None:
         self.runs = Book(PLACE / self.name / f"search-{self.how}-{self.trial}" / "runs.jsonl").runs
         self.searched_s = max((run.at_s for run in self.runs), default=0.0)
-        self.first = next((run for run in self.runs if run.broken), None)
+        self.first = next((run for run in self.runs if self.shows(run)), None)
+
+    def shows(self, run: Tried) -> bool:
+        """Whether a run has the finding's own anomaly. Others, such as a server that crashes, do not count."""
+        return ("lost-write" if FINDINGS[self.name].workload == "set" else "nonlinearizable") in run.broken
 
     def go_on(self, for_s: float) -> None:
         """Take a turn. `said` has the end of the output if the search failed."""
-        words = [f"{PLACE / self.name}/plan.toml", "--for", f"{for_s:.0f}s", "--seed", str(self.trial * 10_000), *SIDES[self.how]]
+        seed = list(FINDINGS).index(self.name) * 1_000_000 + self.trial * 10_000  # else all findings would share a trial's luck
+        words = [f"{PLACE / self.name}/plan.toml", "--for", f"{for_s:.0f}s", "--seed", str(seed), *SIDES[self.how]]
         words += ["--name", f"{self.how}-{self.trial}", "--store", str(PLACE / self.name), "--no-shrink"]
-        code, said, _ = splitbrain("search", *words, *["--stop-on-anomaly"] * (self.first is None), timeout_s=for_s + 900)
+        words += [] if any(run.broken for run in self.runs) else ["--stop-on-anomaly"]
+        code, said, _ = splitbrain("search", *words, timeout_s=for_s + 900)
         self.said = "" if code in (0, 1) else " ".join(said.splitlines()[-3:])
         self._read()
 
@@ -113,7 +120,7 @@ class Side:
             "searched_s": [trial.searched_s for trial in self.trials],
             "anomalies": sorted({kind for run in runs for kind in run.broken}),
             "runs": len(runs),
-            "invalid": sum(bool(run.broken) for run in runs),
+            "invalid": sum(map(one.shows, runs)),
             "behaviours": [sum(run.new for run in one.runs if run.at_s <= 60 * minute) for minute in minutes],
             "said": [trial.said for trial in self.trials if trial.said],
         }
