@@ -30,7 +30,7 @@ from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.harness.words import counted
 
 SHRINKING = 0.25  # share of the time for the smallest schedule of each anomaly
-SAME = ("store", "seed", "time_limit")  # what a search may change when it goes on
+SAME = ("store", "seed", "time_limit", "own_faults")  # what a search may change when it goes on
 QUARTERS = 4
 
 

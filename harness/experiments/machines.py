@@ -154,6 +154,7 @@ def _packed_plan(path: Path, files: dict[str, bytes]) -> tuple[bytes, Path]:
     store = Path(plan.store)
     plan.target, plan.workload, plan.schedule = (_shipped(name, files) for name in (plan.target, plan.workload, plan.schedule))
     plan.nemesis, plan.store = [_shipped(name, files) for name in plan.nemesis], "store"
+    plan.own_faults = [_shipped(name, files) for name in plan.own_faults]
     with tempfile.TemporaryDirectory() as folder:
         write_plan(plan, Path(folder) / "plan.toml")
         return (Path(folder) / "plan.toml").read_bytes(), store

@@ -47,6 +47,7 @@ class Setup(NamedTuple):
         """The driver of the plan's faults for these nodes; `known`: further arguments of the driver. UsageError for an impossible fault."""
         plan = self.plan
         asked = {"nemesis": plan.nemesis, "schedule": plan.schedule, "interval_s": plan.interval, "seed": plan.seed}
+        asked["own"] = plan.own_faults
         return find("schedules", "driver")(**asked, failover_s=self.failover_s, time_limit_s=plan.time_limit, nodes=nodes, **known)
 
     def client(self, access: Access) -> Any:

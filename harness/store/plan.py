@@ -29,6 +29,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     workload: str = ""
     nemesis: list[str] = []
     schedule: str = ""
+    own_faults: list[str] = []  # files with faults that the schedule may name; those of `nemesis` are added, for replays
     interval: float = 10.0
     rate: float = 200.0
     concurrency: str = "2n"
@@ -113,7 +114,7 @@ def resolve_secrets(options: dict[str, Any]) -> dict[str, Any]:
 def plan_from_mapping(mapping: dict[str, Any], source: str) -> Plan:
     """A plan from TOML data; UsageError names the invalid key."""
     given = dict(mapping)
-    for name in ("nemesis", "service", "containers", "ssh_hosts"):  # as on the command line: "partition,kill"
+    for name in ("nemesis", "own_faults", "service", "containers", "ssh_hosts"):  # as on the command line: "partition,kill"
         if isinstance(given.get(name), str):
             given[name] = [part.strip() for part in given[name].split(",") if part.strip()]
     if type(given.get("concurrency")) is int:
@@ -143,6 +144,8 @@ def locate_files(plan: Plan, beside: Path | None = None) -> None:
     places = [Path.cwd(), *((folder := beside.absolute()), *folder.parents)] if beside is not None else [Path.cwd()]
     plan.target, plan.workload, plan.schedule = (_located(name, places) for name in (plan.target, plan.workload, plan.schedule))
     plan.nemesis = [_located(name, places) for name in plan.nemesis]
+    own = [*(_located(name, places) for name in plan.own_faults), *(name for name in plan.nemesis if ".py" in name)]
+    plan.own_faults = list(dict.fromkeys(own))
     plan.target_options = {name: _located_option(value, places) for name, value in plan.target_options.items()}
 
 

@@ -34,6 +34,7 @@ class ScheduleDriver:
 
     lines       the schedule as data instead of a file (`splitbrain fault`)
     mechanisms  what the cluster can make, if it is known already; a mix leaves out the rest
+    own         files with faults that the schedule may name
     known       the owner's names of the nodes
     """
 
@@ -50,11 +51,12 @@ class ScheduleDriver:
         lines: Sequence[Mapping[str, Any]] = (),
         mechanisms: Mapping[str, Mechanism] | None = None,
         known: Sequence[Known] = (),
+        own: Sequence[str] = (),
     ) -> None:
         self.seed, self.time_limit_s, self.nodes = seed, time_limit_s, nodes
         mixed = any(name in MIXES for name in nemesis)
         nemesis = [name for name in nemesis if name not in MIXES]
-        made = {name: find("faults", name)() for name in dict.fromkeys([*names("faults"), *nemesis])}
+        made = {name: find("faults", name)() for name in dict.fromkeys([*names("faults"), *(own if schedule else ()), *nemesis])}
         self.faults: dict[str, Fault] = {fault.name: fault for fault in made.values()}
         kinds = [made[name].name for name in nemesis]  # a name may be a user's file: ./frost.py:Frost
         here = {name: _possible((mechanisms or {}).get(fault.effect)) for name, fault in self.faults.items()}

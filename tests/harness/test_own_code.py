@@ -78,6 +78,17 @@ def test_the_only_class_of_a_file_needs_no_name_and_several_are_named(tmp_path, 
     assert find(kind, f"{path}:Other").__name__ == "Other"
 
 
+@pytest.mark.slow
+def test_a_fault_from_a_file_is_replayed_and_searched(tmp_path):
+    (tmp_path / "mine.py").write_text(FAULT)
+    short = ["quorum_store", "--nemesis", "mine.py", "--time-limit", "3", "--rate", "100"]
+    assert splitbrain(tmp_path, "run", *short, "--healthy", "1", "--seed", "1").returncode in (0, 2)
+    again = splitbrain(tmp_path, "run", "store/latest")
+    assert again.returncode in (0, 2) and 'fault = "doze"' in (tmp_path / "store/latest/schedule.toml").read_text(), again.stderr
+    searched = splitbrain(tmp_path, "search", *short, "--for", "1s")
+    assert searched.returncode == 0 and '"fault":"doze"' in (tmp_path / "store/search-quorum_store/runs.jsonl").read_text(), searched.stderr
+
+
 def test_a_model_from_a_file_needs_no_name(tmp_path):
     (tmp_path / "switch.py").write_text(
         "class Switch:\n    initial = False\n    def step(self, state, act):\n"
