@@ -16,7 +16,7 @@ import msgspec
 
 from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.search.steps import Prospects, Step
-from splitbrain.harness.search.variation import MOST_FAULTS, Made
+from splitbrain.harness.search.variation import Made
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.target import Target
 
@@ -72,7 +72,7 @@ def composed(moves: Moves, prospects: Prospects, tried: Collection[str], rng: Ra
     placed: list[_Placed] = []
     untried = [move for move in moves.moves if move.name not in tried]
     how = "faults not tried yet" if untried else "composed"
-    while len(placed) < MOST_FAULTS:
+    while True:
         choices = [(move, _placed(move, placed, moves, not untried, rng)) for move in untried or moves.moves]
         weights = [math.sqrt(len(move.drawn)) * math.prod(map(prospects.of, each.step.traits)) for move, each in choices]
         move, chosen = rng.choices(choices, weights)[0]

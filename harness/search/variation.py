@@ -45,7 +45,7 @@ def varied(parent: Sequence[Line], others: Sequence[Sequence[Line]], nodes: Sequ
     for _ in range(rng.choice((1, 2, 2, 3, 4))):
         how.append(rng.choice(ways)(lines))
     kept = sorted((line for line in lines if seconds_of(line["at"]) < limit_s), key=lambda line: seconds_of(line["at"]))
-    return Made(kept[:MOST_FAULTS] or parent, ", ".join(word for word in how if word) or "the same again")
+    return Made(kept[: max(MOST_FAULTS, len(parent))] or parent, ", ".join(word for word in how if word) or "the same again")
 
 
 def _text(seconds: float) -> str:

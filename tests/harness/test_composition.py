@@ -7,13 +7,14 @@ import pytest
 import tomli_w
 
 from splitbrain.harness.errors import UsageError
+from splitbrain.harness.registry import find, names
 from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.search.book import Book, Tried
 from splitbrain.harness.search.composition import composed, moves_of
 from splitbrain.harness.search.searching import Search, Searching
 from splitbrain.harness.search.steps import Prospects, Step, credited
-from splitbrain.harness.search.variation import MOST_FAULTS
 from splitbrain.harness.store.plan import Plan
+from splitbrain.nemeses.schedule.line import FRAME
 
 NOTHING = Prospects([], {})
 
@@ -34,19 +35,27 @@ def test_moves_are_those_of_the_plans_random_faults():
     [
         Plan("quorum_store", nemesis=["default"], time_limit=8.0),
         Plan("etcd", nodes=5, nemesis=["default"], time_limit=0.5),
-        Plan("etcd", nodes=2, nemesis=["restart", "clock", "bit_flip", "clients", "flap", "disk_full", "rolling"], time_limit=300.0),
+        Plan("etcd", nodes=2, nemesis=[name for name in names("faults") if name != "command"], time_limit=40.0),
     ],
 )
 def test_every_composed_schedule_can_be_run(plan, tmp_path):
     moves, rng, path = moves_of(plan), Random(1), tmp_path / "schedule.toml"
     setup = set_up(plan)
-    for _ in range(30):
+    for _ in range(10):
         made, steps = composed(moves, NOTHING, {move.name for move in moves.moves}, rng)
         path.write_text(tomli_w.dumps({"drawn": True, "line": list(made.lines)}))
         plan.schedule, plan.nemesis = str(path), []
         driver = setup.schedule(setup.nodes)
-        assert 0 < len(driver.lines) == len(steps) <= MOST_FAULTS and driver.loose == {step.fault for step in steps}
+        assert 0 < len(driver.lines) == len(steps) and driver.loose == {step.fault for step in steps}
         assert [line.at for line in driver.lines] == [(step.at_s,) for step in steps] and steps[-1].at_s < plan.time_limit
+        assert max(step.at_s + step.for_s for step in steps) > plan.time_limit - 2 * moves.failover_s
+
+
+def test_a_recorded_parameter_is_not_taken_for_a_key_of_its_line(tmp_path):
+    assert {(name, key) for name in names("faults") for key in find("faults", name).params if key in FRAME} == {("scheduling", "every")}
+    (tmp_path / "s.toml").write_text('[[line]]\nat = "1s"\nfault = "scheduling"\nevery = "140ms"\n')
+    (line,) = set_up(Plan("etcd", schedule=str(tmp_path / "s.toml"))).schedule(["n1"]).lines
+    assert (line.at, line.params["every"]) == ((1.0,), 0.14)
 
 
 def test_drawn_is_true_or_false(tmp_path):
