@@ -3,7 +3,7 @@
 Ops        put {"key", "value": n}, delete {"key"}: their completions' ext has the revision;
            watch {"from": revision, "prefix"} -> the events within `seconds`, in order
 Values     ints through the whole run
-Load       one half of the threads writes few keys, a tenth of it deletes; the others watch all of them, from node to node. One watch of
+Load       one half of the threads writes and deletes few keys; the others watch all of them, from node to node. One watch of
            four starts further back, where events must be repeated. If that is compacted, the next one starts at the oldest revision
 Final      a last write, and on every node a watch that must reach it
 Judged by  watch: events that are missing, twice, in another order, or that never happened
@@ -41,6 +41,7 @@ class WatchWorkload(Workload):
     title: ClassVar[str] = "keys that are written and watched: every change comes once, in order"
     options: ClassVar[Mapping[str, Option]] = {
         "keys": Option(5, "how many"),
+        "deletes": Option(0.1, "the share of the writes that delete a key"),
         "seconds": Option(0.3, "how long a watch lasts before the next one goes on from there"),
     }
     read_only: ClassVar[frozenset[str]] = frozenset({"watch"})
@@ -61,10 +62,8 @@ class WatchWorkload(Workload):
     def load(self) -> Any:
         """Writes and watches, for ever."""
         context = self.context
-        rules = _Rules(
-            context.seed, self.prefix, max(1, int(context.options.get("keys", 5))), tuple(context.nodes), context.concurrency // 2
-        )
-        return _Load(rules)
+        keys, deletes = max(1, int(context.options.get("keys", 5))), float(context.options.get("deletes", 0.1))
+        return _Load(_Rules(context.seed, self.prefix, keys, tuple(context.nodes), context.concurrency // 2, deletes))
 
     def final(self) -> Any:
         """A write, then a watch on every node that must show it."""
@@ -181,6 +180,7 @@ class _Rules(NamedTuple):
     keys: int
     nodes: tuple[str, ...]
     writers: int
+    deletes: float
 
 
 class _Load(Generator):
@@ -202,7 +202,7 @@ class _Load(Generator):
             value: dict[str, Any] = {"from": max(self.first, self.seen.get(thread, 0) - back), "prefix": rules.prefix}
             return Op(-1, ctx.time, process, INVOKE, "watch", value, None, dice.choice(rules.nodes)), following
         key = f"{rules.prefix}{dice.below(rules.keys)}"
-        if dice.below(10) == 0:
+        if dice.below(1000) < 1000 * rules.deletes:
             return Op(-1, ctx.time, process, INVOKE, "delete", {"key": key}), following
         return Op(-1, ctx.time, process, INVOKE, "put", {"key": key, "value": self.n}), following
 
