@@ -20,6 +20,7 @@ from splitbrain.harness.target import Access, Target
 from splitbrain.harness.user_code import CERTAIN, asked, mistake
 
 ASK_EVERY_S = 0.1
+LAST_TRY_S = 2.0
 ANSWER_LIMIT_S = 5.0  # timeout of one attempt, since a paused or isolated node does not answer
 
 
@@ -47,6 +48,9 @@ async def recovered(target: Target, cluster: Cluster, access: Callable[[str], Ac
     """The nodes that do not serve after the heal; each is emitted as `not-recovered`."""
     limit_s = float(target.opt["ready_timeout"])
     waiting = await _not_ready(target, cluster, access, limit_s)
+    deadline = time.monotonic() + min(LAST_TRY_S, limit_s / 10)  # a node may have come back while a question from before waited in vain
+    again = await asyncio.gather(*(_until_ready(target, cluster, access(node), deadline) for node in waiting))
+    waiting = {node: waiting[node] for node, result in zip(waiting, again, strict=True) if result is not None}
     lost = [{"node": node, "waited_s": limit_s, "says": says} for node, (says, _) in waiting.items()]
     for fields in lost:
         events.emit("not-recovered", fields)
