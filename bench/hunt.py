@@ -1,6 +1,6 @@
 """Machine time for what is not in the track record: published findings that have not come here yet, and searches under safe settings.
 
-./dev bench hunt [NAME]... [--runs=3] [--for=600] [--jobs=1]: runs of each published finding; seconds of each search; runs at once.
+./dev bench hunt [NAME]... [--runs=3] [--for=600] [--jobs=1]: runs of each published finding; seconds of each search; how many at once.
 A case passes if it was judged, whatever the verdict. Runs stay in store/; docs/track-record.md has the sums.
 """
 
@@ -21,25 +21,10 @@ from splitbrain.harness.search.book import Book
 NATS, ETCD = "https://github.com/nats-io/nats-server/issues/", "https://github.com/etcd-io/etcd/issues/"
 SET = "--workload set --healthy 2"
 PUBLISHED = {  # name -> what was published, where, and a run that may show it
-    "nats-7567": (
-        "NATS: a power cut of one server, which then forms a majority with one that was away, loses writes",
-        f"{NATS}7567",
-        f"nats {SET} -o version=2.12.1 --schedule amnesia-majority --time-limit 25",
-    ),
     "nats-7549": (
         "NATS: flipped bits in the message files of a minority lose writes, even if each is synced",
         f"{NATS}7549",
         f"nats {SET} -o version=2.12.1 -o sync=always --schedule bench/schedules/damaged-blocks.toml --time-limit 25",
-    ),
-    "nats-majority-power": (
-        "NATS 2.9.10: power cuts of two servers of three lose writes",
-        f"{NATS}7564",
-        f"nats {SET} -o version=2.9.10 --schedule bench/schedules/majority-blackout.toml --time-limit 25",
-    ),
-    "etcd-14370": (
-        "etcd up to 3.5.4: a single member that is killed loses an acknowledged write",
-        f"{ETCD}14370",
-        f"etcd {SET} -o version=3.5.1 --nodes 1 --schedule kill-all-fast --rate 1100 --concurrency 24 --op-timeout 1 --time-limit 30",
     ),
     "etcd-20418": (
         "etcd: linearizable reads are stale after the leader was paused",
@@ -51,6 +36,17 @@ PUBLISHED = {  # name -> what was published, where, and a run that may show it
         f"{ETCD}14140",
         "etcd --workload register --healthy 2 -o version=3.5.1 --nodes 5 --nemesis power --interval 5 --time-limit 30",
     ),
+    "etcd-20221": (
+        "etcd: a watch that starts at a revision which its member has not reached yet gets older changes",
+        f"{ETCD}19487",
+        "etcd --workload watch -w seconds=1 -o snapshot_count=100 --schedule follower-left-behind --rate 3000 --concurrency 16 "
+        "--op-timeout 3 --healthy 2 --time-limit 18",
+    ),
+    "etcd-17780": (
+        "etcd: revisions go back after a kill during a compaction",
+        f"{ETCD}17780",
+        "etcd --workload watch --nodes 1 -o compaction=1 --schedule kill-all-fast --rate 500 --healthy 2 --time-limit 40",
+    ),
     "galera-kill-partition": (
         "Galera loses writes under kills and partitions, even if each commit is synced",
         "https://jepsen.io/blog/2026-03-16-mariadb-galera-cluster-12.1.2",
@@ -60,6 +56,9 @@ PUBLISHED = {  # name -> what was published, where, and a run that may show it
 SEARCHES = {
     "etcd": "etcd --workload register --rate 100",
     "nats": "nats --workload set -o sync=always --rate 100",
+    "ovsdb": "examples/ovsdb.py --workload register --rate 100",
+    "ovsdb-set": "examples/ovsdb.py --workload set --rate 60",
+    "quorum_store": "quorum_store --workload set -w reads=0.05 --rate 60",
     "pysyncobj": "examples/raft_library/target.py --nemesis partition,kill,pause --rate 100 --time-limit 10 -o entries=100",
 }
 
@@ -74,9 +73,9 @@ def published(name: str, seed: int) -> dict[str, Any]:
     return {**figures, **{key: results[key] for key in ("valid", "broken", "reason")}}
 
 
-def search(name: str, limit_s: int, jobs: int) -> dict[str, Any]:
+def search(name: str, limit_s: int) -> dict[str, Any]:
     """Go on with a search; the figures are those of all its runs."""
-    words = [*shlex.split(SEARCHES[name]), "--for", f"{limit_s}s", "--jobs", str(jobs), "--name", name, "--no-shrink"]
+    words = [*shlex.split(SEARCHES[name]), "--for", f"{limit_s}s", "--name", name, "--no-shrink"]
     code, said, _ = splitbrain("search", *words, timeout_s=limit_s + 1200)
     print(said, flush=True)
     book = Book(TOP / "store" / f"search-{name}" / "runs.jsonl")
@@ -91,12 +90,10 @@ def main() -> int:
     """All, or those named."""
     proof, names, jobs, limit_s = Proof("hunt"), named([*PUBLISHED, *SEARCHES]), number("jobs", 1), number("for", 600)
     seeds = range(1, number("runs", 3) + 1)
-    cases = {f"{name}, seed {seed}": partial(published, name, seed) for seed in seeds for name in names if name in PUBLISHED}
+    cases = {f"search {name}, {limit_s} s": partial(search, name, limit_s) for name in names if name in SEARCHES}
+    cases |= {f"{name}, seed {seed}": partial(published, name, seed) for seed in seeds for name in names if name in PUBLISHED}
     with ThreadPoolExecutor(jobs) as pool:
         list(pool.map(proof.case, cases, cases.values()))
-    for name in names:
-        if name in SEARCHES:
-            proof.case(f"search {name}, {limit_s} s", partial(search, name, limit_s, jobs))
     return proof.finish()
 
 

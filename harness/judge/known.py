@@ -19,6 +19,8 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.verdict import Known
 
+AMONG_SEVERAL = ("some", "replica")  # key facts that a single node cannot show
+
 
 def known_of(plan: Plan, results: Results) -> Known | None:
     """The finding with the most settings of this run."""
@@ -36,7 +38,7 @@ def known_of(plan: Plan, results: Results) -> Known | None:
         fits = all(settings.get(name) == risky.options.get(name) for name in {*risky.options, *safe.options})
         changed = {name for name, _ in {*risky.options.items()} ^ {*safe.options.items()}}
         change = {name: safe.options.get(name) or _default(plan.target, name) for name in sorted(changed)}
-        fits = fits and risky.nodes <= plan.nodes
+        fits = fits and risky.nodes <= plan.nodes and (plan.nodes > 1 or finding.facts.node not in AMONG_SEVERAL)
         if fits and change and risky.faults() <= exercised and (best is None or len(risky.options) > best[0]):
             best = len(risky.options), Known(finding.name, finding.about, change, finding.source)
     return best[1] if best is not None else None

@@ -7,10 +7,10 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 
 
-def known(target, counts, faults=(), workload="set", **options):
+def known(target, counts, faults=(), workload="set", nodes=3, **options):
     coverage = {"faults": {kind: {"exercised": 1} for kind in faults}}
     results = Results(1, "x", False, counts=dict.fromkeys(counts, 3), coverage=coverage)
-    found = known_of(Plan(target, workload=workload, target_options=options), results)
+    found = known_of(Plan(target, nodes=nodes, workload=workload, target_options=options), results)
     return found and (found.name, found.change)
 
 
@@ -28,6 +28,11 @@ def known(target, counts, faults=(), workload="set", **options):
 )
 def test_a_finding_is_known_by_settings_faults_and_anomalies(asked, options, found):
     assert known(*asked, **options) == found
+
+
+@pytest.mark.parametrize(("nodes", "found"), [(1, None), (3, ("etcd/13766", {"version": "3.4.23"}))])
+def test_a_loss_on_some_nodes_is_no_finding_for_a_single_node(nodes, found):
+    assert known("etcd", ["lost-write"], ["kill"], nodes=nodes, version="3.5.1") == found
 
 
 def test_isolation_of_transactions_needs_no_fault():
