@@ -76,41 +76,43 @@ def searches() -> Iterator[str]:
     return table("search | time | runs | behaviours | anomalies", lines) if newest else iter(["None has run yet."])
 
 
-def _first(trials: Sequence[Row]) -> tuple[float, str]:
-    """The median time to the first anomaly, infinite if half the trials had none; and that in words."""
-    median = statistics.median(math.inf if row["first_s"] is None else row["first_s"] for row in trials)
-    found = f"{sum(row['first_s'] is not None for row in trials)} of {len(trials)}"
-    return median, f"{median:.0f} s ({found})" if median < math.inf else f"- ({found})"
+def _median(side: Row) -> tuple[float, bool]:
+    """The median time to the first anomaly, and whether it is exact. If it is not, the true one is greater."""
+    trials = list(zip(side["first_s"], side["searched_s"], strict=True))
+    least = statistics.median(searched_s if first_s is None else first_s for first_s, searched_s in trials)
+    return least, least == statistics.median(math.inf if first_s is None else first_s for first_s, _ in trials)
+
+
+def _speed(ours: tuple[float, bool], drawn: tuple[float, bool]) -> str:
+    """How many times as fast the search was."""
+    bound = {(True, True): "", (True, False): "over ", (False, True): "under "}.get((ours[1], drawn[1]))
+    return "-" if bound is None else f"{bound}{drawn[0] / ours[0]:.1f}"
 
 
 def comparison() -> Iterator[str]:
-    """The search against random faults, in the trials with the limits that were used last."""
-    every = [row for row in rows("search") if row["passed"]]
-    cap_s = every[-1]["cap_s"] if every else 0
-    trials = {(row["finding"], row["trial"], row["side"]): row for row in every if row["cap_s"] == cap_s}
-    lines, speeds, seen, found, limits = [], [], [], dict.fromkeys(SIDES, 0), set()
+    """The search against random faults."""
+    sides = {row["case"]: row for row in rows("search") if row["passed"]}
+    lines, speeds, seen = [], [], []
     for name in SEARCHED:
-        both = sorted(trial for of, trial, side in trials if (of, side) == (name, "search") and (of, trial, "random") in trials)
-        if both[:1] != [1]:
+        if len(both := [sides[case] for how in SIDES if (case := f"{name}, {how}") in sides]) < len(SIDES):
             continue
-        ours, drawn = ([trials[name, trial, side] for trial in both] for side in SIDES)
-        (ours_s, ours_told), (drawn_s, drawn_told) = _first(ours), _first(drawn)
-        speeds += [drawn_s / ours_s] if max(ours_s, drawn_s) < math.inf else []
-        seen.append(ours[0]["behaviours"] / drawn[0]["behaviours"])
-        limits.add(f"{ours[0]['behaviours_s']} s")
-        for side, some in zip(SIDES, (ours, drawn), strict=True):
-            found[side] += sum(row["first_s"] is not None for row in some)
-        luck = f"{drawn[0]['invalid']} of {drawn[0]['within']}"
-        lines.append((name, luck, ours_told, drawn_told, ours[0]["behaviours"], drawn[0]["behaviours"]))
-    if not lines:
-        yield "No trial yet."
+        ours, drawn = medians = [_median(side) for side in both]
+        speeds += [drawn[0] / ours[0]] if ours[1] else []
+        minutes = min(len(side["behaviours"]) for side in both)
+        counts = [side["behaviours"][minutes - 1] for side in both] if minutes else []
+        seen += [counts[0] / counts[1]] if counts else []
+        firsts = [f"{'' if exact else 'over '}{seconds:.0f} s" for seconds, exact in medians]
+        shown = [f"{side['invalid']} of {side['runs']}" for side in both]
+        lines.append((name, *firsts, _speed(ours, drawn), *shown, f"{counts[0]} : {counts[1]} in {minutes} min" if counts else "-"))
+    if not speeds or not seen:
+        yield "Too few trials yet."
         return
-    yield from table("finding | random runs that show it | first anomaly: search | random | behaviours: search | random", lines)
+    yield from table("finding | first anomaly: search | random | times as fast | runs with it: search | random | behaviours", lines)
     yield ""
-    speed = f"Where both have a median ({len(speeds)}), it was {statistics.geometric_mean(speeds):.2f} times as fast. " if speeds else ""
     yield (
-        f"Trials ended after {cap_s} s. The search found an anomaly in {found['search']} of them, random faults in {found['random']}. "
-        f"{speed}In {' or '.join(sorted(limits))} it saw {statistics.geometric_mean(seen):.2f} times as many behaviours (geometric means)."
+        f"On the {len(speeds)} of {len(lines)} findings for which it has a median, the search was at least "
+        f"{statistics.geometric_mean(speeds):.1f} times as fast. It saw {statistics.geometric_mean(seen):.2f} times as many behaviours "
+        "(geometric means)."
     )
 
 
