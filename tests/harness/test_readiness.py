@@ -21,7 +21,7 @@ def test_a_question_that_a_node_never_answers_does_not_hide_its_return(back_s, l
 
         async def ready(access):
             if time.monotonic() < back:
-                await asyncio.sleep(3600)
+                await asyncio.Event().wait()  # this question is never answered
 
         target = SimpleNamespace(opt={"ready_timeout": 30}, ready=ready)
         events = SimpleNamespace(emit=lambda kind, fields: told.append(fields["node"]))
