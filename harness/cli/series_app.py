@@ -111,7 +111,7 @@ def search(
     stop_on_anomaly: Annotated[bool, typer.Option("--stop-on-anomaly", help="Search no further after the first anomaly.")] = False,
     store: Store = "store",
 ) -> int:
-    """Look for schedules of faults that make a system behave in new ways: first drawn ones, then variants of those that showed most.
+    """Look for schedules of faults that make a system behave in new ways: each fault once, then more of what showed most.
 
     Behaviour is what a run stores anyway: shapes of log lines, primaries, failures of operations, differences of replicas.
 

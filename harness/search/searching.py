@@ -39,7 +39,7 @@ FIRST = 5  # so many runs end before any is varied
 
 
 class Search(NamedTuple):
-    """What is searched: a plan whose faults are drawn or varied. `folder` keeps everything; random: only draw, for comparisons."""
+    """A plan whose faults are composed, varied or drawn. `folder` keeps everything; random: only draw, for comparisons."""
 
     plan: Plan
     folder: Path
