@@ -121,7 +121,7 @@ def _module(path: Path, node: ast.ImportFrom) -> str:
 def main() -> int:
     """Print what is wrong; exit 1 if anything is."""
     gc.disable()  # it would search a million nodes of syntax trees again and again
-    files = [path for room in (*ROOMS, "tests", "bench", "examples", ".ci") for path in sorted((TOP / room).rglob("*.py"))]
+    files = [path for room in (*ROOMS, "testkit", "tests", "bench", "examples", ".ci") for path in sorted((TOP / room).rglob("*.py"))]
     found = [problem for path in files for problem in problems(path)]
     found += circle([path for path in files if path.relative_to(TOP).parts[0] in ROOMS[:-1]])
     for problem in found:

@@ -1,7 +1,7 @@
 """Measures upgrades and membership changes on each cluster from outside: the answers of etcd's members to a plain HTTP client.
 
 ./dev bench change_figures [local|docker|ssh]: three members of etcd are upgraded one after the other; then one leaves and joins again
-(tests/nemeses/change_clusters.py). Rows go to bench/figures/faults.jsonl, for the table of faults.
+(testkit/nemeses/change_clusters.py). Rows go to bench/figures/faults.jsonl, for the table of faults.
 """
 
 from __future__ import annotations

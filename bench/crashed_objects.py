@@ -21,7 +21,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from bench.proof import Proof
 from splitbrain.checkers.objects import Linearizable
 from splitbrain.harness.checker import CheckContext
-from tests.checkers.histories_objects import PLANTED, crashed, plant
+from testkit.checkers.histories_objects import PLANTED, crashed, plant
 
 CASES = [(200, 11, 5), (200, 9, 10), (1000, 14, 5), (1000, 58, 5), (1000, 30, 10)]
 LIMIT_S = 60

@@ -22,7 +22,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 import msgspec
 
 from splitbrain.harness.op import Op
-from tests.checkers.histories_linearizable import valid_history
+from testkit.checkers.histories_linearizable import valid_history
 
 TOP = Path(__file__).resolve().parent.parent
 AT_END = [(200, 5, 11), (200, 10, 9), *((1000, clients, crashed) for crashed in (14, 20, 30, 40, 58) for clients in (5, 10))]

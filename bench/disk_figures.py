@@ -1,7 +1,7 @@
 """Measures every disk fault on each cluster from outside: acknowledged and kept records, errors, and speed.
 
 ./dev bench disk_figures [local|docker|ssh]: three nodes append numbered records to two files, one synced after each record, one never; the
-faults are made one by one (tests/nemeses/disk_clusters.py). Rows go to bench/figures/faults.jsonl, for the table of faults.
+faults are made one by one (testkit/nemeses/disk_clusters.py). Rows go to bench/figures/faults.jsonl, for the table of faults.
 """
 
 from __future__ import annotations
@@ -41,9 +41,9 @@ def words_after(after: dict[str, Any]) -> str:
 
 
 def rows(tour: str, cluster: str) -> tuple[list[dict[str, Any]], int]:
-    """What a tour of the tests' own (a module of tests/nemeses) measures on a cluster, and its exit code."""
+    """What a tour of the tests' own (a module of testkit/nemeses) measures on a cluster, and its exit code."""
     with tempfile.TemporaryDirectory() as folder:
-        argv = [sys.executable, "-P", "-m", f"tests.nemeses.{tour}", cluster, folder]
+        argv = [sys.executable, "-P", "-m", f"testkit.nemeses.{tour}", cluster, folder]
         done = subprocess.run(argv, cwd=TOP, env={**os.environ, "PYTHONPATH": str(TOP)}, stdout=subprocess.PIPE, text=True)
     return [json.loads(line) for line in done.stdout.splitlines()], done.returncode
 

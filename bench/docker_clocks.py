@@ -24,7 +24,7 @@ sys.path.insert(0, str(TOP))
 
 from splitbrain.harness.cluster import Attach
 from splitbrain.harness.plane import ClockChange
-from tests.harness.test_docker_cluster import make
+from testkit.harness.docker_clusters import make
 
 S = 1_000_000_000
 STATIC = r"""
@@ -43,7 +43,7 @@ HOST = ["-v", "/usr:/usr:ro", "-v", "/etc:/etc:ro"]  # the host's Debian package
 
 def programs(folder: Path) -> dict[str, tuple[list[str], str]]:
     """What answers each line with its time: label -> (options and command of `docker run`, why it is not here)."""
-    from tests.nemeses import test_clocks_languages as languages
+    from testkit.nemeses import clock_programs as languages
 
     debian = [*HOST, "-v", f"{folder}:/made:ro", "debian:bookworm-slim"]
     found: dict[str, tuple[list[str], str]] = {"python": ([*debian, "python3", "-c", languages.PYTHON], "")}

@@ -24,11 +24,11 @@ sys.path.insert(0, str(TOP))
 
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.plane import ClockChange
-from tests.harness.docker_target import PORT, Echo
-from tests.harness.docker_target import ask as say
-from tests.harness.test_docker_cluster import make
-from tests.nemeses.link_talk import Far
-from tests.nemeses.test_links_docker import RESOLVE, TALK
+from testkit.harness.docker_clusters import make
+from testkit.harness.docker_target import PORT, Echo
+from testkit.harness.docker_target import ask as say
+from testkit.nemeses.link_scripts import RESOLVE, TALK
+from testkit.nemeses.link_talk import Far
 
 S = 1_000_000_000
 UPDATES = 50

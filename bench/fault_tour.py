@@ -1,6 +1,6 @@
 """Measures faults on whole clusters from outside, by nodes and members: rows for the table of faults.
 
-./dev bench fault_tour [local|relays|docker|attached|ssh [FAULT ...]]: uses the tests' tour (tests/nemeses/tour.py), which makes each fault
+./dev bench fault_tour [local|relays|docker|attached|ssh [FAULT ...]]: uses testkit/nemeses/tour.py, which makes each fault
 as a run does.
 Other benches have more figures for links and clocks of `local` and `docker`, and for versions and members (change_figures.py).
 """
@@ -34,7 +34,7 @@ def main() -> int:
     failed = 0
     for cluster, faults in chosen.items():
         with tempfile.TemporaryDirectory() as folder:
-            argv = [sys.executable, "-P", "-m", "tests.nemeses.tour", cluster, folder, *faults]
+            argv = [sys.executable, "-P", "-m", "testkit.nemeses.tour", cluster, folder, *faults]
             done = subprocess.run(argv, cwd=TOP, env={**os.environ, "PYTHONPATH": str(TOP)}, stdout=subprocess.PIPE, text=True)
         for row in [json.loads(line) for line in done.stdout.splitlines() if line.startswith("{")]:  # an image may be built before
             add(**row)

@@ -19,8 +19,8 @@ from proof import FIGURES, TOP, commit
 
 sys.path.insert(0, str(TOP))
 from splitbrain.harness.planes.agent import AgentPlane
-from tests.nemeses.lab import NET, Lab
-from tests.nemeses.link_talk import Far, ask
+from testkit.nemeses.lab import NET, Lab
+from testkit.nemeses.link_talk import Far, ask
 
 TWO = NET + "2"
 CUTS = 20

@@ -12,7 +12,7 @@ from proof import TOP
 
 sys.path.insert(0, str(TOP))
 
-from tests.nemeses.link_talk import ask
+from testkit.nemeses.link_talk import ask
 
 BOTH, THERE = [("n1", "n2"), ("n2", "n1")], [("n1", "n2")]
 Words = Callable[[dict[str, Any]], str]

@@ -30,7 +30,7 @@ from proof import FIGURES, TOP, commit
 
 SPARE_S = 5  # of CPU, beside five times what a test takes on the unbroken checker: one that never ends fails too
 MEMORY = 4 << 30  # bytes; a mutant that fills the memory fails, not the machine
-ROOMS = {"checkers", "harness", "nemeses", "splitbrain", "targets", "tests", "workloads", "__main__"}
+ROOMS = {"checkers", "harness", "nemeses", "splitbrain", "targets", "testkit", "tests", "workloads", "__main__"}
 KERNELS = "harness/compiled/__pycache__/kernels"
 Mutant = tuple[str, str, str]
 
@@ -130,7 +130,18 @@ def _name(mutant: Mutant) -> str:
 
 
 def _copied(copy: Path) -> Path:
-    for room in ("splitbrain", "checkers", "harness", "nemeses", "specs", "targets", "workloads", "tests/checkers", "tests/harness"):
+    for room in (
+        "splitbrain",
+        "checkers",
+        "harness",
+        "nemeses",
+        "specs",
+        "targets",
+        "workloads",
+        "testkit",
+        "tests/checkers",
+        "tests/harness",
+    ):
         # splitbrain/ links to the others: without it, the tests would import the unbroken checkers
         shutil.copytree(TOP / room, copy / room, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
     if (TOP / KERNELS).is_dir():

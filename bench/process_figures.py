@@ -20,8 +20,8 @@ from proof import TOP
 
 sys.path.insert(0, str(TOP))
 
-from tests.nemeses import test_clocks_languages as languages
-from tests.nemeses.lab import AGENT, Lab, bare_agent
+from testkit.nemeses import clock_programs as languages
+from testkit.nemeses.lab import AGENT, Lab, bare_agent
 
 S = 1_000_000_000
 UPDATES = 50

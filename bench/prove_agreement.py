@@ -1,4 +1,4 @@
-"""Compares checkers with each other on random small histories; tests/checkers/agreement.py lists the pairs.
+"""Compares checkers with each other on random small histories; testkit/checkers/agreement.py lists the pairs.
 
 bench/prove_agreement.py [TIMES] [--again]      default 200000 histories a pair, in batches that are stored one by one
 """
@@ -15,7 +15,7 @@ from proof import TOP, Proof
 
 sys.path.insert(0, str(TOP))
 
-from tests.checkers.agreement import PAIRS, agree, implied
+from testkit.checkers.agreement import PAIRS, agree, implied
 
 BATCH = 20_000
 

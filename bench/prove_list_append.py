@@ -25,10 +25,9 @@ from tally import Judged, asked, tally
 from splitbrain.checkers.list_append import selected
 from splitbrain.checkers.list_append.checker import judge
 from splitbrain.checkers.transactions.txns import read_txns
-from tests.checkers.histories_list_append import valid_history
-from tests.checkers.oracle_list_append import random_history
-from tests.checkers.test_list_append_random import compare
-from tests.checkers.test_list_append_swift import by_file, difference, unusual
+from testkit.checkers.compare_list_append import by_file, compare, difference, unusual
+from testkit.checkers.histories_list_append import valid_history
+from testkit.checkers.oracle_list_append import random_history
 
 
 def definitions(seed: int, number: int) -> Judged:

@@ -19,8 +19,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from proof import Proof
 from tally import LEAST, Judged, asked, tally
 
-from tests.checkers.oracle_monitors import KINDS, random_history
-from tests.checkers.test_monitors_random import compare
+from testkit.checkers.compare_monitors import compare
+from testkit.checkers.oracle_monitors import KINDS, random_history
 
 PART = 25_000  # histories of one case: a proof that was cut off goes on with the next
 

@@ -18,8 +18,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from proof import Proof
 from tally import LEAST, Judged, asked, tally
 
-from tests.checkers.oracle_objects import THINGS, random_history
-from tests.checkers.test_objects_random import compare
+from testkit.checkers.compare_objects import compare
+from testkit.checkers.oracle_objects import THINGS, random_history
 
 
 def judge(model: str, seed: int, number: int) -> Judged:

@@ -23,7 +23,7 @@ from proof import TOP, Proof
 sys.path.insert(0, str(TOP))
 
 from splitbrain.harness.cli.open_command import made_page
-from tests.harness.stored_runs import stored
+from testkit.harness.stored_runs import stored
 
 COMMAND = [sys.executable, "-P", "-m", "splitbrain"]
 OPTIONS = {"--workload": "register", "--nemesis": "partition", "--interval": "3", "--healthy": "2", "--time-limit": "8", "--seed": "1"}

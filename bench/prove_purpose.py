@@ -17,7 +17,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from proof import Proof
 
-from tests.checkers.purpose import CASES, distribution
+from testkit.checkers.purpose import CASES, distribution
 
 
 def tried(name: str, count: int) -> dict[str, Any]:

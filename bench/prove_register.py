@@ -19,8 +19,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from proof import Proof
 from tally import LEAST, Judged, asked, tally
 
-from tests.checkers.oracle_linearizable import KINDS, random_history
-from tests.checkers.test_linearizable_random import compare
+from testkit.checkers.compare_linearizable import compare
+from testkit.checkers.oracle_linearizable import KINDS, random_history
 
 
 def judge(kind: str, seed: int, number: int) -> Judged:

@@ -19,9 +19,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from proof import Proof
 from tally import Judged, asked, tally
 
-from tests.checkers.oracle_rw_register import random_history
-from tests.checkers.test_rw_register_random import compare
-from tests.checkers.test_rw_register_swift import difference, unusual
+from testkit.checkers.compare_rw_register import compare, difference, unusual
+from testkit.checkers.oracle_rw_register import random_history
 
 PART = 5_000
 

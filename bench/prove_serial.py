@@ -20,8 +20,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from proof import Proof
 from tally import Judged, asked, tally
 
-from tests.checkers.oracle_serial import random_history
-from tests.checkers.test_serial_random import ROADS, compare
+from testkit.checkers.compare_serial import ROADS, compare
+from testkit.checkers.oracle_serial import random_history
 
 PART = 5_000
 

@@ -19,8 +19,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from proof import Proof
 from tally import Judged, asked, tally
 
-from tests.checkers.oracle_set_full import random_history
-from tests.checkers.test_set_full_random import compare
+from testkit.checkers.compare_set_full import compare
+from testkit.checkers.oracle_set_full import random_history
 
 PART = 20_000
 

@@ -17,7 +17,7 @@ from typing import Any
 from proof import TOP, Proof, splitbrain
 
 sys.path.insert(0, str(TOP))
-from tests.harness.pages import MARK, script, steps, wrong
+from testkit.harness.pages import MARK, script, steps, wrong
 
 PYTHON, PLATFORMS = "3.11", ("manylinux2014_x86_64", "manylinux_2_17_x86_64", "manylinux_2_28_x86_64")
 IMAGE = "splitbrain-tutorial"

@@ -1,6 +1,6 @@
 """Proof: with default options, each workload catches its broken twin on 1, 3 and 5 nodes, and passes the correct one.
 
-    bench/prove_twins.py [NAME ...]      rows of tests/workloads/twins/table.py; default: all
+    bench/prove_twins.py [NAME ...]      rows of testkit/twins/table.py; default: all
 
 The twins are small systems in memory. Generators, pacing, interpreter, checkers and coverage are the real ones, in simulated time. It
 passes if every correct twin is valid, and every broken one is caught, or else is unknown or has a line on what was not exercised.
@@ -17,8 +17,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from proof import named
 
-from tests.workloads.twins.defaults import SILENT, try_broken, try_correct
-from tests.workloads.twins.table import TWINS
+from testkit.twins.defaults import SILENT, try_broken, try_correct
+from testkit.twins.table import TWINS
 
 NODES, SEEDS = (1, 3, 5), (1, 2, 3)
 VALID, NOT_VALID = "correct twin valid", "correct twin not valid"

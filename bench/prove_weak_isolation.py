@@ -21,8 +21,8 @@ from proof import Proof
 from tally import Judged, asked, tally
 
 from splitbrain.checkers.weak_isolation import fast as swift
-from tests.checkers import oracle_weak_isolation as oracle
-from tests.checkers.test_weak_isolation_random import compare, difference_of_roads, drawn
+from testkit.checkers import oracle_weak_isolation as oracle
+from testkit.checkers.compare_weak_isolation import compare, difference_of_roads, drawn
 
 CLOCKS = swift.CLOCKS
 

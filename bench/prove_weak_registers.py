@@ -22,33 +22,33 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from proof import Proof
 from tally import LEAST, Judged, asked, tally
 
-from tests.checkers import oracle_memory, test_sequential_random, test_sessions_random, test_staleness
+from testkit.checkers import compare_sequential, compare_sessions, compare_staleness, oracle_memory
 
 Compared = tuple[list[str], list[str]]  # what differs, which models are broken
 
 
 def sequential(history: Any, kind: str, number: int) -> Compared:
     """One history under the models of its kind."""
-    compared = test_sequential_random.compare(history, kind)
+    compared = compare_sequential.compare(history, kind)
     return compared.differences, [model for model, broken in compared.invalid.items() if broken]
 
 
 def sessions(history: Any, kind: str, number: int) -> Compared:
     """One history under the four guarantees, in one of three ways in turn."""
-    compared = test_sessions_random.compare(history, kind, test_sessions_random.WAYS[number % len(test_sessions_random.WAYS)])
+    compared = compare_sessions.compare(history, kind, compare_sessions.WAYS[number % len(compare_sessions.WAYS)])
     return compared.differences, sorted(compared.invalid)
 
 
 def staleness(history: Any, kind: str, number: int) -> Compared:
     """One history measured, and judged by a bound of 0 or 1 versions."""
-    differences, broken = test_staleness.compare(history, number % 2)
+    differences, broken = compare_staleness.compare(history, number % 2)
     return differences, ["beyond the bound"] if broken else []
 
 
 PARTS: dict[str, tuple[Callable[[Any, str, int], Compared], tuple[str, ...]]] = {
     "sequential": (sequential, oracle_memory.KINDS),
-    "sessions": (sessions, test_sessions_random.KINDS),
-    "staleness": (staleness, test_sessions_random.KINDS),
+    "sessions": (sessions, compare_sessions.KINDS),
+    "staleness": (staleness, compare_sessions.KINDS),
 }
 
 

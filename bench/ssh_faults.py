@@ -22,10 +22,10 @@ sys.path.insert(0, str(TOP))
 from splitbrain.harness.cluster import ClusterSpec, Ssh
 from splitbrain.harness.clusters.ssh.cluster import SshCluster
 from splitbrain.harness.target import Node
-from tests.harness.docker_target import Echo
-from tests.harness.ssh_hosts import Hosts
-from tests.nemeses.link_talk import Far, ask
-from tests.nemeses.test_links_docker import TALK
+from testkit.harness.docker_target import Echo
+from testkit.harness.ssh_hosts import Hosts
+from testkit.nemeses.link_scripts import TALK
+from testkit.nemeses.link_talk import Far, ask
 
 NAMES = ("n1", "n2", "n3")
 IDLE = 20

@@ -18,6 +18,9 @@ from tests.ci.plugin import is_cluster, pytest_addoption, pytest_configure
 
 __all__ = ["pytest_addoption", "pytest_configure"]
 
+# A failed assertion in a support module shows its values, as one in a test does.
+pytest.register_assert_rewrite("testkit", "tests.checkers", "tests.harness", "tests.nemeses", "tests.targets")
+
 # The record of a user's own runs: tests must not add to the real one.
 os.environ["XDG_STATE_HOME"] = _state = tempfile.mkdtemp(prefix="splitbrain-state-")
 atexit.register(shutil.rmtree, _state, ignore_errors=True)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.checkers.agreement import PAIRS, agree, implied
+from testkit.checkers.agreement import PAIRS, agree, implied
 
 
 @pytest.mark.parametrize("unique", [True, False])

@@ -8,25 +8,10 @@ from splitbrain.checkers.set_full import SetFull, verify_witness
 from splitbrain.harness.checker import CheckContext, Phase
 from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.final_state import losses, whole
-from splitbrain.harness.op import Op
 from splitbrain.harness.report.text import verdict_text
 from splitbrain.harness.store.results import compose
 from splitbrain.harness.verdict import AtEnd
-
-NODES = ["n1", "n2", "n3"]
-S = 1_000_000_000
-
-
-class Log:
-    """A history as it is written; times are the positions, in seconds."""
-
-    def __init__(self):
-        self.ops, self.process = [], 0
-
-    def call(self, f, value, node, answer=None, outcome="ok"):
-        self.process += 1
-        for type_, its in (("invoke", value), (outcome, value if answer is None else answer)):
-            self.ops.append(Op(len(self.ops), len(self.ops) * S, self.process, type_, f, its, node=node))
+from tests.checkers.end_state_logs import NODES, Log, S
 
 
 def random_run(dice):

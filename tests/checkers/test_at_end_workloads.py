@@ -12,7 +12,7 @@ from splitbrain.checkers.total_queue import TotalQueue
 from splitbrain.harness.checker import CheckContext, Phase
 from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.final_state import losses, whole
-from tests.checkers.test_at_end import NODES, Log, S
+from tests.checkers.end_state_logs import NODES, Log, S
 
 
 def judged(checker, log, final):

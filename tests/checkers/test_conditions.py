@@ -10,7 +10,7 @@ from splitbrain.harness.checker import Require
 from splitbrain.harness.conditions import Declared, Failover, FinalRead, Interruption, Overlap, Progress, ReadAfterWrite, Recovery
 from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.overlap_note import note_file_gaps
-from tests.checkers.test_coverage import Log, S, enough, judge
+from tests.checkers.coverage_runs import Log, S, enough, judge
 
 T = {"event": "failover", "time": 0, "T": 1.5}
 PARTITION = {"partition": {"possible": True}}

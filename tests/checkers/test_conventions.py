@@ -18,7 +18,7 @@ from splitbrain.harness.history.formats import jsonl
 from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.case import Question
 from splitbrain.harness.judge.judging import judge_path
-from tests.checkers.oracle_rw_register import random_history as random_txns
+from testkit.checkers.oracle_rw_register import random_history as random_txns
 
 
 def op(process, f, asked, given=None, outcome="ok"):

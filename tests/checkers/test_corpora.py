@@ -4,7 +4,6 @@ They lie beside this checkout (tests/corpora/manifest.tsv names each with its fo
 """
 
 import time
-from pathlib import Path
 
 import msgspec
 import pytest
@@ -15,34 +14,10 @@ from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.judge.case import known_models
-from splitbrain.harness.judge.infer import infer_model
 from splitbrain.harness.registry import find
+from tests.checkers.corpora import CORPORA, judge, judged, pytestmark, rows  # noqa: F401  (pytest finds it by name)
 
-CORPORA = Path(__file__).resolve().parents[3] / "shared" / "corpora"
-MANIFEST = Path(__file__).resolve().parents[1] / "corpora" / "manifest.tsv"
-pytestmark = pytest.mark.skipif(not CORPORA.is_dir(), reason="the recorded histories of others are not beside this checkout")
 BUDGET_S = 60
-
-
-def rows(*words):
-    """(path, expected verdict) of the rows whose format has one of the words."""
-    if not CORPORA.is_dir():
-        return []
-    table = [line.split("\t") for line in MANIFEST.read_text().splitlines()[1:]]
-    wanted = [row for row in table if any(word in row[1] for word in words)]
-    return [(row[0], not row[3].lower().startswith(("not", "invalid"))) for row in wanted]
-
-
-def judge(path, model=""):
-    """The verdict by the model that the ops show (or the one given), and the history; all checkers of the model but the counts."""
-    history = read_history(CORPORA / path)
-    found = known_models()[model or infer_model(history)]
-    return judged(history, found), history
-
-
-def judged(history, model):
-    (spec,) = model.checkers
-    return find("checkers", spec.name)(**spec.options).check(history, CheckContext(expected=model.consistency))
 
 
 REGISTERS = [row for row in rows("cas-register", "kv EDN") if "rw-register" not in row[0]]

@@ -6,7 +6,7 @@ from splitbrain.harness.errors import HistoryError
 from splitbrain.harness.history.formats import text_objects
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.judge.infer import infer_model
-from tests.checkers.test_corpora import CORPORA, judge, pytestmark, rows
+from tests.checkers.corpora import CORPORA, judge, pytestmark, rows
 
 __all__ = ["pytestmark"]
 FILES = rows('"# type"')

@@ -5,22 +5,7 @@ import pytest
 from splitbrain.harness.judge.case import Question, read_case
 from splitbrain.harness.judge.judging import judge_path
 from splitbrain.harness.judge.shrink import shrink
-
-SECOND = 10**9
-FINAL, PAUSE = "final", "pause"
-
-
-def write_edn(path, calls):
-    """calls: (process, f, asked, given, marks..), one after the other, with values as EDN."""
-    lines, now = [], 0
-    for process, f, asked, given, *marks in calls:
-        now += 10 * SECOND if PAUSE in marks else 1000
-        mark = ", :final? true" if FINAL in marks else ""
-        for type_, value in (("invoke", asked), ("ok", given)):
-            lines.append(f"{{:index {len(lines)}, :time {now}, :type :{type_}, :process {process}, :f :{f}, :value {value}{mark}}}\n")
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text("".join(lines))
-    return path
+from tests.checkers.histories_eventual import FINAL, PAUSE, add, read, write_edn
 
 
 @pytest.fixture
@@ -28,14 +13,6 @@ def judge(tmp_path):
     return lambda calls, consistency="eventual", **more: judge_path(
         write_edn(tmp_path / "h.edn", calls), Question(consistency=consistency, **more)
     )
-
-
-def add(process, value):
-    return process, "add", value, value
-
-
-def read(process, value, *marks):
-    return process, "read", "nil", value, *marks
 
 
 @pytest.mark.parametrize(

@@ -11,8 +11,8 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.case import known_models
 from splitbrain.harness.judge.infer import infer_model
 from splitbrain.harness.registry import find
-from tests.checkers import oracle_set_full, purpose
-from tests.checkers.histories_agreement import object_history
+from testkit.checkers import oracle_set_full, purpose
+from testkit.checkers.histories_agreement import object_history
 from tests.checkers.lines_purpose import history as written
 
 WAYS = {"named": lambda key, value: {"key": key, "value": value}, "tuples": lambda key, value: [key, value]}

@@ -10,7 +10,7 @@ from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.errors import HistoryError
 from splitbrain.harness.history.history import History
 from splitbrain.harness.op import Op
-from tests.checkers.histories_linearizable import valid_history
+from testkit.checkers.histories_linearizable import valid_history
 
 LINEARIZABLE = CheckContext(expected="linearizable")
 

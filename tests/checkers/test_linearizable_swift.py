@@ -17,8 +17,8 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.judge.infer import infer_model
 from splitbrain.harness.op import Op
-from tests.checkers.histories_linearizable import valid_history
-from tests.checkers.oracle_linearizable import random_history
+from testkit.checkers.histories_linearizable import valid_history
+from testkit.checkers.oracle_linearizable import random_history
 
 CONTEXT = CheckContext(expected="linearizable")
 

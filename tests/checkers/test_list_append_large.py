@@ -17,8 +17,8 @@ from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.op import Op
-from tests.checkers.histories_list_append import valid_history
-from tests.checkers.test_list_append import ONE_OF_EACH, dense
+from testkit.checkers.histories_list_append import valid_history
+from tests.checkers.list_append_examples import ONE_OF_EACH, dense
 
 CORPORA = Path(__file__).resolve().parents[3] / "shared" / "corpora"
 LARGE = 1500

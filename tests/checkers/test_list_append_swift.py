@@ -22,52 +22,12 @@ from splitbrain.harness.errors import HistoryError
 from splitbrain.harness.history import txn_columns
 from splitbrain.harness.history.formats import jsonl
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.txn_columns import read_txn_columns
 from splitbrain.harness.judge.judging import Question, judge_path
 from splitbrain.harness.op import Op
-from tests.checkers.histories_list_append import valid_history
-from tests.checkers.oracle_list_append import random_history
-from tests.checkers.test_list_append import ONE_OF_EACH, dense
-
-STRICT = "strict-serializable"
-
-
-def by_file(history):
-    """The same history, its arrays made from the bytes of its file."""
-    data = b"".join(msgspec.json.encode(msgspec.structs.replace(op, error=None)) + b"\n" for op in history.ops)
-    read = History(list(history.ops))
-    read.txns = read_txn_columns(data, 0, edn=False, ours=True)
-    assert read.txns is not None
-    return read
-
-
-def difference(history, exact=None):
-    """What both roads say differently; None if nothing. exact: what the exact rules say, if that is known."""
-    exact = exact or judge(read_txns(history), STRICT)
-    swift = judge_lists(lists_of(history), STRICT)
-    if swift is None:
-        return "the arrays say nothing"
-    return None if msgspec.json.encode(swift) == msgspec.json.encode(exact) else (swift, exact)
-
-
-def unusual(history, rng):
-    """Spoiled in ways that the generator does not know: values swapped between completions, reads altered, types changed."""
-    ops = [msgspec.structs.replace(op) for op in history.ops]
-    for _ in range(rng.randint(1, 3)):
-        op = rng.choice([op for op in ops if op.type != "invoke"])
-        choice = rng.randrange(4)
-        if choice == 0:
-            op.type = rng.choice(["ok", "fail", "info"])
-        elif choice == 1:
-            op.value = [[f, k, [e for e in v if rng.random() < 0.7] if isinstance(v, list) else v] for f, k, v in op.value]
-        elif choice == 2:
-            op.value = [[f, k, [*v, rng.randint(1, 9)] if isinstance(v, list) else v] for f, k, v in op.value]
-        else:
-            op.value = [[f, k, v[::-1] if isinstance(v, list) else v] for f, k, v in op.value]
-    for op in ops:  # an ok read is a list, whatever the completion was before
-        if op.type == "ok":
-            op.value = [[f, k, v] for f, k, v in op.value]
-    return History(ops)
+from testkit.checkers.compare_list_append import STRICT, by_file, difference, unusual
+from testkit.checkers.histories_list_append import valid_history
+from testkit.checkers.oracle_list_append import random_history
+from tests.checkers.list_append_examples import ONE_OF_EACH, dense
 
 
 @pytest.mark.parametrize("seed", range(15))

@@ -13,8 +13,9 @@ from splitbrain.checkers.models import implied
 from splitbrain.checkers.transactions.txns import read_txns
 from splitbrain.harness.history.history import History
 from splitbrain.harness.op import Op
-from tests.checkers.oracle_list_append import Facts, random_history
-from tests.checkers.test_list_append_swift import difference
+from testkit.checkers.compare_list_append import difference
+from testkit.checkers.oracle_list_append import Facts, random_history
+from tests.checkers.list_append_examples import at_once
 
 SNAPSHOTS = {
     "snapshot-isolation": (),
@@ -22,12 +23,6 @@ SNAPSHOTS = {
     "strong-snapshot-isolation": ("process", "realtime"),
 }
 STRICT = "strict-serializable"
-
-
-def at_once(*txns):
-    """Concurrent transactions of as many processes, acknowledged."""
-    rows = [(i, type_, value) for type_ in ("invoke", "ok") for i, value in enumerate(txns)]
-    return History([Op(i, i, process, type_, "txn", value) for i, (process, type_, value) in enumerate(rows)])
 
 
 def write_skew(rng):

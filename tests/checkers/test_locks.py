@@ -10,7 +10,7 @@ from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.history.history import History
 from splitbrain.harness.op import Op
 from splitbrain.harness.report.explain import explain
-from tests.checkers import oracle_objects as oracle
+from testkit.checkers import oracle_objects as oracle
 
 
 def history(*rows):

@@ -20,10 +20,10 @@ from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
 from splitbrain.harness.op import Op
 from splitbrain.harness.registry import find
-from tests.checkers import oracle_list_append, oracle_rw_register
-from tests.checkers.histories_agreement import txn_history
-from tests.checkers.histories_list_append import of_clients, valid_history
-from tests.checkers.test_list_append import dense
+from testkit.checkers import oracle_list_append, oracle_rw_register
+from testkit.checkers.histories_agreement import txn_history
+from testkit.checkers.histories_list_append import of_clients, valid_history
+from tests.checkers.list_append_examples import dense
 
 ODD: list[Any] = [[], 1, 1.5, True, "1", False, 0, "true", [1], {"a": 1}, 'é"q\\', 1 << 70, -3, 1.0, {"b": [None]}, "nil", 10**18, "", 0.0]
 KEYS: list[Any] = [0, "0", True, 1, "x y", None, 1.0]

@@ -10,7 +10,7 @@ from splitbrain.checkers.models import model_named, prohibited, ruled_out, stron
 from splitbrain.checkers.rw_register import RwRegister
 from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.errors import UsageError
-from tests.checkers.test_list_append import serial
+from tests.checkers.list_append_examples import serial
 
 ELLE = Path(__file__).resolve().parents[3] / "shared" / "reference" / "elle_models.tsv"
 

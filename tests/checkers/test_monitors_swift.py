@@ -10,8 +10,8 @@ from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.history.columns import read_columns
 from splitbrain.harness.history.history import History
 from splitbrain.harness.op import Op
-from tests.checkers.oracle_monitors import KINDS, random_history
-from tests.checkers.test_monitors import Simulated
+from testkit.checkers.oracle_monitors import KINDS, random_history
+from tests.checkers.histories_monitors import Simulated
 
 CONTEXT = CheckContext(expected="linearizable")
 ADDS = {"queue": "enqueue", "stack": "push", "priority-queue": "insert"}

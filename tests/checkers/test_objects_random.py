@@ -3,46 +3,18 @@
 import random
 from collections import Counter
 from itertools import product
-from typing import NamedTuple
 
 import pytest
 
-from splitbrain.checkers.objects import Linearizable, make_model, verify_witness
+from splitbrain.checkers.objects import make_model
 from splitbrain.checkers.objects import search as searching
 from splitbrain.checkers.objects import window as shrinking
 from splitbrain.checkers.objects.calls import objects_of, vocabulary
 from splitbrain.checkers.objects.model import UNKNOWN, Act
 from splitbrain.checkers.objects.search import search_model
-from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.errors import HistoryError
-from tests.checkers import oracle_objects as oracle
-
-LINEARIZABLE = CheckContext(expected="linearizable")
-
-
-class Compared(NamedTuple):
-    differences: list[str]
-    ops: int
-    invalid: bool
-    crashed: bool
-    unobserved: bool
-    quoted: int
-
-
-def compare(history, name):
-    """What the checker says differently from the oracle."""
-    thing, model, settings = oracle.THINGS[name]
-    verdict = Linearizable(model, **settings).check(history, LINEARIZABLE)
-    by_definition = oracle.linearizable(oracle.operations(history, ("cas",) if "failed_cas" in settings else ()), thing)
-    differences = []
-    unobserved = verdict.valid == "unknown" and "nothing of the" in verdict.reason
-    if verdict.valid is not by_definition and not (unobserved and by_definition):
-        differences.append(f"verdict {verdict.valid} {verdict.reason}, by definition {by_definition}")
-    differences += [f"no proof: {a.message}" for a in verdict.anomalies if not verify_witness(history, a)]
-    calls = list(history.calls())
-    crashed = any(call.outcome == "info" for call in calls)
-    quoted = sum(len(anomaly.witness["operations"]) for anomaly in verdict.anomalies)
-    return Compared(differences, len(calls), not by_definition, crashed, unobserved, quoted)
+from testkit.checkers import oracle_objects as oracle
+from testkit.checkers.compare_objects import compare
 
 
 @pytest.mark.parametrize("name", oracle.THINGS)
@@ -148,7 +120,7 @@ def test_the_queues_own_search_agrees_with_the_general_one():
 def test_the_search_of_the_models_agrees_with_the_search_of_registers():
     from splitbrain.checkers.linearizable.operations import by_key as registers
     from splitbrain.checkers.linearizable.search import search
-    from tests.checkers.oracle_linearizable import random_history
+    from testkit.checkers.oracle_linearizable import random_history
 
     model = make_model("cas-register", {})
     for i in range(300):

@@ -9,7 +9,7 @@ from splitbrain.checkers.objects import Linearizable
 from splitbrain.harness.errors import UsageError
 from splitbrain.harness.judge.case import Question
 from splitbrain.harness.judge.judging import judge_path
-from tests.checkers.test_objects import check, history, the_one
+from tests.checkers.object_examples import check, history, the_one
 
 TICKETS = Path(__file__).resolve().parents[2] / "examples" / "tickets.py"
 TAKEN = "0 invoke take\n1 invoke take\n0 ok take 1\n1 ok take 2\n0 invoke give 1\n0 ok give 1\n2 invoke take\n2 ok take 2"

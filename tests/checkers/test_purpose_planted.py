@@ -20,7 +20,7 @@ from splitbrain.checkers.unique_ids import UniqueIds
 from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.history.history import History
 from splitbrain.harness.op import Op
-from tests.checkers.interleave import interleave
+from testkit.checkers.interleave import interleave
 
 SIZE = 1500
 

@@ -12,10 +12,10 @@ from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.transactions.txns import NEVER
 from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.history.history import History
-from tests.checkers import oracle_set_full
+from testkit.checkers import oracle_set_full
+from testkit.checkers.purpose import CASES, case, compare, distribution
 from tests.checkers.lines_purpose import history as lines_of
 from tests.checkers.lines_purpose import judge, put
-from tests.checkers.purpose import CASES, case, compare, distribution
 
 HISTORIES = 500
 

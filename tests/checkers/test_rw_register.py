@@ -19,9 +19,10 @@ from splitbrain.harness.errors import HistoryError, UsageError
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.op import Op
-from tests.checkers import oracle_rw_register as oracle
-from tests.checkers.oracle_serial import random_history as histories_serial
-from tests.checkers.test_list_append import dense, history, serial
+from testkit.checkers import oracle_rw_register as oracle
+from testkit.checkers.oracle_serial import random_history as histories_serial
+from tests.checkers.list_append_examples import dense, history, serial
+from tests.checkers.rw_register_examples import ONE_OF_EACH, overlapped, r, w
 
 CORPORA = Path(__file__).resolve().parents[3] / "shared" / "corpora"
 FRACTURED = ["consistent-view", "read-atomic", "repeatable-read"]
@@ -32,46 +33,6 @@ def judge(recorded, consistency="strict-serializable", **assumed):
     assert all(verify_witness(recorded, anomaly) for anomaly in verdict.anomalies), verdict.anomalies
     assert RwRegister(consistency, **assumed).check(recorded, CheckContext()) == verdict
     return verdict
-
-
-def w(k, v):
-    return ["w", k, v]
-
-
-def r(k, v=None):
-    return ["r", k, v]
-
-
-def overlapped(txns, *long):
-    """The transactions one after the other, and others that overlap them all."""
-    inner = serial(*txns)
-    calls = [Op(0, 0, 90 + i, "invoke", "txn", [[f, k, None if f == "r" else v] for f, k, v in mops]) for i, mops in enumerate(long)]
-    ops = [*calls, *inner.ops, *(Op(0, 0, 90 + i, "ok", "txn", mops) for i, mops in enumerate(long))]
-    return History([msgspec.structs.replace(op, index=i) for i, op in enumerate(ops)])
-
-
-ONE_OF_EACH = {
-    "internal": history((0, [w("x", 1), r("x")])),
-    "future-read": history((0, [r("x", 1), w("x", 1)])),
-    "garbage-read": history((0, [r("x", 9)])),
-    "G1a": history((0, [w("x", 1)], "fail"), (1, [r("x", 1)])),
-    "G1b": history((0, [w("x", 1), w("x", 2)]), (1, [r("x", 1)])),
-    "dirty-update": history((0, [w("x", 1)], "fail"), (1, [r("x", 1), w("x", 2)])),
-    "lost-update": history((0, [r("x"), w("x", 1)]), (1, [r("x"), w("x", 2)])),
-    "fractured-read": history((0, [w("x", 1), w("y", 1)]), (1, [w("x", 2), w("y", 2)]), (2, [r("x", 2), r("y", 1)])),
-    "G1c": history((0, [w("x", 1), r("y", 1)]), (1, [w("y", 1), r("x", 1)])),
-    "G-single-item": history((0, [w("x", 1)]), (1, [r("x", 1), w("y", 1)]), (2, [r("y", 1), r("x")])),
-    "G-nonadjacent-item": history((0, [w("x", 1)]), (1, [w("y", 1)]), (2, [r("x", 1), r("y")]), (3, [r("x"), r("y", 1)])),
-    "G2-item": history((0, [r("x"), w("y", 1)]), (1, [r("y"), w("x", 1)])),
-    "G1c-process": serial((0, [r("x", 1)]), (0, [w("x", 1)])),
-    "G1c-realtime": serial((0, [r("x", 1)]), (1, [w("x", 1)])),
-    "G-single-item-process": serial((0, [w("x", 1)]), (0, [w("x", 2)]), (0, [r("x", 1)])),
-    "G-single-item-realtime": serial((0, [w("x", 1)]), (1, [w("x", 2)]), (2, [r("x", 1)])),
-    "G2-item-process": overlapped([(0, [w("x", 1)]), (0, [r("y")])], [w("y", 1), r("x")]),
-    "G2-item-realtime": overlapped([(0, [w("x", 1)]), (1, [r("y")])], [w("y", 1), r("x")]),
-    "G-nonadjacent-item-realtime": overlapped([(0, [w("x", 1)]), (1, [r("y")])], [w("y", 1)], [r("y", 1), r("x")]),
-    "G-nonadjacent-item-process": overlapped([(0, [w("x", 1)]), (0, [r("y")])], [w("y", 1)], [r("y", 1), r("x")]),
-}
 
 
 @pytest.mark.parametrize("type_", ONE_OF_EACH)
@@ -217,7 +178,7 @@ class TestSourcesOfOrder:
 
     def test_linearizable_keys_of_a_linearizable_store_have_no_cycle(self):
         """Elle calls such histories cyclic; here against a version graph that asks every pair."""
-        from tests.checkers.test_rw_register_large import valid_history
+        from tests.checkers.rw_register_examples import valid_history
 
         for seed in range(6):
             recorded = valid_history(150, seed, clients=5, keys=4)

@@ -1,6 +1,5 @@
 """Rw-register on larger histories: anomalies planted in valid ones, the same answer twice, all roads."""
 
-import random
 from collections import Counter
 
 import msgspec
@@ -10,30 +9,10 @@ from splitbrain.checkers.rw_register import RwRegister, verify_witness
 from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.history.history import History
 from splitbrain.harness.op import Op
-from tests.checkers.histories_list_append import of_clients
-from tests.checkers.test_list_append import dense
-from tests.checkers.test_rw_register import ONE_OF_EACH
+from tests.checkers.list_append_examples import dense
+from tests.checkers.rw_register_examples import ONE_OF_EACH, late, valid_history
 
 LARGE = 1500
-
-
-def valid_history(count, seed, clients=12, keys=8, writes_a_key=24, stale=0.0):
-    """Strictly serializable, with failed and crashed transactions; with `stale`, that share of transactions reads the version before."""
-    return of_clients("w", _act, count, seed, clients, keys, writes_a_key, stale)
-
-
-def _act(mops, store, stale):
-    done, own = [], {}
-    for f, k, v in mops:
-        versions = store.setdefault(k, [None])
-        if f == "w":
-            own[k] = v
-            done.append([f, k, v])
-        else:
-            done.append([f, k, own[k] if k in own else versions[-2] if stale and len(versions) > 1 else versions[-1]])
-    for k, v in own.items():
-        store[k].append(v)
-    return done
 
 
 @pytest.fixture(scope="module")
@@ -80,15 +59,6 @@ def test_stale_reads_are_judged_exactly_and_twice_the_same():
     for anomaly in verdict.anomalies:
         if len(anomaly.ops) <= 6:
             assert verify_witness(recorded, anomaly), anomaly.message
-
-
-def late(history, share, far, seed):
-    """Each transaction by a process of its own, a share of them seen to begin and end some positions later than they did."""
-    rng, moved = random.Random(seed), []
-    for number, (invoke, done) in enumerate(history.calls()):
-        shift = far + 0.5 if rng.random() < share else 0
-        moved += [(op.index + shift, msgspec.structs.replace(op, process=number)) for op in (invoke, done) if op]
-    return dense([op for _, op in sorted(moved, key=lambda one: one[0])])
 
 
 def test_a_serializable_history_that_strays_from_real_time_is_proved_by_an_order_that_nearly_keeps_it(monkeypatch):

@@ -1,58 +1,11 @@
 """The rw-register checker against its definitions, written down naively (oracle_rw_register.py), on random small histories."""
 
 import random
-from collections import Counter
-from typing import NamedTuple
 
 import pytest
 
-from splitbrain.checkers.models import implied
-from splitbrain.checkers.rw_register import verify_witness
-from splitbrain.checkers.rw_register.checker import judge
-from splitbrain.checkers.rw_register.orders import ASSUMABLE
-from splitbrain.checkers.rw_register.phenomena import phenomena
-from splitbrain.checkers.rw_register.versions import Versions
-from splitbrain.checkers.transactions.txns import read_register_txns
-from tests.checkers import oracle_rw_register as oracle
-
-ONLY_SOUND = {"consistent-view", "repeatable-read"}  # no complete search is known for the first; the second is decided where SER is
-
-
-class Compared(NamedTuple):
-    differences: list[str]
-    txns: int
-    invalid: bool
-    crashed: bool
-    types: list[str]
-
-
-def compare(history, rng):
-    """What the checker says differently from the oracle, asked for a model that is drawn, with assumptions that are drawn."""
-    expected = rng.choice(oracle.MODELS)
-    assumed = tuple(name for name in ASSUMABLE if rng.random() < 0.4) if rng.random() < 0.4 else ()
-    txns = read_register_txns(history)
-    held = oracle.holding(history, assumed)
-    verdict = judge(txns, expected, assumed)
-    found, wanted = Counter(finding.type for finding in phenomena(Versions(txns))), oracle.phenomena(history)
-    differences = []
-    if found != wanted:
-        differences.append(f"phenomena {found}, by definition {wanted}")
-    claimed = implied(verdict.holds) & set(oracle.MODELS)
-    if not claimed <= held:
-        differences.append(f"said to hold: {sorted(claimed - held)}")
-    out = {*verdict.not_models, *verdict.facts.get("also_not", ())} & held
-    if out:
-        differences.append(f"said to be ruled out: {sorted(out)}, {verdict.counts}")
-    seen = oracle.Facts(history).observed_anything()
-    if verdict.valid == "unknown":
-        complete = not assumed and expected not in ONLY_SOUND and "reports what it read" not in verdict.reason
-        if (complete and (seen or wanted)) or not verdict.reason:
-            differences.append(f"unknown for {expected}: {verdict.reason}")
-    elif verdict.valid != (expected in held):
-        differences.append(f"{expected} {assumed}: {verdict.valid} {verdict.counts}")
-    differences += [f"no proof: {a.type} {a.message}" for a in verdict.anomalies if not verify_witness(history, a)]
-    crashed = any(txn.outcome == "info" for txn in txns)
-    return Compared(differences, len(txns), "strict-serializable" not in held, crashed, [*verdict.counts])
+from testkit.checkers import oracle_rw_register as oracle
+from testkit.checkers.compare_rw_register import compare
 
 
 @pytest.mark.parametrize("seed", range(4))

@@ -18,10 +18,9 @@ from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.txn_columns import read_txn_columns
-from tests.checkers.oracle_rw_register import holding, random_history
-from tests.checkers.test_list_append import serial
-from tests.checkers.test_rw_register import ONE_OF_EACH
-from tests.checkers.test_rw_register_large import valid_history
+from testkit.checkers.oracle_rw_register import holding, random_history
+from tests.checkers.list_append_examples import serial
+from tests.checkers.rw_register_examples import ONE_OF_EACH, valid_history
 
 
 def columns_of(history):

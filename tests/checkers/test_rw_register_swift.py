@@ -1,7 +1,6 @@
 """The road of arrays says of invalid registers, word for word, what the exact rules say; what only a search finds is proved by a part."""
 
 import random
-from unittest import mock
 
 import msgspec
 import pytest
@@ -9,51 +8,16 @@ import pytest
 from splitbrain.checkers import conventions
 from splitbrain.checkers.rw_register import RwRegister, checker, dependencies, invalid, verify_witness
 from splitbrain.checkers.rw_register.checker import judge
-from splitbrain.checkers.rw_register.complete import Settled
 from splitbrain.checkers.rw_register.invalid import judge_columns
 from splitbrain.checkers.rw_register.large import evident, tried
 from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.txn_columns import read_txn_columns
 from splitbrain.harness.op import Op
-from tests.checkers.oracle_rw_register import random_history
-from tests.checkers.test_list_append import dense
-from tests.checkers.test_rw_register import ONE_OF_EACH
-from tests.checkers.test_rw_register_large import late, valid_history
-
-STRICT = "strict-serializable"
-
-
-def by_file(history):
-    """The same history, its arrays made from the bytes of its file."""
-    data = b"".join(msgspec.json.encode(msgspec.structs.replace(op, error=None)) + b"\n" for op in history.ops)
-    read = History(list(history.ops))
-    read.txns = read_txn_columns(data, 0, edn=False, ours=True)
-    assert read.txns is not None
-    return read
-
-
-def unusual(history, rng):
-    """Spoiled in ways that the generator does not know: types changed, values of reads altered, taken away, or of later writes."""
-    ops = [msgspec.structs.replace(op) for op in history.ops]
-    for _ in range(rng.randint(1, 4)):
-        op = rng.choice([op for op in ops if op.type != "invoke"])
-        other = rng.choice([None, 77, *(v for op in ops for f, _, v in op.value if f == "w")])
-        if rng.random() < 0.3:
-            op.type = rng.choice(["ok", "fail", "info"])
-        op.value = [[f, k, other if f == "r" and rng.random() < 0.5 else v] for f, k, v in op.value]
-    return History(ops)
-
-
-def difference(history):
-    """(what both roads say differently by rules alone, or None; the types found, None if the rules do not violate the model)."""
-    read = by_file(history)
-    with mock.patch.object(checker, "settle", return_value=Settled()):
-        swift, exact = judge_columns(read.txns, STRICT, few=0), judge(read_register_txns(history), STRICT)
-    if swift is None:
-        return (exact if exact.valid is False else None), None
-    return (None if msgspec.json.encode(swift) == msgspec.json.encode(exact) else (swift, exact)), set(exact.counts)
+from testkit.checkers.compare_rw_register import STRICT, by_file, difference, unusual
+from testkit.checkers.oracle_rw_register import random_history
+from tests.checkers.list_append_examples import dense
+from tests.checkers.rw_register_examples import ONE_OF_EACH, late, valid_history
 
 
 def compare(history):

@@ -1,7 +1,5 @@
 """Sequential, causal and PRAM consistency of registers: by hand, larger histories with something planted, witnesses that are not true."""
 
-import random
-
 import msgspec
 import pytest
 
@@ -11,21 +9,7 @@ from splitbrain.checkers.sequential.programs import read_program
 from splitbrain.checkers.sequential.search import has_order
 from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.errors import UsageError
-from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
-
-
-def history(text):
-    """Lines: process f key value; each op completes at once; `info` or `fail` at the end of a line is its outcome."""
-    ops = []
-    for line in text.strip().splitlines():
-        process, f, key, value, *outcome = line.split()
-        value = msgspec.json.decode(value)
-        asked = None if f == "read" else value
-        for type_, shown in (("invoke", asked), (outcome[0] if outcome else "ok", value)):
-            ops.append(Op(len(ops), len(ops) * 1000, int(process), type_, f, {"key": key, "value": shown}))
-    return History(ops)
-
+from tests.checkers.sequential_examples import history, lagging
 
 MODELS = {
     "sequential": SequentialRegister(),
@@ -137,23 +121,6 @@ def test_the_register_checker_asks_the_checker_of_the_model_expected(model, vali
     assert [LinearizableRegister(one_order=one).check(fork, context).valid for one in (False, True)] == [True, False]
     linear = history("0 write x 1\n1 read x 1")
     assert LinearizableRegister().check(linear, CheckContext(expected=model)).holds == ["linearizable"]
-
-
-def lagging(count, seed, clients=5, keys=3):
-    """One log of writes; each process reads from a copy that follows it late, and sees its own writes: sequential, not linearizable."""
-    rng = random.Random(seed)
-    log, position, stores, lines = [], [0] * clients, [{} for _ in range(clients)], []
-    for i in range(count):
-        c, key = rng.randrange(clients), f"k{rng.randrange(keys)}"
-        write = rng.random() < 0.4
-        if write:
-            log.append((key, i))
-        to = len(log) if write else max(position[c], len(log) - rng.randrange(12))
-        for changed, value in log[position[c] : to]:
-            stores[c][changed] = value
-        position[c] = to
-        lines.append(f"{c} write {key} {i}" if write else f"{c} read {key} {msgspec.json.encode(stores[c].get(key)).decode()}")
-    return lines
 
 
 PLANTED = {

@@ -14,24 +14,10 @@ from splitbrain.harness.errors import UsageError
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.op import Op
-from tests.checkers.histories_serial import tpcc_like, valid_history
+from testkit.checkers.histories_serial import tpcc_like, valid_history
+from tests.checkers.serial_examples import history, together
 
 CORPORA = Path(__file__).resolve().parents[2].parent / "shared" / "corpora"
-
-
-def history(*events, header=None):
-    """Events (process, type, micro-ops); two tokens "r x 1" and "w x 1" are micro-ops."""
-    ops = []
-    for process, type_, text in events:
-        mops = [[f, k, None if v == "-" else int(v)] for f, k, v in (mop.split() for mop in text.split(", "))]
-        ops.append(Op(len(ops), len(ops), process, type_, "txn", mops))
-    return History(ops, header)
-
-
-def together(*texts, outcomes=None):
-    """Transactions that all overlap, one a process."""
-    kinds = outcomes or ["ok"] * len(texts)
-    return history(*((i, "invoke", text) for i, text in enumerate(texts)), *((i, kinds[i], text) for i, text in enumerate(texts)))
 
 
 def check(given, model, **options):

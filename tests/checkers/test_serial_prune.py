@@ -13,9 +13,9 @@ from splitbrain.checkers.serial.prune import Closure, Pruned
 from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.verdict import Anomaly
-from tests.checkers.histories_serial import valid_history
-from tests.checkers.oracle_serial import random_history
-from tests.checkers.test_serial import together
+from testkit.checkers.histories_serial import valid_history
+from testkit.checkers.oracle_serial import random_history
+from tests.checkers.serial_examples import together
 
 BETWEEN = ("w x 1, w q 1", "r x 1, w x 2, r z 1", "w x 3, w z 1, r q 1")  # 3 has no place: neither after 2 nor before 1
 

@@ -9,7 +9,7 @@ from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.errors import UsageError
 from splitbrain.harness.history.history import History
 from splitbrain.harness.op import Op
-from tests.checkers.test_sequential import history, lagging
+from tests.checkers.sequential_examples import history, lagging
 
 CHECKERS = (MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads)
 SHORT = {"MR": "monotonic-reads", "MW": "monotonic-writes", "RYW": "read-your-writes", "WFR": "writes-follow-reads"}

@@ -15,7 +15,7 @@ from splitbrain.harness.history.read import read_history
 from splitbrain.harness.judge.infer import infer_model
 from splitbrain.harness.op import Op
 from splitbrain.harness.verdict import Anomaly
-from tests.checkers.histories_set import valid_set_history
+from testkit.checkers.histories_set import valid_set_history
 
 
 def history(*lines):

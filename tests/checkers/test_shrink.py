@@ -14,8 +14,8 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.case import Budget, Case, Question
 from splitbrain.harness.judge.shrink import shrink
 from splitbrain.harness.op import Op
-from tests.checkers import oracle_linearizable, oracle_list_append, oracle_set_full
-from tests.checkers.histories_list_append import valid_history
+from testkit.checkers import oracle_linearizable, oracle_list_append, oracle_set_full
+from testkit.checkers.histories_list_append import valid_history
 from tests.checkers.lines_purpose import history as written
 
 OBJECT, TXN = CheckContext(expected="linearizable"), CheckContext(expected="strict-serializable")

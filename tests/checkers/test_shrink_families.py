@@ -6,8 +6,8 @@ import pytest
 
 from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.registry import find, names
-from tests.checkers import purpose
-from tests.checkers.histories_agreement import object_history, txn_history
+from testkit.checkers import purpose
+from testkit.checkers.histories_agreement import object_history, txn_history
 
 TXN_MODELS = ["strict-serializable", "serializable", "snapshot-isolation", "read-atomic", "read-committed"]
 MEMORY = {

@@ -14,7 +14,7 @@ from splitbrain.harness.history.formats import awdit, jsonl, plume
 from splitbrain.harness.history.session_columns import SessionColumns
 from splitbrain.harness.judge import conventions, judging
 from splitbrain.harness.judge.case import Question
-from tests.harness.test_files_of_jepsen import drawn
+from tests.harness.random_histories import drawn
 
 
 @pytest.fixture(autouse=True)

@@ -5,14 +5,14 @@ import random
 import msgspec
 import pytest
 
-from splitbrain.checkers.linearizable.operations import by_key
-from splitbrain.checkers.staleness import Staleness, measured, verify_witness
+from splitbrain.checkers.staleness import Staleness, verify_witness
 from splitbrain.checkers.staleness.story import staleness_text
 from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.errors import UsageError
 from splitbrain.harness.history.history import History
 from splitbrain.harness.op import Op
-from tests.checkers import oracle_memory, oracle_staleness
+from testkit.checkers import oracle_memory, oracle_staleness
+from testkit.checkers.compare_staleness import check, compare
 
 
 def history(text, step=1000):
@@ -22,10 +22,6 @@ def history(text, step=1000):
         process, type_, f, value = line.split(maxsplit=3)
         ops.append(Op(len(ops), len(ops) * step, int(process), type_, f, msgspec.json.decode(value), node=f"n{int(process) % 2}"))
     return History(ops)
-
-
-def check(history, **options):
-    return Staleness(**options).check(history, CheckContext())
 
 
 TWO_BEHIND = """
@@ -94,24 +90,6 @@ def test_a_witness_that_is_not_true_is_refused():
         assert not verify_witness(recorded, msgspec.structs.replace(anomaly, witness={**anomaly.witness, **wrong}))
 
 
-def compare(recorded, bound):
-    """What the checker measures differently from the definition."""
-    expected = oracle_staleness.figures(recorded)
-    found = measured(by_key(recorded, "auto", "nothing", "cas-register"), None, [op.time for op in recorded.ops])
-    told = {one.read.call: (*one.versions, *one.nanoseconds) for one in found.behind}
-    told |= {op.call: "unsure" for op in found.unsure} | {op.call: "garbage" for _, op in found.garbage}
-    differences = [] if told == expected else [f"{told}, by definition {expected}"]
-    verdict = check(recorded, max_versions=bound)
-    sure = [row for row in expected.values() if isinstance(row, tuple)]
-    right = not ("garbage" in expected.values() or any(row[0] > bound for row in sure))
-    if right and (not sure or "unsure" in expected.values() or any(row[1] > bound for row in sure)):
-        right = "unknown"
-    if verdict.valid != right:
-        differences.append(f"verdict {verdict.valid}, by definition {right}")
-    differences += [f"no proof: {a.message}" for a in verdict.anomalies if a.type != "garbage-read" and not verify_witness(recorded, a)]
-    return differences, right is False
-
-
 @pytest.mark.parametrize("kind", ["unique", "cas", "duplicates"])
 def test_random_histories_are_measured_as_the_definition_says(kind):
     invalid = crashed = ops = 0
@@ -125,7 +103,6 @@ def test_random_histories_are_measured_as_the_definition_says(kind):
 
 
 def test_one_version_is_said_as_one():
-    from splitbrain.harness.checker import CheckContext
     from splitbrain.harness.history.history import History
     from splitbrain.harness.op import Op
 

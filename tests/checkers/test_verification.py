@@ -16,7 +16,7 @@ from splitbrain.harness.judge.verify import UNVERIFIED, check_and_verify
 from splitbrain.harness.op import Op
 from splitbrain.harness.registry import find
 from splitbrain.harness.verdict import Anomaly, Verdict
-from tests.checkers import histories_list_append, histories_sessions, purpose
+from testkit.checkers import histories_list_append, histories_sessions, purpose
 from tests.harness import runs
 
 OUR_BUG = "the independent verifier rejected its witness"

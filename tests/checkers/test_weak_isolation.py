@@ -20,7 +20,7 @@ from splitbrain.harness.history.session_columns import read_plume
 from splitbrain.harness.history.sessions import SessionTxn, history_of
 from splitbrain.harness.judge.case import known_models
 from splitbrain.harness.op import Op
-from tests.checkers.histories_sessions import LEVEL, PLANTS, as_history, as_plume, plant, valid
+from testkit.checkers.histories_sessions import LEVEL, PLANTS, as_history, as_plume, plant, valid
 
 CORPORA = Path(__file__).resolve().parents[3] / "shared" / "corpora"
 ORDER = ("read-committed", "read-atomic", "causal")

@@ -13,7 +13,7 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.case import Budget, Case, Question, known_models
 from splitbrain.harness.judge.judging import judge_case, judge_path
 from splitbrain.harness.op import Op
-from tests.checkers.histories_linearizable import valid_history
+from testkit.checkers.histories_linearizable import valid_history
 
 TOP = Path(__file__).resolve().parents[2]
 CORPORA = TOP.parent / "shared" / "corpora"

@@ -101,7 +101,8 @@ class Runner:
         if self._refuse_skip(report):
             return report
         if report.failed and call.excinfo is not None:
-            ours = [entry for entry in call.excinfo.traceback if self.config.rootpath / "tests" in Path(entry.path).parents]
+            folders = {self.config.rootpath / "tests", self.config.rootpath / "testkit"}
+            ours = [entry for entry in call.excinfo.traceback if folders & set(Path(entry.path).parents)]
             statement = str(ours[-1].statement) if ours else ""
             wrong = call.excinfo.errisinstance(retries.WrongVerdict)
             report.failure = [nodeid, has(item, "timing"), wrong, statement, self._read_verdicts(item)]

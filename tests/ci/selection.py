@@ -64,13 +64,25 @@ def find_touched(files: Iterable[str], changed: Collection[str], top: Path = TOP
     found = set()
     for file in files:
         text = (top / file).read_text()
-        imported = set()
-        for package, names in re.findall(r"^\s*from (?:splitbrain\.)?([\w.]+) import (\([^)]*\)|.*)", text, re.MULTILINE):
-            imported |= {package, *(f"{package}.{name}" for name in re.findall(r"\w+", names))}
+        imported = _find_imports(file, top)
         named = {word.replace("-", "_") for word in re.findall(r'"([\w-]+)[/"]', text)}
         if file in changed or imported & modules or named & subjects or any(f"_{each}_" in f"{Path(file).stem}_" for each in subjects):
             found.add(file)
     return found
+
+
+def _find_imports(file: str, top: Path) -> set[str]:
+    """Return the modules that a test file imports, directly or through support modules in tests/ and testkit/."""
+    imported: set[str] = set()
+    unread = [top / file]
+    while unread:
+        text = unread.pop().read_text()
+        for package, names in re.findall(r"^\s*from (?:splitbrain\.)?([\w.]+) import (\([^)]*\)|.*)", text, re.MULTILINE):
+            new = {package, *(f"{package}.{name}" for name in re.findall(r"\w+", names))} - imported
+            imported |= new
+            support = [top / f"{name.replace('.', '/')}.py" for name in new if name.startswith(("tests.", "testkit."))]
+            unread += [path for path in support if path.is_file()]
+    return imported
 
 
 def _name_subject(path: str) -> str:

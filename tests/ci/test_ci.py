@@ -1,6 +1,7 @@
 """CI's own rules, on small suites in a folder of their own: what is retried, which skips fail, which slow tests run."""
 
 import os
+import re
 import subprocess
 import sys
 
@@ -8,7 +9,7 @@ import pytest
 
 from tests.ci.durations import read_durations, store_durations
 from tests.ci.retries import Failure, find_wrong_verdict, refuse_retry
-from tests.ci.selection import TOP, Case, choose, find_touched
+from tests.ci.selection import TOP, Case, _find_imports, choose, find_touched
 
 SUITE = """
 import json, pathlib, pytest
@@ -120,6 +121,21 @@ def test_tests_are_found_by_imports_and_names(tmp_path, changed, found):
     for name, text in files.items():
         (tmp_path / name).write_text(text)
     assert find_touched(files, {changed}, tmp_path) == found
+
+
+@pytest.mark.parametrize("changed", ["testkit/compare.py", "testkit/oracle.py", "checkers/bank.py"])
+def test_imports_are_followed_through_support_modules(tmp_path, changed):
+    (tmp_path / "testkit").mkdir()
+    (tmp_path / "testkit" / "compare.py").write_text("from splitbrain.checkers.bank import Bank\nfrom testkit import oracle")
+    (tmp_path / "test_random.py").write_text("from testkit.compare import compare")
+    assert find_touched(["test_random.py"], {changed}, tmp_path) == {"test_random.py"}
+
+
+def test_no_file_imports_a_test_module_and_only_tests_import_from_tests():
+    imports = {path: _find_imports(str(path), TOP) for folder in ("tests", "testkit", "bench") for path in (TOP / folder).rglob("*.py")}
+    for path, names in imports.items():
+        forbidden = r"tests\..*\btest_" if path.is_relative_to(TOP / "tests") else r"tests\b"
+        assert not [name for name in names if re.match(forbidden, name)], path
 
 
 def test_storing_durations_keeps_the_tests_that_did_not_run(tmp_path):

@@ -11,8 +11,8 @@ from splitbrain.harness.planes.agent import AgentPlane
 from splitbrain.harness.planes.fleet import AgentFleet, mechanisms, merge, shares
 from splitbrain.harness.planes.fleet_links import SHARED
 from splitbrain.harness.planes.link import AgentGone, Refused
+from testkit.nemeses.lab import NET, needs_lab
 from tests.nemeses.host_lab import Bare, Hosts
-from tests.nemeses.lab import NET, needs_lab
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

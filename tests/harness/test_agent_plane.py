@@ -12,7 +12,7 @@ import pytest
 from splitbrain.harness.errors import LostError, SetupError, Unsupported
 from splitbrain.harness.plane import ClockChange
 from splitbrain.harness.planes.agent import AgentPlane
-from tests.nemeses.lab import Lab, needs_lab
+from testkit.nemeses.lab import Lab, needs_lab
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_lab]
 

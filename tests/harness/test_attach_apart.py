@@ -14,7 +14,7 @@ from splitbrain.harness.fault import View
 from splitbrain.harness.readiness import await_node
 from splitbrain.harness.serving import own_site, serving
 from splitbrain.harness.target import Access, Node, Target
-from tests.harness.test_attach_projects import THREE, Project, container
+from tests.harness.fake_compose import THREE, Project, container
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

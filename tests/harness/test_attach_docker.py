@@ -11,9 +11,9 @@ from splitbrain.harness.cluster import Attach
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.images import recipe_tag
 from splitbrain.nemeses.agent.clock.clocks import is_patched
-from tests.harness.docker_target import Echo
-from tests.harness.test_docker_cluster import make, why_not
-from tests.harness.test_fault_command import CONNECT, hand, until
+from testkit.harness.docker_clusters import make, why_not
+from testkit.harness.docker_target import Echo
+from tests.harness.manual_faults import CONNECT, hand, until
 
 pytestmark = [
     pytest.mark.cluster,

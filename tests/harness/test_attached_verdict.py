@@ -6,7 +6,7 @@ from splitbrain.checkers.coverage import Coverage
 from splitbrain.harness.history.history import History
 from splitbrain.harness.report.text import verdict_text
 from splitbrain.harness.store.results import compose
-from tests.checkers.test_coverage import S, context, enough
+from tests.checkers.coverage_runs import S, context, enough
 
 pytestmark = pytest.mark.cluster
 

@@ -14,7 +14,7 @@ import pytest
 from splitbrain.__main__ import guarded
 from splitbrain.harness.browse.listing import Row, as_csv
 from splitbrain.harness.store.plan import Plan, write_plan
-from tests.harness.stored_runs import stored
+from testkit.harness.stored_runs import stored
 
 RUN, OTHER, LIVE = "20260101T000000-x-abcdef", "20260102T000000-x-abcdee", "20260103T000000-x-abcded"
 

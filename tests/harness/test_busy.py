@@ -8,7 +8,7 @@ import pytest
 from splitbrain.harness import busy
 from splitbrain.harness.errors import UsageError
 from splitbrain.harness.planes import link as agent_link
-from tests.targets import virtual_time
+from testkit import virtual_time
 
 SLOW_AGENT = """
 import json, sys, time

@@ -1,72 +1,14 @@
 """Final reads wait for replicas that still follow: as long as these come closer, not for ever, and never so that a loss is hidden."""
 
 import asyncio
-import time
-from types import SimpleNamespace
 from typing import ClassVar
 
 import pytest
 
-from splitbrain.checkers.set_full import SetFull
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.fault import Running
-from splitbrain.harness.history.read import read_history
-from splitbrain.harness.judge.case import phases_of
 from splitbrain.harness.judge.final_wait import waited_text
-from splitbrain.harness.readiness import recovered
 from splitbrain.harness.run import final_wait as catching_up
-from splitbrain.harness.run.drive import GROWN_S, Drive
-from splitbrain.harness.run.setup import Setup
-from splitbrain.harness.store.events import EventLog
-from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.target import Access, Node, Target
-from splitbrain.harness.workload import WorkloadContext
-from splitbrain.workloads.set import SetWorkload
-from tests.harness.test_drive import Plane
-
-NODES = [Node(f"n{i + 1}", i) for i in range(3)]
-
-
-class Store:
-    """What was added. A third node follows: it shows what the others have from `in_s` after it was asked about first; n1 lost `lost`."""
-
-    def __init__(self, in_s, lost=()):
-        self.added, self.lost, self.in_s, self.asked = [], set(lost), in_s, None
-
-    @property
-    def caught_up(self):
-        self.asked = self.asked or time.monotonic()
-        return time.monotonic() - self.asked >= self.in_s
-
-    def shown(self, node):
-        return [n for n in self.added if n not in self.lost and (node != "n3" or n < 3 or self.caught_up)]
-
-
-class Client:
-    def __init__(self, access):
-        self.store, self.node = access.options["store"], access.node.name
-
-    async def open(self):
-        pass
-
-    async def close(self):
-        pass
-
-    async def add(self, name, element, ext=None):
-        self.store.added.append(element)
-
-    async def elements(self, name, ext=None):
-        return self.store.shown(self.node)[:: -1 if self.node == "n2" else 1]  # in any order
-
-
-class Plain(Target):
-    name = "plain"
-
-    def client_class(self):
-        return Client
-
-    async def ready(self, access):
-        return None
+from splitbrain.harness.run.drive import GROWN_S
+from tests.harness.lagging_store import Client, Plain, Store, run
 
 
 class Knows(Plain):
@@ -104,34 +46,6 @@ class Large(Client):
 class Slow(Plain):
     def client_class(self):
         return Large
-
-
-def run(folder, target, store, final_wait=30.0, **planned):
-    """(verdict, what was told of the final reads, the ops of the final phase) of a whole run's end, without faults."""
-
-    async def whole():
-        events, options = EventLog(folder / "events.jsonl"), {"ready_timeout": 0.2, "T": None, "store": store}
-        plan = Plan("plain", workload="set", rate=200.0, healthy=0.05, time_limit=0.1, final_wait=final_wait, **planned)
-        made, cluster = target(options), SimpleNamespace(nodes=NODES, plane=Plane([0]))
-        view = SimpleNamespace(on_op=lambda op: None, say=said.append)
-        workload = SetWorkload(WorkloadContext([node.name for node in NODES], 6, "", {}, "", 1))
-
-        def access(name):
-            return Access(next(node for node in NODES if node.name == name), cluster, options, 1.0)
-
-        setup = Setup(plan, made, SetWorkload, {}, type(cluster), workload.context.nodes)
-        driven = Drive(setup, Running(made, cluster, access), workload, events, view, folder, asyncio.Event())
-        driven.settle_s = 0.1
-        await driven.run(lambda: recovered(made, cluster, access, events))
-        return events.seen
-
-    said = []
-    events = asyncio.run(whole())
-    history, phases = read_history(folder / "history.jsonl"), phases_of(events)
-    verdict = SetFull().check(history, CheckContext(nodes=["n1", "n2", "n3"], phases=phases, is_run=True))
-    told = next((event for event in events if event["event"] == "final-reads"), None)
-    begun = next(phase.start for phase in phases if phase.name == "final")
-    return verdict, told, [op for op in history.ops if op.time >= begun and op.type == "ok"], said
 
 
 @pytest.fixture(autouse=True)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.__main__ import guarded
-from tests.harness.stored_runs import stored
+from testkit.harness.stored_runs import stored
 
 TOP = Path(__file__).resolve().parents[2]
 VALID = [(0, "invoke", "write", 1), (0, "ok", "write", 1), (0, "invoke", "read", None), (0, "ok", "read", 1)]

@@ -8,8 +8,8 @@ from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.images import BASE
 from splitbrain.harness.errors import SetupError
 from splitbrain.harness.testing.compose import Projects
-from tests.harness.docker_target import Echo
-from tests.harness.test_docker_cluster import why_not
+from testkit.harness.docker_clusters import why_not
+from testkit.harness.docker_target import Echo
 
 pytestmark = [pytest.mark.cluster, pytest.mark.docker, pytest.mark.skipif(bool(why_not()), reason=why_not() or "Docker")]
 COMPOSE = """

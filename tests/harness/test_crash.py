@@ -16,8 +16,8 @@ import uvloop
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.op import Op
 from splitbrain.harness.run.client_worker import ClientWorker
+from testkit.harness.docker_clusters import left_of, why_not
 from tests.harness.runs import begin, command, folder_of, gone, processes_of, splitbrain, until_phase
-from tests.harness.test_docker_cluster import left_of, why_not
 
 # quorum_store with a client that dies once a fault is in place; with LIES, it first reads a value that nobody wrote.
 TARGET = """

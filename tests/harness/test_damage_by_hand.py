@@ -8,8 +8,8 @@ import pytest
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.images import recipe_tag
-from tests.harness.docker_target import Echo
-from tests.harness.test_docker_cluster import why_not
+from testkit.harness.docker_clusters import why_not
+from testkit.harness.docker_target import Echo
 
 WHY_NOT = why_not()
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, pytest.mark.docker, pytest.mark.skipif(bool(WHY_NOT), reason=WHY_NOT or "Docker")]

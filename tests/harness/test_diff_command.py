@@ -22,9 +22,9 @@ from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan, write_plan
 from splitbrain.targets.etcd import Etcd
 from splitbrain.targets.quorum_store import QuorumStore
+from testkit.harness.docker_clusters import why_not
+from tests.harness.fake_replicas import NODES, Held
 from tests.harness.runs import begin, splitbrain, until_phase
-from tests.harness.test_docker_cluster import why_not
-from tests.harness.test_replicas import NODES, Held
 from tests.targets.lab import Lab, LoopbackSite
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]

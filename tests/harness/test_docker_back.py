@@ -13,8 +13,8 @@ import pytest
 from splitbrain.harness.cluster import Attach
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.images import BASE
-from tests.harness.docker_target import Echo
-from tests.harness.test_docker_cluster import TOP, left_of, make, until, why_not
+from testkit.harness.docker_clusters import TOP, left_of, make, until, why_not
+from testkit.harness.docker_target import Echo
 
 pytestmark = [
     pytest.mark.cluster,
@@ -125,7 +125,7 @@ import asyncio, sys
 from pathlib import Path
 sys.path.insert(0, {top!r})
 from splitbrain.harness.cluster import Attach
-from tests.harness.test_docker_cluster import make
+from testkit.harness.docker_clusters import make
 async def main():
     cluster = make(Path(sys.argv[1]), sys.argv[2], attach=Attach(containers=tuple(sys.argv[3].split(","))))
     await cluster.up()

@@ -13,8 +13,8 @@ from splitbrain.harness.clusters.docker import pipe
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.images import BASE
-from tests.harness.docker_target import Echo
-from tests.harness.test_docker_cluster import make, why_not
+from testkit.harness.docker_clusters import make, why_not
+from testkit.harness.docker_target import Echo
 
 pytestmark = [
     pytest.mark.cluster,

@@ -15,7 +15,7 @@ import pytest
 import pytest_asyncio
 from docker.types import IPAMConfig, IPAMPool
 
-from splitbrain.harness.cluster import Attach, ClusterSpec
+from splitbrain.harness.cluster import Attach
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.endpoints import Forwarder, reach
 from splitbrain.harness.clusters.docker.engine import Engine, own_labels, owner_lives
@@ -23,29 +23,15 @@ from splitbrain.harness.clusters.docker.images import helper_tag, make_ready, re
 from splitbrain.harness.errors import SetupError, UsageError
 from splitbrain.harness.plane import ClockChange
 from splitbrain.harness.target import Node, Recipe, Service
-from tests.harness.docker_target import PORT, PROGRAM, Echo, ask
-from tests.nemeses.tour import Tour
+from testkit.harness.docker_clusters import TOP, images, left_of, make, until, why_not  # noqa: F401  (pytest finds it by name)
+from testkit.harness.docker_target import PORT, PROGRAM, Echo, ask
+from testkit.nemeses.tour import Tour
 
 SECOND = 1_000_000_000
-TOP = Path(__file__).parents[2]
-
-
-def why_not():
-    """Why there is no Docker here; "" if there is."""
-    try:
-        docker.from_env(timeout=5).close()
-    except Exception as error:
-        return f"no Docker Engine: {error}"
-    return ""
 
 
 NEEDS_DOCKER = pytest.mark.skipif(bool(why_not()), reason=why_not() or "Docker")
 pytestmark = [pytest.mark.timing, pytest.mark.docker, pytest.mark.asyncio(loop_scope="module"), NEEDS_DOCKER]
-
-
-@pytest.fixture(scope="module", autouse=True)
-def images():
-    DockerCluster.prepare(Echo({}), False, print)
 
 
 @pytest.fixture(scope="module")
@@ -55,40 +41,8 @@ def client():
     made.close()
 
 
-def make(tmp, run_id, target=None, **more):
-    """A cluster, not up, with its events in `.events`."""
-    events = []
-    nodes = [] if more.get("attach") else [Node(f"n{i + 1}", i) for i in range(3)]
-
-    def emit(kind, fields):
-        events.append((kind, dict(fields)))
-
-    cluster = DockerCluster(ClusterSpec(target or Echo({}), {}, nodes, run_id, tmp / "logs", tmp / "work", emit, events.append, **more))
-    cluster.events = events
-    return cluster
-
-
-async def until(condition, seconds):
-    """Wait until something holds; how long that took."""
-    start = time.monotonic()
-    while True:
-        with contextlib.suppress(OSError, TimeoutError, TypeError):
-            found = condition()
-            if await found if asyncio.iscoroutine(found) else found:
-                return time.monotonic() - start
-        assert time.monotonic() - start < seconds, f"not within {seconds} s"
-        await asyncio.sleep(0.02)
-
-
-def left_of(client, run_id):
-    """Names of what exists with a run's label."""
-    wanted = {"label": f"splitbrain.run={run_id}"}
-    kinds = (client.containers.list(all=True, filters=wanted), client.networks.list(filters=wanted), client.volumes.list(filters=wanted))
-    return [thing.name for kind in kinds for thing in kind]
-
-
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def cluster(tmp_path_factory, images):
+async def cluster(tmp_path_factory, images):  # noqa: F811
     made = make(tmp_path_factory.mktemp("made"), f"t{os.getpid()}")
     try:
         await made.up()
@@ -360,7 +314,7 @@ from pathlib import Path
 sys.path.insert(0, {top!r})
 from splitbrain.harness.cluster import Attach
 from splitbrain.harness.plane import ClockChange
-from tests.harness.test_docker_cluster import make
+from testkit.harness.docker_clusters import make
 async def main():
     attach = Attach(containers=tuple(sys.argv[3].split(","))) if len(sys.argv) > 3 else Attach()
     cluster = make(Path(sys.argv[1]), sys.argv[2], attach=attach)

@@ -11,7 +11,7 @@ from splitbrain.harness.clusters.docker import images as docker_images
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.images import BASE, HUB, parts
 from splitbrain.harness.errors import SetupError
-from tests.harness.test_docker_cluster import why_not
+from testkit.harness.docker_clusters import why_not
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

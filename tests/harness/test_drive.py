@@ -1,7 +1,6 @@
 """The end of a run's load: the heal is whole and settling keeps its time, also when the run is interrupted in the middle of either."""
 
 import asyncio
-import time
 from types import SimpleNamespace
 
 import pytest
@@ -20,6 +19,7 @@ from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.target import Access, Node, Target
 from splitbrain.harness.workload import Workload, WorkloadContext
+from tests.harness.fake_plane import Plane
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -67,25 +67,6 @@ class Reads(Workload):
 
     def apply(self, client, op):
         return client.read()
-
-
-class Plane:
-    """Heals as `heals` says, one entry a time: seconds that it takes, or an exception."""
-
-    def __init__(self, heals):
-        self.heals, self.begun, self.done = list(heals), 0, []
-
-    async def mechanisms(self):
-        return {}
-
-    async def heal(self, closing=False):
-        self.begun += 1
-        step = self.heals.pop(0)
-        if isinstance(step, Exception):
-            raise step
-        await asyncio.sleep(step)
-        self.done.append(time.monotonic())
-        return {"healed": True, "left": [], "ours": [], "tokens": {}}
 
 
 class Nodes:

@@ -7,9 +7,9 @@ from xml.etree import ElementTree
 import pytest
 
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from tests.harness.docker_target import Echo
+from testkit.harness.docker_clusters import why_not
+from testkit.harness.docker_target import Echo
 from tests.harness.junit_rules import broken_rules
-from tests.harness.test_docker_cluster import why_not
 from tests.harness.wheel import TOP, others, wheel
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]

@@ -9,7 +9,7 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.op import Op
 from splitbrain.harness.report.explain import explain
 from splitbrain.harness.verdict import Anomaly
-from tests.harness.stored_runs import stored
+from testkit.harness.stored_runs import stored
 
 TOOLD = [  # (process, type, f, value): process 2 reads 1 after 2 was written and acknowledged; around it much that does not matter
     *((9, type_, "write", {"key": "b", "value": n}) for n in range(5) for type_ in ("invoke", "ok")),

@@ -5,7 +5,6 @@ import contextlib
 import os
 import signal
 import subprocess
-import time
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -21,9 +20,10 @@ from splitbrain.harness.errors import UsageError
 from splitbrain.harness.plane import Mechanism
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.target import Node
-from tests.harness.docker_target import Echo
+from testkit.harness.docker_clusters import why_not
+from testkit.harness.docker_target import Echo
+from tests.harness.manual_faults import CONNECT, hand, until
 from tests.harness.runs import begin
-from tests.harness.test_docker_cluster import why_not
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -124,7 +124,6 @@ def real(test):
 
 WHY_NOT = why_not()
 EVIL = '\'; touch /tmp/splitbrain-evil; "$(touch /tmp/splitbrain-evil)" `touch /tmp/splitbrain-evil`'
-CONNECT = "import socket,sys; socket.create_connection((sys.argv[1], 7000), 0.4).close()"
 
 
 @pytest.fixture(scope="module")
@@ -155,25 +154,9 @@ def theirs(client):
     network.remove()
 
 
-def hand(containers, kind, lasts_s=0.6, nodes=(), seed=3, **params):
-    """One fault on these containers, not begun."""
-    plan = Plan("by-hand", cluster="docker", containers=[each.name for each in containers], seed=seed)
-    line = {"fault": kind, **({} if "shape" in params else {"target": "all"}), **params}
-    return ManualFault(plan, line, list(nodes), lasts_s, FaultView(silent=True))
-
-
 def connects(source, destination):
     (address,) = [each["IPAddress"] for each in destination.attrs["NetworkSettings"]["Networks"].values()]
     return source.exec_run(["python3", "-c", CONNECT, address]).exit_code == 0
-
-
-async def until(condition, seconds=8.0):
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        if await asyncio.to_thread(condition):
-            return True
-        await asyncio.sleep(0.05)
-    return False
 
 
 def tables(*hands):

@@ -11,7 +11,7 @@ from splitbrain.harness.setup import target_class
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.target import Access
 from splitbrain.harness.user_code import asked
-from tests.harness.test_catching_up import NODES, Plain, Store, run
+from tests.harness.lagging_store import NODES, Plain, Store, run
 
 ACCESSES = [Access(node, None, {}, 1.0) for node in NODES]
 

@@ -17,8 +17,8 @@ from splitbrain.harness.clusters.docker.helper import run_once
 from splitbrain.harness.clusters.docker.images import helper_tag
 from splitbrain.harness.clusters.docker.look import Inspector
 from splitbrain.harness.systems.draft import DRAFT
-from tests.harness.docker_target import Echo
-from tests.harness.test_docker_cluster import why_not
+from testkit.harness.docker_clusters import why_not
+from testkit.harness.docker_target import Echo
 
 pytestmark = [pytest.mark.cluster, pytest.mark.docker, pytest.mark.skipif(bool(why_not()), reason=why_not() or "Docker")]
 SERVE = """exec python3 -uc 'import socket

@@ -6,7 +6,7 @@ from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
 from splitbrain.harness.judge.case import Question
 from splitbrain.harness.judge.judging import judge_path
-from tests.checkers.test_eventual import FINAL, PAUSE, add, read, write_edn
+from tests.checkers.histories_eventual import FINAL, PAUSE, add, read, write_edn
 
 STALE_COUNTER = [add(0, 2), read(1, 0), read(1, 2, FINAL), read(0, 2, FINAL)]
 STALE_SET = [add(0, 2), read(1, "[]"), read(1, "[2]", PAUSE), read(0, "[2]")]

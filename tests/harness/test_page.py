@@ -16,7 +16,7 @@ from splitbrain.harness.report.page.finding import findings
 from splitbrain.harness.report.page.write import NAME
 from splitbrain.harness.report.text import markdown
 from splitbrain.harness.store.results import compose
-from tests.harness.stored_runs import EVIL, stored
+from testkit.harness.stored_runs import EVIL, stored
 
 
 @pytest.fixture(scope="module")

@@ -12,10 +12,9 @@ from splitbrain.checkers.serial import Serial
 from splitbrain.checkers.transactions.txns import read_txns
 from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.report.cycle_picture import cycle_graph, dot, drawings
-from tests.checkers.test_list_append import ONE_OF_EACH, judge
-from tests.checkers.test_list_append_unordered import at_once
-from tests.checkers.test_rw_register import ONE_OF_EACH as REGISTERS
-from tests.checkers.test_serial import together
+from tests.checkers.list_append_examples import ONE_OF_EACH, at_once, judge
+from tests.checkers.rw_register_examples import ONE_OF_EACH as REGISTERS
+from tests.checkers.serial_examples import together
 
 
 @pytest.mark.parametrize("type_", [name for name in ONE_OF_EACH if name[0] == "G" and name[:3] not in ("G1a", "G1b")])

@@ -15,9 +15,9 @@ import splitbrain as sb
 from splitbrain.__main__ import guarded
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.testing.compose import Projects
+from testkit.harness.stored_runs import stored
 from tests.harness.junit_rules import broken_rules
 from tests.harness.runs import folder_of, phases, until_phase
-from tests.harness.stored_runs import stored
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

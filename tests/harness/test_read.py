@@ -12,63 +12,7 @@ from splitbrain.harness.history.formats import recognise
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.txn_columns import read_txn_columns
 from splitbrain.harness.judge.infer import infer_model
-
-WANTED = [
-    (0, 5, 0, "invoke", "txn", [["append", 1, 2], ["r", 3, None]]),
-    (1, 7, 1, "invoke", "txn", [["r", 1, None]]),
-    (2, 9, 0, "ok", "txn", [["append", 1, 2], ["r", 3, []]]),
-    (3, 11, 1, "info", "txn", [["r", 1, None]]),
-    (4, 12, "nemesis", "info", "kill", None),
-    (5, 13, 3, "invoke", "txn", [["r", 1, None], ["r", -4, None]]),
-    (6, 14, 3, "fail", "txn", [["r", 1, None], ["r", -4, None]]),
-]
-JSONL = """\
-{"index":0,"time":5,"process":0,"type":"invoke","f":"txn","value":[["append",1,2],["r",3,null]],"error":null,"node":null,"ext":null}
-{"index":1,"time":7,"process":1,"type":"invoke","f":"txn","value":[["r",1,null]],"error":null,"node":null,"ext":null}
-{"index":2,"time":9,"process":0,"type":"ok","f":"txn","value":[["append",1,2],["r",3,[]]],"error":null,"node":null,"ext":null}
-{"index":3,"time":11,"process":1,"type":"info","f":"txn","value":[["r",1,null]],"error":null,"node":null,"ext":null}
-{"index":4,"time":12,"process":"nemesis","type":"info","f":"kill","value":null,"error":null,"node":null,"ext":null}
-{"index":5,"time":13,"process":3,"type":"invoke","f":"txn","value":[["r",1,null],["r",-4,null]],"error":null,"node":null,"ext":null}
-{"index":6,"time":14,"process":3,"type":"fail","f":"txn","value":[["r",1,null],["r",-4,null]],"error":null,"node":null,"ext":null}
-"""
-PLAIN_EDN = """\
-{:index 0, :time 5, :type :invoke, :process 0, :f :txn, :value [[:append 1 2] [:r 3 nil]]}
-{:index 1, :time 7, :type :invoke, :process 1, :f :txn, :value [[:r 1 nil]]}
-{:index 2, :time 9, :type :ok, :process 0, :f :txn, :value [[:append 1 2] [:r 3 []]]}
-{:index 3, :time 11, :type :info, :process 1, :f :txn, :value nil}
-{:index 4, :time 12, :type :info, :process :nemesis, :f :kill, :value nil}
-{:index 5, :time 13, :type :invoke, :process 3, :f :txn, :value [[:r 1 nil] [:r -4 nil]]}
-{:index 6, :time 14, :type :fail, :process 3, :f :txn, :value [[:r 1 nil] [:r -4 nil]]}
-"""
-RECORDS = """\
-[#jepsen.history.Op{:index 0 :time 5 :type :invoke :process 0 :f :txn :value [[:append 1 2] [:r 3 nil]]} ; a comment { "
- #jepsen.history.Op{:index 1 :time 7 :type :invoke :process 1 :f :txn :value ((:r 1 nil))}
- {:value [["append" 1 2], [:r 3 []]], :index 2, :time 9, :type :ok, :process 0, :f :txn #_{:dropped "form"}}
- {:index 3, :time 11, :type :info, :process 1, :f :txn, :value [[:r 1 nil]]}
- {:index 4, :time 12, :type :info, :process :nemesis, :f :kill}
- {:index 5N, :time 13, :type :invoke, :process 3, :f :txn, :value [[:r 1 nil] [:r -4 nil]]}
- {:index 6, :time 14, :type :fail, :process 3, :f :txn, :value [[:r 1 nil] [:r -4 nil]]}]
-"""
-ARRAY = "[" + ",\n".join(JSONL.splitlines()) + "]"
-LOOSE = """\
-{"type":"invoke","f":"txn","value":[["append",1,2],["r",3,null]],"process":0,"time":5}
-
-{"type":"invoke","f":"txn","value":[["r",1,null]],"process":1,"time":7,"extra":{"a":1}}
-{"f":"txn","type":"ok","value":[["append",1,2],["r",3,[]]],"process":"0","time":9.5}
-{"type":"info","f":"txn","value":null,"process":1,"time":11}
-{"type":"info","f":"kill","process":"nemesis","time":12}
-{"type":"invoke","f":"txn","value":[["r",1,null],["r",-4,null]],"process":3,"time":13}
-{"type":"fail","f":"txn","value":[["r",1,null],["r",-4,null]],"process":3,"time":14}"""
-
-
-def stored(folder, text):
-    path = folder / "history"
-    path.write_bytes(text if isinstance(text, bytes) else text.encode())
-    return path
-
-
-def rows(history):
-    return [(op.index, op.time, op.process, op.type, op.f, op.value) for op in history.ops]
+from tests.harness.history_samples import ARRAY, JSONL, LINE, LOOSE, PLAIN_EDN, RECORDS, STALE, WANTED, lines, rows, stored
 
 
 @pytest.mark.parametrize(
@@ -167,7 +111,6 @@ def test_completions_that_follow_their_invocations_need_no_process(tmp_path):
     ]
 
 
-LINE = '{"type":"invoke","f":"w","value":1,"process":0}\n'
 BAD = {
     "empty": ("", "is empty"),
     "blank": (" \n\n", "is empty"),
@@ -302,18 +245,6 @@ def test_no_such_client_hides_in_a_large_file():
     for process, regular in (('"nemesis"', True), ('"nemesis:1"', True), ('"2"', False), ('"client2"', False)):
         text = usual + line % (2, process, "invoke")
         assert (read_txn_columns(text.encode(), 0, edn=False, ours=False) is not None) is regular
-
-
-def lines(*ops, **more):
-    """JSON lines of (process, type, f, value); more: a field -> its values, one an op."""
-    rows = [dict(zip(("process", "type", "f", "value"), op, strict=True)) for op in ops]
-    for name, values in more.items():
-        for row, value in zip(rows, values, strict=True):
-            row[name] = value
-    return "".join(json.dumps(row) + "\n" for row in rows)
-
-
-STALE = [(0, "invoke", "write", 1), (0, "ok", "write", 1), (1, "invoke", "read", None), (1, "ok", "read", None)]
 
 
 def test_processes_in_quotes_are_clients_too(tmp_path):

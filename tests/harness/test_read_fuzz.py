@@ -1,21 +1,17 @@
 """Files cut short, changed or full of garbage: a sentence, never another exception, and never an operation lost without a word."""
 
 import json
-import tempfile
-from pathlib import Path
 
 import msgspec
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from splitbrain.harness.errors import HistoryError
 from splitbrain.harness.history.edn import EdnError, forms, plain_to_json
 from splitbrain.harness.history.formats import jsonl
-from splitbrain.harness.history.read import read_history
-from splitbrain.harness.judge.infer import infer_model
 from splitbrain.harness.op import INFO
-from tests.harness.test_read import ARRAY, JSONL, LOOSE, PLAIN_EDN, RECORDS
+from tests.harness.fuzzing import EDN_TEXT, attempt
+from tests.harness.history_samples import ARRAY, JSONL, LOOSE, PLAIN_EDN, RECORDS
 
 LOG = "".join(f"INFO  jepsen.util - {n % 3}\t:{t}\t:write\t{n // 2}\n" for n in range(6) for t in [["invoke", "ok"][n // 3 % 2]])
 KV = (
@@ -36,25 +32,6 @@ TEXTS = {
 }
 TEXTS |= {"printed": PRINTED, "table": TABLE}
 LINES = {"jsonl", "loose", "plain", "log", "kv"}
-FOLDER = tempfile.TemporaryDirectory()
-PATH = Path(FOLDER.name) / "history"
-
-
-def said_in_a_sentence(error):
-    assert error.seen and error.way_out and "\n" not in error.seen and len(error.seen) < 1000
-
-
-def attempt(data):
-    """The history in some bytes, or None if it was refused, in one sentence."""
-    PATH.write_bytes(data)
-    try:
-        history = read_history(PATH)
-    except HistoryError as error:
-        said_in_a_sentence(error)
-        return None
-    infer_model(history)
-    assert all(op.type in ("invoke", "ok", "fail", "info") and isinstance(op.process, int | str) for op in history.ops)
-    return history
 
 
 @settings(max_examples=200, deadline=None)
@@ -117,9 +94,6 @@ def test_mutation(name, changes):
 @example(b"{:type :invoke, :process -1, :f [1]}")
 def test_garbage(data):
     attempt(data)
-
-
-EDN_TEXT = st.text(alphabet='{}[]()#_:;"\\ ,\n0123456789.eENM+-nilabctruefs^~@', max_size=120)
 
 
 @settings(max_examples=400, deadline=None)

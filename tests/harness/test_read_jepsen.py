@@ -16,8 +16,8 @@ from splitbrain.harness.history.write import write_history
 from splitbrain.harness.judge.case import Question
 from splitbrain.harness.judge.judging import judge_path
 from splitbrain.harness.op import Op
-from tests.harness.test_read import PLAIN_EDN, WANTED, rows, stored
-from tests.harness.test_read_fuzz import EDN_TEXT, PATH
+from tests.harness.fuzzing import EDN_TEXT, PATH
+from tests.harness.history_samples import PLAIN_EDN, WANTED, rows, stored
 
 PRINTED = """\
 0	:invoke	:cas	[1 2]

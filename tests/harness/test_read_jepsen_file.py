@@ -9,9 +9,9 @@ from splitbrain.harness.history.edn_quick import values
 from splitbrain.harness.history.formats import recognise
 from splitbrain.harness.history.fressian import Reader
 from splitbrain.harness.history.read import read_history
+from tests.harness.fuzzing import attempt
+from tests.harness.history_samples import WANTED, rows, stored
 from tests.harness.jepsen_file import FRESSIAN, STREAM, File, Key, Ref, fressian, run, stream
-from tests.harness.test_read import WANTED, rows, stored
-from tests.harness.test_read_fuzz import attempt
 
 OPS = [(i, time, Key(process) if isinstance(process, str) else process, *rest) for i, time, process, *rest in WANTED]
 

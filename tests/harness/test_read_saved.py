@@ -14,7 +14,7 @@ import pytest
 from splitbrain.harness.errors import HistoryError
 from splitbrain.harness.history.formats import jepsen_edn, jsonl
 from splitbrain.harness.history.read import read_history
-from tests.harness.test_read import ARRAY, JSONL, LINE, PLAIN_EDN, RECORDS, STALE, WANTED, lines, rows, stored
+from tests.harness.history_samples import ARRAY, JSONL, LINE, PLAIN_EDN, RECORDS, STALE, WANTED, lines, rows, stored
 
 TEXTS = {"jsonl": JSONL, "ours": '{"splitbrain":1,"run":"r"}\n' + JSONL, "array": ARRAY, "edn": PLAIN_EDN, "vector": RECORDS}
 

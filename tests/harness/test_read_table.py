@@ -12,7 +12,7 @@ from splitbrain.harness.history.formats import recognise
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.judge.case import Question
 from splitbrain.harness.judge.judging import judge_path
-from tests.harness.test_read import JSONL, STALE, WANTED, lines, rows, stored
+from tests.harness.history_samples import JSONL, STALE, WANTED, lines, rows, stored
 
 NAMES = ["index", "time", "process", "type", "f", "value"]
 

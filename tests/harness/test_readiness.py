@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.harness import readiness
 from splitbrain.harness.target import Node
-from tests.targets import virtual_time
+from testkit import virtual_time
 
 
 @pytest.mark.parametrize(

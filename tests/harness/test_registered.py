@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness.stored_runs import stored
+from testkit.harness.stored_runs import stored
 
 TOP = Path(__file__).parents[2]
 LOG = TOP / "examples" / "extend" / "client.log"

@@ -9,7 +9,7 @@ import pytest
 from splitbrain.harness.judge.case import Question
 from splitbrain.harness.judge.judging import judge_path
 from splitbrain.harness.store.results import cannot_judge, schema_text
-from tests.harness.test_losses import judged, run
+from tests.harness.lossy_runs import judged, run
 
 PUBLISHED = Path(__file__).parent.parent.parent / "docs" / "results.schema.json"
 

@@ -24,8 +24,8 @@ from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan, read_plan
 from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.nemeses.schedule.lines import Frame, read_schedule
+from testkit.harness.stored_runs import S, stored
 from tests.harness.runs import folder_of, splitbrain
-from tests.harness.stored_runs import S, stored
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
+from testkit.harness.docker_clusters import why_not
 from tests.harness.runs import QUICK, splitbrain
-from tests.harness.test_docker_cluster import why_not
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, pytest.mark.smoke]
 DOCKER = pytest.param("docker", marks=[pytest.mark.docker, pytest.mark.skipif(bool(why_not()), reason=why_not() or "Docker")])

@@ -8,8 +8,8 @@ import signal
 import pytest
 
 from splitbrain.harness.run.so_far import _Judge, judge_so_far
+from testkit.harness.stored_runs import stored
 from tests.harness.runs import folder_of, phases, splitbrain
-from tests.harness.stored_runs import stored
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

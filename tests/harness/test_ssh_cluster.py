@@ -6,7 +6,6 @@ import os
 import signal
 import time
 
-import docker
 import pytest
 import pytest_asyncio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -17,24 +16,15 @@ from splitbrain.harness.clusters.ssh.cluster import SshCluster
 from splitbrain.harness.plane import ClockChange
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.target import Node, Service
-from tests.harness.docker_target import Echo, ask
+from testkit.harness.docker_target import Echo, ask
+from testkit.harness.ssh_hosts import Hosts
+from testkit.nemeses.link_talk import Far
+from testkit.nemeses.link_talk import ask as measure
+from testkit.nemeses.tour import LASTING, TURNS, Tour
 from tests.harness.runs import begin, folder_of, gone, splitbrain, until_phase
-from tests.harness.ssh_hosts import Hosts
-from tests.nemeses.link_talk import Far
-from tests.nemeses.link_talk import ask as measure
-from tests.nemeses.tour import LASTING, TURNS, Tour
+from tests.harness.ssh_clusters import ALL, KILL_ALL, said_by, why_not
 
 SECOND = 1_000_000_000
-ALL = "n1,n2,n3"
-
-
-def why_not():
-    """Why there is no Docker here; "" if there is."""
-    try:
-        docker.from_env(timeout=5).close()
-    except Exception as error:
-        return f"no Docker Engine: {error}"
-    return ""
 
 
 pytestmark = [
@@ -53,12 +43,6 @@ def hosts(tmp_path_factory):
     made = Hosts(tmp_path_factory.mktemp("home"))
     yield made
     made.close()
-
-
-def said_by(hosts, *arguments, **env):
-    """What `doctor` says of hosts, on one line; its exit code."""
-    done = splitbrain("doctor", *arguments, env={**hosts.env, "COLUMNS": "1000", **env})
-    return " ".join((done.stdout + done.stderr).split()), done.returncode
 
 
 def home_with(hosts, tmp_path, known="", key=True):
@@ -171,15 +155,6 @@ def test_a_lost_connection_ends_the_run_with_a_sentence_and_nothing_stays(hosts,
     assert [event["node"] for event in lost] == ["n2"] and "connection to n2 was lost" in lost[0]["says"]
     assert "the connection to n2 was lost" in out + err
     assert gone(hosts.left, 10), hosts.left()
-
-
-KILL_ALL = """
-import os
-for pid in filter(str.isdigit, os.listdir("/proc")):
-    words = open(f"/proc/{pid}/cmdline", "rb").read()
-    if b"keeper.py" in words or b"agent.zip" in words:
-        os.kill(int(pid), 9)
-"""
 
 
 def test_a_killed_harness_leaves_nothing_and_where_all_of_ours_were_killed_too_heal_finds_it(hosts, tmp_path):

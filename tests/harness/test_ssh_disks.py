@@ -11,11 +11,11 @@ from splitbrain.harness.cluster import ClusterSpec, Ssh
 from splitbrain.harness.clusters.ssh.cluster import SshCluster
 from splitbrain.harness.planes.disks import OWN_VOLUME
 from splitbrain.harness.target import Node
-from tests.harness.docker_target import Echo
+from testkit.harness.docker_target import Echo
+from testkit.harness.ssh_hosts import Hosts, until_said
+from testkit.nemeses.disk_lab import why_not as why_no_disk
 from tests.harness.runs import begin, gone, splitbrain, until_phase
-from tests.harness.ssh_hosts import Hosts, until_said
-from tests.harness.test_ssh_cluster import ALL, KILL_ALL, said_by, why_not
-from tests.nemeses.disk_lab import why_not as why_no_disk
+from tests.harness.ssh_clusters import ALL, KILL_ALL, said_by, why_not
 
 pytestmark = [
     pytest.mark.cluster,

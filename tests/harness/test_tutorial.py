@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness.pages import script, steps, wrong
+from testkit.harness.pages import script, steps, wrong
 from tests.harness.wheel import TOP, others, wheel
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]

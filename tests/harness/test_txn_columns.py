@@ -12,6 +12,7 @@ from splitbrain.harness.history import pieces as pieces_module
 from splitbrain.harness.history.formats import jepsen_edn, jsonl
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.txn_columns import NEVER, read_txn_columns
+from tests.harness.decoded_columns import decoded
 
 HEADER = b'{"splitbrain":1}\n'
 
@@ -93,34 +94,6 @@ def ordinary(data, edn):
 def columns(data, edn):
     begin = data.find(b"\n") + 1 if data.startswith(b'{"splitbrain"') else 0
     return read_txn_columns(data, begin, edn=edn, ours=begin > 0)
-
-
-def decoded(found):
-    """Transactions as the columns have them: (call, ret, done, outcome, micro-ops)."""
-
-    def value(m, outcome):
-        f, length = found.f[m], found.length[m]
-        if f != 0:
-            return found.element(found.value[m])
-        if outcome == 2:
-            return "?"
-        if length == -2:
-            return found.element(found.value[m])
-        return None if length == -1 else [found.element(e) for e in found.elements[found.start[m] : found.start[m] + length]]
-
-    return [
-        (
-            int(found.call[t]),
-            int(found.ret[t]),
-            int(found.done[t]),
-            int(found.outcome[t]),
-            [
-                (("r", "append", "w")[found.f[m]], found.key_name(found.key[m]), value(m, found.outcome[t]))
-                for m in range(found.first[t], found.first[t] + found.size[t])
-            ],
-        )
-        for t in range(len(found.call))
-    ]
 
 
 def expected(history, registers):

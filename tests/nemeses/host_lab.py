@@ -4,7 +4,7 @@ import sys
 
 from splitbrain.harness.planes.fleet import AgentFleet
 from splitbrain.harness.planes.fleet_links import SHARED
-from tests.nemeses.lab import AGENT, NET, Lab
+from testkit.nemeses.lab import AGENT, NET, Lab
 
 BLIND = "import shutil, runpy, sys; shutil.which = lambda *a, **k: None; sys.argv.pop(0)"
 BLIND += "; runpy.run_path(sys.argv[0], run_name='__main__')"

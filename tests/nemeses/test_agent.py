@@ -18,7 +18,7 @@ from splitbrain.harness.planes import beats
 from splitbrain.harness.planes import link as agent_link
 from splitbrain.nemeses.agent import effects
 from splitbrain.nemeses.agent.undo.ledger import Ledger
-from tests.nemeses.lab import AGENT, Lab, bare_agent, needs_lab, until
+from testkit.nemeses.lab import AGENT, Lab, bare_agent, needs_lab, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

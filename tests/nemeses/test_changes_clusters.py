@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.nemeses.test_disks_clusters import DOCKER, TOP
+from tests.nemeses.docker_marks import DOCKER, TOP
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 @pytest.mark.slow
 @pytest.mark.parametrize("cluster", ["local", pytest.param("docker", marks=DOCKER), pytest.param("ssh", marks=DOCKER)])
 def test_nodes_run_another_version_and_a_member_goes_and_comes_back(cluster, tmp_path):
-    argv = [sys.executable, "-P", "-m", "tests.nemeses.change_clusters", cluster, str(tmp_path)]
+    argv = [sys.executable, "-P", "-m", "testkit.nemeses.change_clusters", cluster, str(tmp_path)]
     done = subprocess.run(argv, cwd=TOP, env={**os.environ, "PYTHONPATH": str(TOP)}, capture_output=True, text=True, timeout=150)
     assert done.returncode == 0, done.stderr
     upgrade, membership = map(json.loads, done.stdout.splitlines())

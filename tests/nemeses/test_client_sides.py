@@ -11,8 +11,8 @@ from splitbrain.harness.fault import View
 from splitbrain.harness.op import INVOKE, OK, Op
 from splitbrain.nemeses.clients import Clients
 from splitbrain.nemeses.partition import Partition
-from tests.nemeses.test_partition_shapes import Plane
-from tests.nemeses.test_schedule import driver
+from tests.nemeses.fake_plane import Plane
+from tests.nemeses.schedule_drivers import driver
 
 NODES = ["n1", "n2", "n3"]
 ALL = "all clients"

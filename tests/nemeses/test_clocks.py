@@ -16,7 +16,7 @@ from splitbrain.nemeses.agent.clock.clocks import Change, combine
 from splitbrain.nemeses.agent.clock.observe import observe
 from splitbrain.nemeses.agent.clock.ptrace import Stopped
 from splitbrain.nemeses.agent.clock.vdso import Params
-from tests.nemeses.lab import AGENT, Lab, bare_agent, needs_lab, until
+from testkit.nemeses.lab import AGENT, Lab, bare_agent, needs_lab, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

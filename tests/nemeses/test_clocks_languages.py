@@ -1,96 +1,17 @@
 """Wrong clocks by what programs of several languages say themselves: redis (C), the JVM, Node.js, Python, Go where there is a compiler."""
 
-import shutil
-import socket
-import subprocess
 import sys
 import time
-from statistics import median
 
 import pytest
 
-from tests.nemeses.lab import AGENT, bare_agent, until
+from testkit.nemeses.clock_programs import apart, program
+from testkit.nemeses.lab import AGENT, bare_agent
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 S = 1_000_000_000
 NEAR = 0.05
-PYTHON = "import sys, time\nfor _ in sys.stdin: print(time.time(), flush=True)"
-NODE = "require('readline').createInterface({input: process.stdin}).on('line', () => console.log(Date.now() / 1000))"
-JAVA = """
-public class Clock {
-    public static void main(String[] a) throws Exception {
-        var in = new java.io.BufferedReader(new java.io.InputStreamReader(System.in));
-        while (in.readLine() != null) { System.out.println(System.currentTimeMillis() / 1000.0); System.out.flush(); }
-    }
-}
-"""
-GO = """
-package main
-import ("bufio"; "fmt"; "os"; "time")
-func main() {
-    for in := bufio.NewScanner(os.Stdin); in.Scan(); { fmt.Printf("%.6f\\n", float64(time.Now().UnixMicro()) / 1e6) }
-}
-"""
-
-
-class Lines:
-    """A program that answers each line with its time."""
-
-    def __init__(self, *command, **more):
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1, **more)
-        self.now()
-
-    def now(self):
-        self.process.stdin.write("?\n")
-        return float(self.process.stdout.readline())
-
-
-class Redis:
-    """A redis-server, asked with TIME."""
-
-    def __init__(self, folder):
-        with socket.socket() as free:
-            free.bind(("127.0.0.1", 0))
-            self.port = free.getsockname()[1]
-        command = ["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--save", "", "--dir", str(folder)]
-        self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL)
-        until(self._answers, 5)
-
-    def _answers(self):
-        try:
-            return self.now() > 0
-        except (OSError, ValueError):
-            return False
-
-    def now(self):
-        with socket.create_connection(("127.0.0.1", self.port), 1) as link:
-            link.sendall(b"TIME\r\n")
-            words = link.recv(200).decode().split("\r\n")
-        return int(words[2]) + int(words[4]) / 1e6
-
-
-def program(name, tmp_path):
-    need = {"redis": "redis-server", "java": "javac", "node": "node", "go": "go", "python": sys.executable}[name]
-    if shutil.which(need) is None:
-        pytest.skip(f"{need} is not installed here")
-    if name == "redis":
-        return Redis(tmp_path)
-    if name == "java":
-        (tmp_path / "Clock.java").write_text(JAVA)
-        subprocess.run(["javac", "Clock.java"], cwd=tmp_path, check=True)
-        return Lines("java", "-Xshare:auto", "-XX:TieredStopAtLevel=1", "-cp", str(tmp_path), "Clock")
-    if name == "go":
-        (tmp_path / "clock.go").write_text(GO)
-        env = {"CGO_ENABLED": "0", "HOME": str(tmp_path), "PATH": "/usr/bin:/bin:/usr/local/go/bin", "GOFLAGS": "-mod=mod"}
-        subprocess.run([shutil.which("go"), "build", "-o", "clock", "clock.go"], cwd=tmp_path, check=True, env=env)
-        return Lines(str(tmp_path / "clock"))
-    return Lines("node", "-e", NODE) if name == "node" else Lines(sys.executable, "-c", PYTHON)
-
-
-def apart(said):
-    """How far the program's time is from the true one."""
-    return median(said.now() - time.time() for _ in range(5))
 
 
 @pytest.fixture(params=["python", "redis", "java", "node", "go"])

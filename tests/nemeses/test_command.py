@@ -18,7 +18,7 @@ from splitbrain.nemeses.command import Command
 from splitbrain.nemeses.schedule.parameters import parameters
 from splitbrain.nemeses.schedule.record import recorded
 from splitbrain.nemeses.schedule.worker import NemesisWorker
-from tests.nemeses.test_schedule import driver
+from tests.nemeses.schedule_drivers import driver
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

@@ -24,7 +24,7 @@ from splitbrain.nemeses.disk_slow import DiskSlow
 from splitbrain.nemeses.power import Power
 from splitbrain.nemeses.shared.damage import same_minority
 from splitbrain.nemeses.truncate import Truncate
-from tests.nemeses.disk_lab import AGENT, DiskLab, lab, needs_disks, until
+from testkit.nemeses.disk_lab import AGENT, DiskLab, lab, needs_disks, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_disks, pytest.mark.asyncio]
 

@@ -15,9 +15,9 @@ from splitbrain.nemeses.disk_eio import DiskEio
 from splitbrain.nemeses.disk_full import DiskFull
 from splitbrain.nemeses.disk_slow import DiskSlow
 from splitbrain.nemeses.power import Power
-from tests.nemeses.disk_clusters import DiskWriter, nobody
-from tests.nemeses.disk_lab import WRITER
-from tests.nemeses.test_disks_clusters import no_docker
+from testkit.nemeses.disk_clusters import DiskWriter, nobody
+from testkit.nemeses.disk_lab import WRITER
+from tests.nemeses.docker_marks import no_docker
 
 pytestmark = [
     pytest.mark.cluster,

@@ -9,26 +9,15 @@ from pathlib import Path
 import pytest
 
 from splitbrain.nemeses.agent.disks import loops, volumes
+from testkit.nemeses.disk_lab import why_not
 from tests.harness.runs import begin, folder_of, gone, splitbrain, until_phase
-from tests.nemeses.disk_lab import why_not
+from tests.nemeses.docker_marks import DOCKER, TOP, no_docker
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
-TOP = Path(__file__).parents[2]
 needs_disks = pytest.mark.skipif(bool(why_not()), reason=why_not() or "disks")
 
 
-def no_docker():
-    import docker
-
-    try:
-        docker.from_env(timeout=5).close()
-    except Exception as error:
-        return f"no Docker Engine: {error}"
-    return ""
-
-
-DOCKER = [pytest.mark.docker, pytest.mark.skipif(bool(no_docker()), reason=no_docker() or "Docker")]
 CLUSTERS = ["local", pytest.param("docker", marks=DOCKER), pytest.param("ssh", marks=DOCKER)]
 
 
@@ -36,7 +25,7 @@ CLUSTERS = ["local", pytest.param("docker", marks=DOCKER), pytest.param("ssh", m
 @pytest.mark.slow
 @pytest.mark.parametrize("cluster", CLUSTERS)
 def test_every_disk_fault_is_seen_from_outside_and_over_afterwards(cluster, tmp_path):
-    argv = [sys.executable, "-P", "-m", "tests.nemeses.disk_clusters", cluster, str(tmp_path)]
+    argv = [sys.executable, "-P", "-m", "testkit.nemeses.disk_clusters", cluster, str(tmp_path)]
     done = subprocess.run(argv, cwd=TOP, env={**os.environ, "PYTHONPATH": str(TOP)}, capture_output=True, text=True, timeout=150)
     assert done.returncode == 0, done.stderr
     rows = {row["fault"]: row for row in map(json.loads, done.stdout.splitlines())}
@@ -136,7 +125,7 @@ def test_kill_9_of_the_harness_leaves_no_disk_behind(tmp_path):
 @pytest.mark.slow
 @pytest.mark.skipif(bool(no_docker()), reason=no_docker() or "Docker")
 def test_heal_frees_the_disks_of_a_docker_run_that_was_killed(tmp_path):
-    argv = [sys.executable, "-P", "-m", "tests.nemeses.disk_clusters", "docker", str(tmp_path)]
+    argv = [sys.executable, "-P", "-m", "testkit.nemeses.disk_clusters", "docker", str(tmp_path)]
     run = subprocess.Popen(
         argv, cwd=TOP, env={**os.environ, "PYTHONPATH": str(TOP)}, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     )

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.nemeses.disk_lab import needs_disks
+from testkit.nemeses.disk_lab import needs_disks
 
 pytestmark = pytest.mark.cluster
 

@@ -16,7 +16,7 @@ from splitbrain.harness.run.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
 from splitbrain.nemeses.schedule.driver import ScheduleDriver
 from splitbrain.nemeses.schedule.worker import NemesisWorker
-from tests.nemeses.lab import Lab, needs_lab
+from testkit.nemeses.lab import Lab, needs_lab
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

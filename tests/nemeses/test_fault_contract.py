@@ -17,9 +17,9 @@ from splitbrain.harness.errors import Unsupported
 from splitbrain.harness.fault import View
 from splitbrain.harness.planes.agent import AgentPlane
 from splitbrain.nemeses.schedule.parameters import parameters
-from tests.nemeses import disk_lab
-from tests.nemeses.lab import NET, Lab, needs_lab
-from tests.nemeses.link_talk import Far
+from testkit.nemeses import disk_lab
+from testkit.nemeses.lab import NET, Lab, needs_lab
+from testkit.nemeses.link_talk import Far
 
 NODES = ["n1", "n2", "n3"]
 # May be skipped here, and by which words: there is no target, maybe no name server. All others must be made if their mechanism works.

@@ -18,7 +18,7 @@ from splitbrain.nemeses.agent.processes.process import identify
 from splitbrain.nemeses.agent.undo.changes import UNDO
 from splitbrain.nemeses.agent.undo.kinds import KINDS
 from splitbrain.nemeses.agent.undo.ledger import Ledger
-from tests.nemeses.lab import Lab, bare_agent, needs_lab, until
+from testkit.nemeses.lab import Lab, bare_agent, needs_lab, until
 from tests.nemeses.own_group import Own
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]

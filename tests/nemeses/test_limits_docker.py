@@ -12,8 +12,8 @@ import pytest_asyncio
 from splitbrain.harness.cluster import Attach
 from splitbrain.harness.clusters.docker.images import recipe_tag
 from splitbrain.nemeses.agent.limits import cgroups
-from tests.harness.docker_target import Echo, ask
-from tests.harness.test_docker_cluster import images, make, until, why_not  # noqa: F401  (images: a fixture)
+from testkit.harness.docker_clusters import images, make, until, why_not  # noqa: F401  (images: a fixture)
+from testkit.harness.docker_target import Echo, ask
 
 MB = 1 << 20
 NAMES = ("sbt-limits-a", "sbt-limits-b")

@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.harness.cluster import Place
 from splitbrain.harness.planes.agent import AgentPlane
-from tests.nemeses.lab import Lab, needs_lab
+from testkit.nemeses.lab import Lab, needs_lab
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_lab]
 

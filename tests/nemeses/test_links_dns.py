@@ -11,7 +11,7 @@ from splitbrain.harness.cluster import Place
 from splitbrain.harness.planes.agent import AgentPlane
 from splitbrain.nemeses.agent.links import dns
 from splitbrain.nemeses.agent.network import nft
-from tests.nemeses.lab import NET, Harness, Lab, bare_agent, needs_lab, until
+from testkit.nemeses.lab import NET, Harness, Lab, bare_agent, needs_lab, until
 
 SERVER = """
 import socket, sys

@@ -14,25 +14,10 @@ from docker.types import IPAMConfig, IPAMPool
 
 from splitbrain.harness.cluster import Attach
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from tests.harness.docker_target import PORT, Echo
-from tests.harness.test_docker_cluster import left_of, make, until, why_not
-from tests.nemeses.link_talk import Far, ask
-
-RESOLVE = """
-import socket
-asker = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-asker.settimeout(0.6)
-try:
-    asker.sendto(b"\\1\\2\\1\\0\\0\\1" + bytes(6) + b"\\2n2\\0\\0\\1\\0\\1", ("127.0.0.11", 53)); print(len(asker.recv(999)) > 20)
-except OSError as error: print(type(error).__name__)
-"""
-TALK = """
-import socket
-s = socket.create_connection(({!r}, {}))
-print('on', flush=True)
-try: print(s.recv(1))
-except OSError as error: print(type(error).__name__)
-"""
+from testkit.harness.docker_clusters import left_of, make, until, why_not
+from testkit.harness.docker_target import PORT, Echo
+from testkit.nemeses.link_scripts import RESOLVE, TALK
+from testkit.nemeses.link_talk import Far, ask
 
 pytestmark = [
     pytest.mark.cluster,

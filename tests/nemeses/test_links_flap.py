@@ -7,7 +7,7 @@ import time
 import pytest
 
 from splitbrain.harness.planes.agent import AgentPlane
-from tests.nemeses.lab import NET, Lab, bare_agent, needs_lab, until
+from testkit.nemeses.lab import NET, Lab, bare_agent, needs_lab, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_lab]
 

@@ -15,9 +15,9 @@ from splitbrain.harness.planes.agent import AgentPlane
 from splitbrain.harness.planes.fleet_links import SHARED
 from splitbrain.nemeses.agent.quality.host_trains import SPARED, Came, judged
 from splitbrain.nemeses.agent.quality.quality import Quality
+from testkit.nemeses.lab import NET, bare_agent, needs_lab, until
+from testkit.nemeses.link_talk import Far, ask
 from tests.nemeses.host_lab import Bare, Hosts, Queues
-from tests.nemeses.lab import NET, bare_agent, needs_lab, until
-from tests.nemeses.link_talk import Far, ask
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

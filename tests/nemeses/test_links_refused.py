@@ -17,9 +17,9 @@ from splitbrain.nemeses.agent.quality.netem_first import NetemFirst
 from splitbrain.nemeses.agent.quality.quality import Quality
 from splitbrain.nemeses.agent.quality.userspace import Degraded
 from splitbrain.nemeses.agent.undo.ledger import Ledger
+from testkit.nemeses.lab import NET, Lab, needs_lab
+from testkit.nemeses.link_talk import Far, ask
 from tests.nemeses.host_lab import Hosts, Queues, QueuesHere
-from tests.nemeses.lab import NET, Lab, needs_lab
-from tests.nemeses.link_talk import Far, ask
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

@@ -8,7 +8,7 @@ import pytest
 from splitbrain.harness.clusters.local.links import RelayLinks
 from splitbrain.harness.planes.relay_cuts import RelayCuts
 from splitbrain.harness.planes.relay_shapes import mechanisms
-from tests.harness.test_relay import NET, PORT, RUN, Nodes
+from tests.harness.relay_nodes import NET, PORT, RUN, Nodes
 
 pytestmark = pytest.mark.cluster
 

@@ -8,8 +8,8 @@ import pytest
 
 from splitbrain.harness.planes.agent import AgentPlane
 from splitbrain.nemeses.agent.links import resets
+from testkit.nemeses.lab import NET, Lab, needs_lab
 from tests.nemeses.host_lab import Hosts
-from tests.nemeses.lab import NET, Lab, needs_lab
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

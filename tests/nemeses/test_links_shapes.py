@@ -16,8 +16,8 @@ from splitbrain.harness.planes.agent import AgentPlane
 from splitbrain.nemeses.agent.quality import netem_trial
 from splitbrain.nemeses.agent.quality.netem import Netem
 from splitbrain.nemeses.agent.undo.ledger import Ledger
-from tests.nemeses.lab import AGENT, NET, Lab, bare_agent, needs_lab, until
-from tests.nemeses.link_talk import Far, ask
+from testkit.nemeses.lab import AGENT, NET, Lab, bare_agent, needs_lab, until
+from testkit.nemeses.link_talk import Far, ask
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_lab]
 ONE, TWO = NET + "1", NET + "2"

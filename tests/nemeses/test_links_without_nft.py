@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain.nemeses.agent.links.blackhole import BlackholeRules
 from splitbrain.nemeses.agent.network.policy_rules import Rules
-from tests.nemeses.lab import NET, Harness, Lab, needs_lab, without_nft
+from testkit.nemeses.lab import NET, Harness, Lab, needs_lab, without_nft
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_lab]
 ALL = {"1", "1v6", "2", "2v6", "3", "3v6"}

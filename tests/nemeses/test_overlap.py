@@ -13,7 +13,7 @@ from splitbrain.nemeses.agent.processes.pauses import Pauses
 from splitbrain.nemeses.agent.processes.process import identify
 from splitbrain.nemeses.agent.undo.ledger import Ledger
 from splitbrain.nemeses.agent.undo.shared_record import shared_place
-from tests.nemeses.lab import Harness, Lab, needs_lab, until
+from testkit.nemeses.lab import Harness, Lab, needs_lab, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

@@ -13,7 +13,7 @@ from splitbrain.nemeses.agent import leftovers
 from splitbrain.nemeses.agent.processes.process import identify
 from splitbrain.nemeses.agent.undo.claims import Claims
 from splitbrain.nemeses.agent.undo.shared_record import shared_place
-from tests.nemeses.lab import AGENT, Harness, Lab, bare_agent, needs_lab, until
+from testkit.nemeses.lab import AGENT, Harness, Lab, bare_agent, needs_lab, until
 from tests.nemeses.own_group import Own
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from splitbrain.nemeses.agent.undo.shared_record import shared_place
-from tests.nemeses.lab import Harness, Lab, needs_lab, until, without_nft
+from testkit.nemeses.lab import Harness, Lab, needs_lab, until, without_nft
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

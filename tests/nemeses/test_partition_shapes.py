@@ -10,6 +10,7 @@ from splitbrain.nemeses.partition import SHAPES, Partition
 from splitbrain.nemeses.schedule.targets import NoTarget
 from splitbrain.nemeses.shared import partition_shapes
 from splitbrain.nemeses.shared.link_quality import pairs_of
+from tests.nemeses.fake_plane import Plane
 
 CLUSTERS = [[f"n{i}" for i in range(1, n + 1)] for n in range(1, 8)]
 
@@ -76,14 +77,6 @@ def test_majorities_always_meet():
         size = partition_shapes.majority(len(nodes))
         assert all(set(a) & set(b) for a in combinations(nodes, size) for b in combinations(nodes, size))
         assert len(nodes) < 2 or any(not set(p[: size - 1]) & set(p[size - 1 : 2 * size - 2]) for p in permutations(nodes, len(nodes)))
-
-
-class Plane:
-    """Remembers what it was asked to cut."""
-
-    async def cut(self, token, pairs):
-        self.pairs = list(pairs)
-        return {"in_place": True, "pairs": []}
 
 
 async def partitioned(shape, n, targets=(), **params):

@@ -17,7 +17,7 @@ from splitbrain.nemeses.memory import Memory
 from splitbrain.nemeses.scheduling import Scheduling
 from splitbrain.nemeses.slow_cpu import SlowCpu
 from splitbrain.nemeses.stop import Stop
-from tests.nemeses.lab import Lab, needs_lab, until
+from testkit.nemeses.lab import Lab, needs_lab, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

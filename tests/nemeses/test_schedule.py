@@ -12,20 +12,12 @@ from splitbrain.harness.generators import any_of, clients, limit, repeat, stagge
 from splitbrain.harness.generators.simulate import simulate
 from splitbrain.harness.op import FAIL, INFO, INVOKE, OK, Op
 from splitbrain.harness.plane import Mechanism
-from splitbrain.nemeses.schedule.driver import ScheduleDriver
 from splitbrain.nemeses.schedule.generator import schedule_generator
 from splitbrain.nemeses.schedule.line import Line
 from splitbrain.nemeses.schedule.targets import NoTarget, resolve
+from tests.nemeses.schedule_drivers import NODES, driver
 
 S = 1_000_000_000
-NODES = ["n1", "n2", "n3", "n4", "n5"]
-
-
-def driver(tmp_path, text="", **changes):
-    path = tmp_path / "schedule.toml"
-    path.write_text(text)
-    plan = {"nemesis": [], "interval_s": 10.0, "seed": 7, "failover_s": 2.0, "time_limit_s": 30.0, "nodes": NODES, **changes}
-    return ScheduleDriver(schedule=str(path) if text else "", **plan)
 
 
 def test_a_file_is_read_with_its_times_in_any_unit(tmp_path):

@@ -13,8 +13,8 @@ from splitbrain.harness.plane import Mechanism
 from splitbrain.harness.registry import find, names
 from splitbrain.nemeses.schedule.driver import ScheduleDriver
 from splitbrain.nemeses.schedule.targets import NoTarget, resolve
+from tests.nemeses.schedule_drivers import S
 
-S = 1_000_000_000
 NODES = ["n1", "n2", "n3", "n4", "n5"]
 
 

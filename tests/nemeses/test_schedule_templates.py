@@ -9,7 +9,7 @@ from splitbrain.harness.op import INVOKE, OK, Op
 from splitbrain.harness.plane import Mechanism
 from splitbrain.nemeses.schedule.driver import ScheduleDriver
 from splitbrain.nemeses.schedule.lines import schedule_path, shipped
-from tests.nemeses.test_schedule_conditions import S
+from tests.nemeses.schedule_drivers import S
 
 DIRECTED = sorted(set(shipped()) - {"default"})
 

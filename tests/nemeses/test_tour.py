@@ -19,7 +19,7 @@ FAULTS = ["dns", "restart", "rolling"]
 @pytest.mark.slow
 @pytest.mark.skipif(bool(why_forbidden()), reason=f"no namespaces: {why_forbidden()}")
 def test_each_fault_is_seen_from_outside_and_over_afterwards(tmp_path):
-    argv = [sys.executable, "-P", "-m", "tests.nemeses.tour", "local", str(tmp_path), *FAULTS]
+    argv = [sys.executable, "-P", "-m", "testkit.nemeses.tour", "local", str(tmp_path), *FAULTS]
     done = subprocess.run(argv, cwd=TOP, env={**os.environ, "PYTHONPATH": str(TOP)}, capture_output=True, text=True, timeout=150)
     assert done.returncode == 0, done.stderr
     assert [json.loads(line)["fault"] for line in done.stdout.splitlines()] == FAULTS

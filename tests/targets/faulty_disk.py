@@ -1,6 +1,6 @@
 """A disk for tests of quorum_store's node: it dies at a given step, and keeps of what was not synced what it likes.
 
-It has the methods of targets/quorum_store/node/disk.py. A file is its content and the part that was synced; names are those that everybody
+It has the methods of targets/quorum_runtime/disk.py. A file is its content and the part that was synced; names are those that everybody
 sees and those that were synced. After the last step nothing changes any more, and `dead` says so: what returns then was never acknowledged.
 """
 

@@ -7,13 +7,14 @@ from types import SimpleNamespace
 
 from splitbrain.harness.options import read_options
 from splitbrain.harness.target import Access, declared_options
+from splitbrain.targets.quorum_runtime.node import Node
+from splitbrain.targets.quorum_runtime.peer import Unreachable
+from splitbrain.targets.quorum_runtime.serve import Server
 from splitbrain.targets.quorum_store import QuorumStore
-from splitbrain.targets.quorum_store.node.node import Node
-from splitbrain.targets.quorum_store.node.peer import Unreachable
-from splitbrain.targets.quorum_store.node.serve import Server
 from tests.targets.lab import LoopbackSite
 
 NAMES = ("n1", "n2", "n3")
+PATTERN_PACKAGE = "splitbrain.targets.quorum_store.node"
 
 
 class Line:
@@ -49,7 +50,7 @@ class Nodes:
         self.site = LoopbackSite(folder, count)
         self.target = self.site.target = QuorumStore(read_options(declared_options(QuorumStore), options, "target"))
         configs = {node.name: json.loads(self.target.service(node, self.site).files["node.json"]) for node in self.site.nodes}
-        self.servers = {name: Server(config) for name, config in configs.items()}
+        self.servers = {name: Server(config, PATTERN_PACKAGE) for name, config in configs.items()}
         for name, server in self.servers.items():
             server.node.replicas.peers.update({other: Wire(self.servers[other]) for other in self.servers if other != name})
             server.node.cells.recover()
@@ -105,7 +106,7 @@ async def asked(node, op, **fields):
 
 def started_again(nodes):
     """The same nodes after kill -9 of all: other ones, on the same disks."""
-    again = {name: Node(node.config) for name, node in nodes.items()}
+    again = {name: Node(node.config, PATTERN_PACKAGE) for name, node in nodes.items()}
     for name, node in again.items():
         node.cells.recover()
         links = {other: Link(again[other], link.rng, link.loss) for other, link in nodes[name].replicas.peers.items()}

@@ -5,9 +5,10 @@ import json
 import time
 
 from splitbrain.targets.order_service import OrderService
-from splitbrain.targets.order_service.app import database, peer
+from splitbrain.targets.order_service.app import database
 from splitbrain.targets.order_service.app.digests import digest
-from splitbrain.targets.order_service.app.node import Node
+from splitbrain.targets.quorum_runtime import peer
+from splitbrain.targets.quorum_runtime.node import Node
 from tests.targets.lab import Lab, LoopbackSite
 
 DATABASES, INSTANCES = ("n1", "n2", "n3"), ("n4", "n5")
@@ -75,7 +76,7 @@ class Shop:
 
     def start(self, config):
         """An instance, or the next life of one."""
-        node = self.instances[config["node"]] = Node(config)
+        node = self.instances[config["node"]] = Node(config, database.__package__)
         links = {name: Link(name, held) for name, held in self.databases.items()}
         for name, link in links.items():
             link.answered = node.replicas.peers[name].answered  # what patterns want to hear

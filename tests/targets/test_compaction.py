@@ -6,12 +6,13 @@ import random
 
 import pytest
 
-from splitbrain.targets.quorum_store.node import kind_hint, kind_lww
-from splitbrain.targets.quorum_store.node.cells import Cells
+from splitbrain.targets.quorum_runtime import kind_hint
+from splitbrain.targets.quorum_runtime.cells import Cells
+from splitbrain.targets.quorum_runtime.durable import Damaged
+from splitbrain.targets.quorum_store.node import kind_lww
 from splitbrain.targets.quorum_store.node.compaction import Compaction
 from splitbrain.targets.quorum_store.node.compaction_forgetful import Forgetful
 from splitbrain.targets.quorum_store.node.compaction_naive import Careless
-from splitbrain.targets.quorum_store.node.durable import Damaged
 from splitbrain.targets.quorum_store.node.segments import decode, encode, merged
 from tests.targets.faulty_disk import Died, FaultyDisk
 

@@ -10,9 +10,9 @@ import pytest
 from splitbrain.harness.errors import Definite, UsageError
 from splitbrain.harness.options import read_options
 from splitbrain.harness.target import declared_options
+from splitbrain.targets.quorum_runtime.quorum import Failure
 from splitbrain.targets.quorum_store import QuorumStore
 from splitbrain.targets.quorum_store.node import account, kind_snapshot, snapshots
-from splitbrain.targets.quorum_store.node.quorum import Failure
 from splitbrain.targets.quorum_store.patterns import configured
 from tests.targets.lab import Lab, LoopbackSite
 from tests.targets.nodes_in_memory import NAMES, asked, cluster, started_again

@@ -19,7 +19,7 @@ from splitbrain.targets.nats.queues import Queues
 from splitbrain.targets.rabbitmq import survey as rabbitmq_survey
 from splitbrain.targets.redis import Redis
 from splitbrain.targets.redis.places import ask, fields
-from tests.targets.test_tls import NODE, make_site, make_target, real_server, refusal, write_and_read
+from tests.targets.tls_servers import NODE, make_site, make_target, real_server, refusal, write_and_read
 
 MIB = 1 << 20
 

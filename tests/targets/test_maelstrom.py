@@ -1,36 +1,15 @@
 """Nodes written for Maelstrom, by its own command line: what is right passes, what is wrong is caught."""
 
-import json
 import shlex
-import shutil
-import subprocess
-from pathlib import Path
 
 import pytest
 
 from splitbrain.harness.messages.journal import read_messages
 from splitbrain.targets.maelstrom.topology import TOPOLOGIES, neighbours
-from tests.harness.runs import folder_of, splitbrain
+from tests.harness.runs import splitbrain
+from tests.targets.maelstrom_runs import EXAMPLES, NODES, TOP, built, run
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
-
-TOP = Path(__file__).resolve().parents[2]
-EXAMPLES = TOP / "examples" / "maelstrom"
-NODES = Path(__file__).with_name("nodes")
-
-
-def run(store, workload, node, *more):
-    """The exit code, the results, and the run's folder."""
-    done = splitbrain("maelstrom", "test", "-w", workload, "--bin", node, "--store", store, "--seed", 7, "--settle", 3, "--json", *more)
-    return done.returncode, json.loads(done.stdout) if done.stdout else done.stderr, folder_of(store) if done.stdout else None
-
-
-def built(name, folder):
-    """A Go program."""
-    if shutil.which("go") is None:
-        pytest.skip("no Go here")
-    subprocess.run(["go", "build", "-o", folder / name.stem, name], check=True)
-    return folder / name.stem
 
 
 @pytest.mark.parametrize("name", TOPOLOGIES)

@@ -3,8 +3,8 @@
 import pytest
 
 from tests.harness.runs import gone, splitbrain
-from tests.targets.test_maelstrom import NODES, run
-from tests.targets.test_program import processes
+from tests.targets.maelstrom_runs import NODES, run
+from tests.targets.programs import processes
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

@@ -10,8 +10,8 @@ from splitbrain.harness.messages.explore.order import Fates, Order
 from splitbrain.harness.messages.explore.starter import Starter, interpreter
 from splitbrain.harness.messages.journal import read_messages
 from tests.harness.runs import folder_of, gone, splitbrain
-from tests.targets.test_maelstrom import EXAMPLES, NODES, built
-from tests.targets.test_program import processes
+from tests.targets.maelstrom_runs import EXAMPLES, NODES, built
+from tests.targets.programs import processes
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

@@ -10,7 +10,7 @@ from splitbrain.harness.history.read import read_history
 from splitbrain.harness.target import Access, Node
 from splitbrain.targets.maelstrom import client
 from tests.harness.runs import folder_of, splitbrain
-from tests.targets.test_maelstrom import NODES, run
+from tests.targets.maelstrom_runs import NODES, run
 
 
 class Answering:

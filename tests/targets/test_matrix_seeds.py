@@ -23,9 +23,9 @@ from splitbrain.harness.run.client_worker import ClientWorker
 from splitbrain.harness.run.interpreter import Interpreter
 from splitbrain.harness.setup import make_workload
 from splitbrain.harness.store.journal import Journal
+from splitbrain.targets.quorum_runtime.peer import Unreachable
 from splitbrain.targets.quorum_store import QuorumStore
-from splitbrain.targets.quorum_store.node.peer import Unreachable
-from tests.targets import virtual_time
+from testkit import virtual_time
 from tests.targets.nodes_in_memory import Nodes
 
 ROWS = {row.pattern: row for row in rows_of(QuorumStore.matrix)}

@@ -10,7 +10,7 @@ from splitbrain.targets.nats import Nats
 from splitbrain.targets.nats.bulk import Bulk
 from tests.harness.runs import splitbrain
 from tests.targets.lab import Lab, LoopbackSite
-from tests.targets.test_nats_server import PROGRAM
+from tests.targets.nats_binary import PROGRAM
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

@@ -2,9 +2,6 @@
 
 import asyncio
 import json
-import shutil
-import sys
-from pathlib import Path
 
 import pytest
 
@@ -13,8 +10,8 @@ from splitbrain.harness.errors import Definite, Indefinite, UsageError
 from splitbrain.targets.nats import Nats, own
 from splitbrain.targets.nats.bulk import Bulk
 from tests.targets.lab import Lab, LoopbackSite
+from tests.targets.nats_binary import PROGRAM
 
-PROGRAM = shutil.which("nats-server", path=f"{Path(sys.executable).parent}:/usr/sbin:/usr/bin")
 pytestmark = [
     pytest.mark.cluster,
     pytest.mark.timing,

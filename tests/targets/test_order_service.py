@@ -21,10 +21,10 @@ from splitbrain.targets.order_service import OrderService
 from splitbrain.targets.order_service.app import claims, stock
 from splitbrain.targets.order_service.app.compacting import superseded
 from splitbrain.targets.order_service.app.offer import Offer, folded
-from splitbrain.targets.order_service.app.peer import Unreachable
-from splitbrain.targets.order_service.app.quorum import Failure, Replicas
 from splitbrain.targets.order_service.app.true_time import Sample, agree, better
 from splitbrain.targets.order_service.client import PORT, DatabaseClient, OrderClient
+from splitbrain.targets.quorum_runtime.peer import Unreachable
+from splitbrain.targets.quorum_runtime.quorum import Failure, Replicas
 from splitbrain.workloads.orders import OrdersWorkload
 from tests.targets.lab import Lab, LoopbackSite, drive
 

@@ -13,10 +13,11 @@ from splitbrain.checkers.orders import Orders as OrdersChecker
 from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.errors import Definite, Indefinite
 from splitbrain.targets.order_service import TIMEOUT_S
-from splitbrain.targets.order_service.app.peer import Unreachable
-from splitbrain.targets.order_service.app.quorum import Failure
+from splitbrain.targets.quorum_runtime.peer import Unreachable
+from splitbrain.targets.quorum_runtime.quorum import Failure
 from splitbrain.workloads.orders import OrdersWorkload
-from tests.targets import shop_in_memory, virtual_time
+from testkit import virtual_time
+from tests.targets import shop_in_memory
 from tests.targets.lab import drive
 
 LOST, LATE, LATE_S = 0.05, 0.08, 1.0

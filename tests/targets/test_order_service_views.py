@@ -10,8 +10,8 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.targets.order_service.app import compacting, report, true_time
-from splitbrain.targets.order_service.app.peer import Unreachable
-from splitbrain.targets.order_service.app.quorum import Failure
+from splitbrain.targets.quorum_runtime.peer import Unreachable
+from splitbrain.targets.quorum_runtime.quorum import Failure
 from tests.targets.shop_in_memory import Database, Shop, Transactions
 
 

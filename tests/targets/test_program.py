@@ -14,46 +14,22 @@ import pytest
 
 from splitbrain.__main__ import guarded
 from splitbrain.harness.capabilities import CAPABILITIES, Counter, Set, client_of, methods, missing
-from splitbrain.harness.clusters.reach import at_addresses
 from splitbrain.harness.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.registry import find, names
-from splitbrain.harness.target import Access
 from splitbrain.nemeses.agent.processes.process import identify
 from splitbrain.targets.program.calls import CALLS
 from splitbrain.targets.program.client import STREAMS, client_for
 from splitbrain.targets.program.contract import tried
+from testkit.twins import logs, objects, queues, registers, transactions
+from testkit.twins.play import Twin
 from tests.harness.runs import gone
-from tests.workloads.twins import logs, objects, queues, registers, transactions
-from tests.workloads.twins.play import Twin
+from tests.targets.programs import opened, processes, program
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 TOP = Path(__file__).parents[2]
 CLIENTS = TOP / "examples" / "clients"
-ECHO = """#!{python}
-import json, os, sys
-for line in sys.stdin:
-    request = json.loads(line)
-    answer = {{"id": request["id"], "ok": None}}
-    if request["do"] == "describe": answer["ok"] = ["Set", "Counter"]
-    {more}
-    print(json.dumps(answer), flush=True)
-"""
 ADD = "if 'add' in request['do']:"
-
-
-def program(folder, more="pass", text=None):
-    path = folder / "client"
-    path.write_text(text if text is not None else ECHO.format(python=sys.executable, more=more))
-    path.chmod(0o755)
-    return str(path)
-
-
-async def opened(path, cls=None):
-    site = at_addresses(["127.0.0.1:7"], {"port": 7})
-    client = (cls or client_for(path))(Access(site.nodes[0], site, site.options, 1.0))
-    await client.open()
-    return client
 
 
 async def test_two_capabilities_may_have_methods_of_one_name(tmp_path):
@@ -147,7 +123,7 @@ async def test_a_program_that_hangs_ends_with_all_that_it_started(tmp_path):
 
 HARNESS = """
 import asyncio, sys
-from tests.targets.test_program import opened
+from tests.targets.programs import opened
 async def main():
     await opened(sys.argv[1])
     print("open", flush=True)
@@ -173,16 +149,6 @@ def begun(path):
 
 def alive(pid):
     return identify(int(pid)) is not None
-
-
-def processes(path):
-    """The processes that run a program of this path."""
-    for each in Path("/proc").glob("[0-9]*/cmdline"):
-        try:
-            if path.encode() in each.read_bytes():
-                yield each
-        except OSError:
-            continue
 
 
 @pytest.fixture(scope="module")

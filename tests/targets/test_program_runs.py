@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 import splitbrain as sb
-from tests.harness.test_docker_cluster import why_not
-from tests.targets.test_program import processes, program
+from testkit.harness.docker_clusters import why_not
+from tests.targets.programs import processes, program
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 pytestmark = [

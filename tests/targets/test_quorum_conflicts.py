@@ -7,13 +7,13 @@ import random
 import pytest
 
 from splitbrain.harness.errors import Definite
+from splitbrain.targets.quorum_runtime.quorum import Failure
 from splitbrain.targets.quorum_store import QuorumStore
 from splitbrain.targets.quorum_store.client import PORT
 from splitbrain.targets.quorum_store.node import kind_causal, kind_siblings
-from splitbrain.targets.quorum_store.node.quorum import Failure
 from tests.targets.lab import Lab, Links, LossySite
 from tests.targets.nodes_in_memory import Nodes, asked, cluster
-from tests.targets.test_quorum_patterns import held, on
+from tests.targets.quorum_helpers import held, on
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

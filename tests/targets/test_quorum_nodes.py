@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.targets.quorum_store.node import kind_gset, kind_lww
-from splitbrain.targets.quorum_store.node.quorum import Failure
-from tests.targets import virtual_time
+from splitbrain.targets.quorum_runtime import kind_gset
+from splitbrain.targets.quorum_runtime.quorum import Failure
+from splitbrain.targets.quorum_store.node import kind_lww
+from testkit import virtual_time
 from tests.targets.nodes_in_memory import asked, cluster
 
 SEED = random.Random(1)
@@ -106,7 +107,7 @@ def test_every_request_of_clients_is_described(tmp_path):
 async def test_with_a_chance_some_reads_repair_and_the_others_do_not(tmp_path, monkeypatch):
     nodes = cluster(tmp_path, SEED, loss=0.0, r=2, read_repair="0.3")
     drawn = [number / 100 for number in range(100)]
-    monkeypatch.setattr("splitbrain.targets.quorum_store.node.read_repair.random.random", lambda: drawn[number])
+    monkeypatch.setattr("splitbrain.targets.quorum_runtime.read_repair.random.random", lambda: drawn[number])
     for number in range(len(drawn)):
         for name in ("n1", "n2"):
             await nodes[name].cells.join("lww", f"k{number}", kind_lww.write([1, "n1", 1, 1], number))

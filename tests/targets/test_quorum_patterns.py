@@ -8,14 +8,13 @@ import pytest
 from splitbrain.harness.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.options import read_options
 from splitbrain.harness.target import declared_options
+from splitbrain.targets.quorum_runtime.ring import Ring
 from splitbrain.targets.quorum_store import QuorumStore
 from splitbrain.targets.quorum_store.client import PORT
-from splitbrain.targets.quorum_store.node.ring import Ring
 from tests.targets.lab import Lab, Links, LossySite
+from tests.targets.quorum_helpers import held, on
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
-
-LWW = {"mode": "lww", "r": 1, "w": 1}
 
 
 @pytest.fixture
@@ -29,22 +28,6 @@ async def lab(tmp_path, request):
     yield made
     made.kill()
     made.links.close()
-
-
-def on(**options):
-    return pytest.mark.parametrize("lab", [{**LWW, **options}], indirect=True)
-
-
-async def held(lab, node, key, want, within_s=10.0):
-    """Wait until this node alone holds `want` under the key; what it holds at the end."""
-    client = await lab.client(node, timeout_s=5)
-    loop = asyncio.get_running_loop()
-    end = loop.time() + within_s
-    while True:
-        found = (await client.dump()).get(key)
-        if found == want or loop.time() > end:
-            return found
-        await asyncio.sleep(0.05)
 
 
 async def missed_by_n3(lab):

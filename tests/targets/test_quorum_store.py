@@ -328,8 +328,9 @@ def test_capabilities():
 
 def test_every_file_of_the_node_is_in_the_recipe():
     recipe = QuorumStore(options()).recipe()
-    folder = next(iter(recipe.files.values())).parent
-    assert {path.name for path in folder.glob("*.py")} - {"__init__.py"} == set(recipe.files)
+    folders = recipe.files["start.py"].parent, recipe.files["abd.py"].parent
+    names = [path.name for folder in folders for path in folder.glob("*.py") if path.name != "__init__.py"]
+    assert sorted(names) == list(recipe.files)  # also: no name is in both folders
     assert recipe.python and all(path.is_file() for path in recipe.files.values())
 
 

@@ -15,9 +15,9 @@ from splitbrain.harness.errors import Definite, UsageError
 from splitbrain.harness.options import read_options
 from splitbrain.harness.target import declared_options
 from splitbrain.nemeses.agent.clock import vdso
+from splitbrain.targets.quorum_runtime.intervals import Interval, meeting
 from splitbrain.targets.quorum_store import QuorumStore
 from splitbrain.targets.quorum_store.client import PORT
-from splitbrain.targets.quorum_store.node.intervals import Interval, meeting
 from splitbrain.targets.quorum_store.node.lines import DRIFT, Line
 from tests.targets.lab import Lab, LoopbackSite
 
@@ -56,8 +56,8 @@ def start_wrong(lab, seconds, *names):
 
     def stopped(node, site):
         made = service(node, site)
-        *python, start, config = made.argv
-        return made._replace(argv=[*python, "-c", STOPPED, start, config])
+        *python, start, config, patterns = made.argv
+        return made._replace(argv=[*python, "-c", STOPPED, start, config, patterns])
 
     lab.kill(*names)
     lab.target.service = stopped

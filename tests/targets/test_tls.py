@@ -9,18 +9,15 @@ import ssl
 import subprocess
 import sys
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
 from splitbrain.harness.errors import SetupError, UsageError
-from splitbrain.harness.options import read_options
-from splitbrain.harness.registry import find
-from splitbrain.harness.target import Access, Node, declared_options
+from splitbrain.harness.target import Access
 from splitbrain.targets.zookeeper import places
+from tests.targets.tls_servers import NODE, make_site, make_target, real_server, refusal, write_and_read
 
 pytestmark = pytest.mark.cluster
-NODE = Node("n1", 0, label="shop-db-1")
 TLS_FIRST = ("etcd", "redis", "rabbitmq", "zookeeper")
 
 
@@ -36,15 +33,6 @@ def pki(tmp_path_factory):
     encrypt = ["openssl", "pkey", "-in", "client.key", "-aes128", "-passout", "pass:secret", "-out", "locked.key"]
     subprocess.run(encrypt, cwd=folder, check=True)
     return {path.name: str(path) for path in folder.iterdir()}
-
-
-def make_target(name, **options):
-    cls = find("targets", name)
-    return cls(read_options(declared_options(cls), {"topology": "single", **options} if name == "redis" else options, name))
-
-
-def make_site(port):
-    return SimpleNamespace(nodes=[NODE], run_id="r1", endpoint=lambda node, usual: ("127.0.0.1", port), address=lambda node: "127.0.0.1")
 
 
 def certificate(pki, name="client"):
@@ -78,12 +66,6 @@ async def tls_server(pki, wants_certificate, answer=b"", version=ssl.TLSVersion.
         finally:
             listener.shutdown(socket.SHUT_RDWR)
             await serving
-
-
-async def refusal(name, site, **options):
-    with pytest.raises(UsageError) as refused:
-        await make_target(name, **options).survey(site)
-    return refused.value
 
 
 @pytest.mark.parametrize("name", TLS_FIRST)
@@ -139,35 +121,6 @@ async def test_zookeepers_status_and_sessions_use_the_certificate(pki):
 def test_a_wrong_file_is_refused_before_anything_runs(name, files, says, pki):
     with pytest.raises(UsageError, match=says):
         make_target(name, **{option: pki.get(file, file) for option, file in files.items()})
-
-
-@contextlib.asynccontextmanager
-async def real_server(command):
-    """command(port) runs until the block ends."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
-    process = await asyncio.create_subprocess_exec(*command(port), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    try:
-        while True:
-            assert process.returncode is None, "the server ended"
-            with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port)):
-                break
-            await asyncio.sleep(0.05)
-        yield make_site(port)
-    finally:
-        with contextlib.suppress(ProcessLookupError):
-            process.kill()
-        await process.wait()
-
-
-async def write_and_read(name, site, **options):
-    target = make_target(name, **options)
-    assert not (await target.survey(site)).trouble
-    client = target.client(Access(NODE, site, target.opt, 10.0, {}))
-    await client.open()
-    await client.add("r1-s", 7)
-    assert await client.elements("r1-s") == [7]
-    await client.close()
 
 
 async def test_redis_with_client_certificates(pki, tmp_path):

@@ -4,9 +4,9 @@ import pytest
 
 from splitbrain.harness.experiments.track import findings_of, stored
 from splitbrain.targets import FINDINGS
+from testkit.harness.docker_clusters import why_not
 from tests.ci.retries import WrongVerdict
 from tests.harness.runs import splitbrain
-from tests.harness.test_docker_cluster import why_not
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

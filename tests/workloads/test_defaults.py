@@ -3,8 +3,8 @@
 import pytest
 
 from splitbrain.harness.registry import names
-from tests.workloads.twins.defaults import CAUGHT, REPORTED, play_defaults, try_broken, try_correct
-from tests.workloads.twins.table import TWINS
+from testkit.twins.defaults import CAUGHT, REPORTED, play_defaults, try_broken, try_correct
+from testkit.twins.table import TWINS
 
 
 def test_every_workload_has_a_twin():

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.workloads.twins.play import beginnings, play
-from tests.workloads.twins.table import TWINS
+from testkit.twins.play import beginnings, play
+from testkit.twins.table import TWINS
 
 
 def told(name, seed):

@@ -1,0 +1,1 @@
+"""History generators, brute-force oracles, and functions that compare a checker with its oracle."""

@@ -1,0 +1,94 @@
+"""Compares the list-append checker with its brute-force oracle, and its array path with its plain path, on one history."""
+
+from collections import Counter
+from typing import NamedTuple
+
+import msgspec
+
+from splitbrain.checkers.list_append import verify_witness
+from splitbrain.checkers.list_append.arrays import lists_of
+from splitbrain.checkers.list_append.checker import find_cycles, judge
+from splitbrain.checkers.list_append.dependencies import dependencies
+from splitbrain.checkers.list_append.phenomena import phenomena
+from splitbrain.checkers.list_append.selected import judge_lists
+from splitbrain.checkers.list_append.versions import Versions
+from splitbrain.checkers.models import ruled_out
+from splitbrain.checkers.transactions.txns import read_txns
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.txn_columns import read_txn_columns
+from testkit.checkers import oracle_list_append as oracle
+
+
+class Compared(NamedTuple):
+    differences: list[str]
+    txns: int
+    invalid: bool
+    crashed: bool
+    types: list[str]
+
+
+def compare(history):
+    """What the checker says differently from the oracle."""
+    txns = read_txns(history)
+    versions = Versions(txns)
+    cycles = sorted((cycle.type, len(cycle.steps)) for cycle in find_cycles(versions, dependencies(versions)))
+    components = oracle.cycle_types(history)
+    expected = sorted(item for types in components for item in oracle.minimal(types).items())
+    found, wanted = Counter(finding.type for finding in phenomena(versions)), oracle.phenomena(history)
+    verdict = judge(txns, "strict-serializable")
+    differences = []
+    if cycles != expected:
+        differences.append(f"cycles {cycles}, by definition {expected}")
+    if found != wanted:
+        differences.append(f"phenomena {found}, by definition {wanted}")
+    if not all(components):
+        differences.append("a component has no cycle that stands for it")
+    every = {type_ for types in components for type_ in types}
+    if ruled_out(every) != ruled_out(type_ for type_, _ in cycles):
+        differences.append(f"cycles {cycles} rule out other models than all cycles {every}")
+    if verdict.valid != "unknown" and verdict.valid != (not expected and not wanted):
+        differences.append(f"verdict {verdict.valid}")
+    differences += [f"no proof: {a.type} {a.message}" for a in verdict.anomalies if not verify_witness(history, a)]
+    types = [type_ for type_, _ in expected] + list(wanted)
+    return Compared(differences, len(txns), verdict.valid is False, any(txn.outcome == "info" for txn in txns), types)
+
+
+STRICT = "strict-serializable"
+
+
+def by_file(history):
+    """The same history, its arrays made from the bytes of its file."""
+    data = b"".join(msgspec.json.encode(msgspec.structs.replace(op, error=None)) + b"\n" for op in history.ops)
+    read = History(list(history.ops))
+    read.txns = read_txn_columns(data, 0, edn=False, ours=True)
+    assert read.txns is not None
+    return read
+
+
+def difference(history, exact=None):
+    """What both roads say differently; None if nothing. exact: what the exact rules say, if that is known."""
+    exact = exact or judge(read_txns(history), STRICT)
+    swift = judge_lists(lists_of(history), STRICT)
+    if swift is None:
+        return "the arrays say nothing"
+    return None if msgspec.json.encode(swift) == msgspec.json.encode(exact) else (swift, exact)
+
+
+def unusual(history, rng):
+    """Spoiled in ways that the generator does not know: values swapped between completions, reads altered, types changed."""
+    ops = [msgspec.structs.replace(op) for op in history.ops]
+    for _ in range(rng.randint(1, 3)):
+        op = rng.choice([op for op in ops if op.type != "invoke"])
+        choice = rng.randrange(4)
+        if choice == 0:
+            op.type = rng.choice(["ok", "fail", "info"])
+        elif choice == 1:
+            op.value = [[f, k, [e for e in v if rng.random() < 0.7] if isinstance(v, list) else v] for f, k, v in op.value]
+        elif choice == 2:
+            op.value = [[f, k, [*v, rng.randint(1, 9)] if isinstance(v, list) else v] for f, k, v in op.value]
+        else:
+            op.value = [[f, k, v[::-1] if isinstance(v, list) else v] for f, k, v in op.value]
+    for op in ops:  # an ok read is a list, whatever the completion was before
+        if op.type == "ok":
+            op.value = [[f, k, v] for f, k, v in op.value]
+    return History(ops)

@@ -1,0 +1,47 @@
+"""Compares the monitors with their brute-force oracle on one history."""
+
+from typing import NamedTuple
+
+from splitbrain.checkers.monitors import PriorityQueue, Queue, SetObject, Stack, verify_witness
+from splitbrain.harness.checker import CheckContext
+from testkit.checkers.oracle_monitors import WORDS, linearizable
+
+CONTEXT = CheckContext(expected="linearizable")
+CHECKERS = {"queue": Queue, "stack": Stack, "priority-queue": PriorityQueue, "set-object": SetObject}
+
+
+class Compared(NamedTuple):
+    """What was seen of one history."""
+
+    differences: list[str]
+    invalid: bool
+    crashed: bool
+    empty: bool
+    looks: bool
+    ops: int
+    kinds: list[str]
+
+
+def compare(history, kind, smallest=False):
+    """The checker's verdict against the oracle's, and each anomaly against its own proof."""
+    checker = CHECKERS[kind](first="smallest") if smallest else CHECKERS[kind]()
+    verdict, truth = checker.check(history, CONTEXT), linearizable(history, kind, smallest)
+    differences = []
+    if verdict.valid == "unknown":
+        if not truth or not verdict.reason.startswith("nothing of the"):
+            differences.append(f"unknown: {verdict.reason}")
+    elif verdict.valid is not truth:
+        differences.append(f"{verdict.valid} instead of {truth}")
+    for anomaly in verdict.anomalies:
+        if not verify_witness(history, anomaly):
+            differences.append(f"not proved: {anomaly.message}")
+    done = [op for op in history.ops if op.type == "ok"]
+    return Compared(
+        differences,
+        not truth,
+        any(op.type == "info" for op in history.ops),
+        any(op.value["value"] is None and op.f == WORDS[kind][1] for op in done),
+        any(op.f == WORDS[kind][2] for op in done),
+        sum(op.type == "invoke" for op in history.ops),
+        [f"{anomaly.kind}, {anomaly.witness['rule']}" for anomaly in verdict.anomalies],
+    )

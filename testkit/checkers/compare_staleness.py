@@ -1,0 +1,28 @@
+"""Compares the staleness checker with its definition on one history."""
+
+from splitbrain.checkers.linearizable.operations import by_key
+from splitbrain.checkers.staleness import Staleness, measured, verify_witness
+from splitbrain.harness.checker import CheckContext
+from testkit.checkers import oracle_staleness
+
+
+def check(history, **options):
+    return Staleness(**options).check(history, CheckContext())
+
+
+def compare(recorded, bound):
+    """What the checker measures differently from the definition."""
+    expected = oracle_staleness.figures(recorded)
+    found = measured(by_key(recorded, "auto", "nothing", "cas-register"), None, [op.time for op in recorded.ops])
+    told = {one.read.call: (*one.versions, *one.nanoseconds) for one in found.behind}
+    told |= {op.call: "unsure" for op in found.unsure} | {op.call: "garbage" for _, op in found.garbage}
+    differences = [] if told == expected else [f"{told}, by definition {expected}"]
+    verdict = check(recorded, max_versions=bound)
+    sure = [row for row in expected.values() if isinstance(row, tuple)]
+    right = not ("garbage" in expected.values() or any(row[0] > bound for row in sure))
+    if right and (not sure or "unsure" in expected.values() or any(row[1] > bound for row in sure)):
+        right = "unknown"
+    if verdict.valid != right:
+        differences.append(f"verdict {verdict.valid}, by definition {right}")
+    differences += [f"no proof: {a.message}" for a in verdict.anomalies if a.type != "garbage-read" and not verify_witness(recorded, a)]
+    return differences, right is False

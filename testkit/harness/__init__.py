@@ -1,0 +1,1 @@
+"""Docker and ssh clusters, stored runs, and the commands of documentation pages."""

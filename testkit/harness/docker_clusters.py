@@ -1,0 +1,62 @@
+"""Creates Docker clusters for tests and benchmarks, and finds what they leave behind."""
+
+import asyncio
+import contextlib
+import time
+from pathlib import Path
+
+import docker
+import pytest
+
+from splitbrain.harness.cluster import ClusterSpec
+from splitbrain.harness.clusters.docker.cluster import DockerCluster
+from splitbrain.harness.target import Node
+from testkit.harness.docker_target import Echo
+
+TOP = Path(__file__).parents[2]
+
+
+def why_not():
+    """Why there is no Docker here; "" if there is."""
+    try:
+        docker.from_env(timeout=5).close()
+    except Exception as error:
+        return f"no Docker Engine: {error}"
+    return ""
+
+
+@pytest.fixture(scope="module", autouse=True)
+def images():
+    DockerCluster.prepare(Echo({}), False, print)
+
+
+def make(tmp, run_id, target=None, **more):
+    """A cluster, not up, with its events in `.events`."""
+    events = []
+    nodes = [] if more.get("attach") else [Node(f"n{i + 1}", i) for i in range(3)]
+
+    def emit(kind, fields):
+        events.append((kind, dict(fields)))
+
+    cluster = DockerCluster(ClusterSpec(target or Echo({}), {}, nodes, run_id, tmp / "logs", tmp / "work", emit, events.append, **more))
+    cluster.events = events
+    return cluster
+
+
+async def until(condition, seconds):
+    """Wait until something holds; how long that took."""
+    start = time.monotonic()
+    while True:
+        with contextlib.suppress(OSError, TimeoutError, TypeError):
+            found = condition()
+            if await found if asyncio.iscoroutine(found) else found:
+                return time.monotonic() - start
+        assert time.monotonic() - start < seconds, f"not within {seconds} s"
+        await asyncio.sleep(0.02)
+
+
+def left_of(client, run_id):
+    """Names of what exists with a run's label."""
+    wanted = {"label": f"splitbrain.run={run_id}"}
+    kinds = (client.containers.list(all=True, filters=wanted), client.networks.list(filters=wanted), client.volumes.list(filters=wanted))
+    return [thing.name for kind in kinds for thing in kind]

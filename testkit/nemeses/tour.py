@@ -1,0 +1,381 @@
+"""Faults on a real cluster, each seen from outside while it lasts and after its heal: rows of words, for tests and for docs/faults.md.
+
+Three nodes (docker_node.py) say what they hear, what time it is, what they are given. Each fault is made as a run makes it. A
+row comes only if the effect was there, and was gone afterwards. What needs versions and members: change_clusters.py, on etcd.
+Run: python -P -m testkit.nemeses.tour local|relays|docker|attached|ssh FOLDER FAULT ...
+"""
+
+import asyncio
+import contextlib
+import itertools
+import json
+import os
+import sys
+import time
+import traceback
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from random import Random
+from typing import Any, NamedTuple
+
+import docker
+import pytest
+
+from splitbrain.harness import registry
+from splitbrain.harness.clients.plane import ClientPlane
+from splitbrain.harness.cluster import Attach, ClusterSpec, Ssh
+from splitbrain.harness.clusters.docker.images import recipe_tag
+from splitbrain.harness.errors import Unsupported
+from splitbrain.harness.fault import Running, View
+from splitbrain.harness.target import Access, Node
+from splitbrain.nemeses.schedule.parameters import parameters
+from testkit.harness.docker_target import PORT, Echo
+
+NAMES = ["n1", "n2", "n3"]
+SOON_S, LATER_S = 0.4, 15.0
+
+
+class Line:
+    """A connection to a node that lasts: under a limit of descriptors it takes no other."""
+
+    def __init__(self, cluster, node):
+        self.cluster, self.node, self.writer = cluster, node, None
+
+    async def ask(self, words="?", within_s=5.0):
+        """What it says; OSError if it does not."""
+        try:
+            async with asyncio.timeout(within_s):
+                if self.writer is None:
+                    self.reader, self.writer = await asyncio.open_connection(*self.cluster.endpoint(self.node, PORT))
+                self.writer.write(words.encode() + b"\n")
+                if line := await self.reader.readline():
+                    return json.loads(line)
+                raise ConnectionError("the connection ended")
+        except BaseException:
+            self.close()
+            raise
+
+    async def until(self):
+        """What it says, as soon as it does."""
+        end = time.monotonic() + LATER_S
+        while True:
+            try:
+                return await self.ask()
+            except OSError:
+                assert time.monotonic() < end, f"{self.node.name} says nothing"
+                await asyncio.sleep(0.05)
+
+    def close(self):
+        if self.writer is not None:
+            self.writer.close()
+        self.writer = None
+
+
+class Look(NamedTuple):
+    """What is looked at, in which words, and what must be seen while the fault lasts, and when it is over."""
+
+    at: Callable[["Tour"], Awaitable[Any]]
+    words: str
+    bites: Callable[[Any], bool]
+    over: Callable[[Any], bool]
+
+
+async def heard(tour, number=10):
+    """Greetings that n2 hears of n1 while it hears so many of n3."""
+    first = (await tour.lines["n2"].until())["heard"]
+    while True:
+        now = (await tour.lines["n2"].until())["heard"]
+        of_1, of_3 = (now.get(peer, 0) - first.get(peer, 0) for peer in ("n1", "n3"))
+        if of_3 >= number:
+            return of_1, of_3
+        await asyncio.sleep(0.01)
+
+
+async def answers(tour):
+    """Whether n1 answers, and the first start of its service that did; n2 always does."""
+    await tour.lines["n2"].until()
+    try:
+        return f"an answer, by start {(await tour.lines['n1'].ask(within_s=SOON_S))['starts']} of its service"
+    except OSError:
+        return "no answer"
+
+
+async def clock(tour):
+    """How far n1's wall clock is from the kernel's, and at which rate it runs."""
+    first = await tour.lines["n1"].until()
+    await asyncio.sleep(0.3)
+    then = await tour.lines["n1"].until()
+    return then["skew_ns"] / 1e9, 1 + (then["skew_ns"] - first["skew_ns"]) / 1e9 / (then["mono"] - first["mono"])
+
+
+async def cpu(tour):
+    """Shares of a CPU that n1 and n2 get at the same time."""
+    found = await asyncio.gather(*(tour.lines[name].ask("spin 0.4", 30) for name in ("n1", "n2")))
+    return [each["did"] for each in found]
+
+
+async def memory(tour):
+    """Of 64 MB, how many n1 gets."""
+    await tour.lines["n1"].until()
+    try:
+        return f"it gets {(await tour.lines['n1'].ask('take 64', 3))['did']:g} MB"
+    except TimeoutError:
+        return "no answer within 3 s: what it runs is read from the disk again and again"
+    except OSError:
+        return "it is ended"
+
+
+async def does(tour, what):
+    await tour.lines["n1"].until()
+    return (await tour.lines["n1"].ask(what))["did"]
+
+
+async def priorities(tour):
+    """How many different priorities n1's threads have within half a second; the last ones."""
+    seen = []
+    for _ in range(10):
+        seen.append(str(await does(tour, "threads")))
+        await asyncio.sleep(0.05)
+    return len(set(seen)), seen[-1]
+
+
+async def reached(tour):
+    """Nodes that answer the run's clients that belong to n1, and those that belong to n2; everybody else is answered by all."""
+    for node in NAMES:
+        await tour.lines[node].until()
+    return [await answering(tour.clients[home]) for home in ("n1", "n2")]
+
+
+async def answering(lines):
+    """Names of the nodes that answer on these lines."""
+
+    async def one(line):
+        with contextlib.suppress(OSError):
+            return bool(await line.ask(within_s=SOON_S))
+        return False
+
+    said = await asyncio.gather(*map(one, lines.values()))
+    return "all" if all(said) else " and ".join(name for name, answered in zip(lines, said, strict=True) if answered)
+
+
+HEARS = "n2 hears {0} greetings of n1 while it hears {1} of n3"
+ANSWER = Look(answers, "a question to the node: {}", lambda said: said == "no answer", lambda said: said != "no answer")
+NAME = Look(lambda tour: does(tour, "names"), "a node's question to its name server: {}", "no answer".__eq__, "an answer".__eq__)
+WALL = "its wall clock is {0:+.3f} s off, at a rate of {1:.2f}"
+SHARES = "a busy node gets {0:.1%} of a CPU, another one beside it {1:.0%}"
+THREADS = "priorities of its thread, seen within 0.5 s: {0}; policy and nice at last: {1}"
+REACHED = "the run's clients that belong to n1 reach {0}, those of n2 {1}; everybody else reaches all"
+
+
+def clients_reach(of_1, of_2):
+    """While the fault lasts; then all."""
+    return Look(reached, REACHED, [of_1, of_2].__eq__, ["all", "all"].__eq__)
+
+
+LASTING: dict[str, tuple[dict[str, Any], Look]] = {  # fault, and more words where there are several of its kind: its parameters, the look
+    "partition": ({}, Look(heard, HEARS, lambda n: n[0] == 0, lambda n: n[0] > n[1] / 2)),
+    "clients": ({}, clients_reach("n2 and n3", "n2 and n3")),
+    "partition, clients with n1": ({"clients_with": "target"}, clients_reach("n1", "n1")),
+    "partition, clients with their nodes": ({"clients_with": "own"}, clients_reach("n1", "n2 and n3")),
+    "flap": ({"period": 0.2}, Look(lambda tour: heard(tour, 50), HEARS, lambda n: 0.1 < n[0] / n[1] < 0.9, lambda n: n[0] > 0.9 * n[1])),
+    "dns": ({}, NAME),
+    "kill": ({}, ANSWER),
+    "stop": ({}, ANSWER),
+    "pause": ({}, ANSWER),
+    "clock, 5 s ahead": ({"offset": 5}, Look(clock, WALL, lambda n: abs(n[0] - 5) < 0.01, lambda n: abs(n[0]) < 0.01)),
+    "clock, drift, rate 3": (
+        {"shape": "drift", "rate": 3.0},
+        Look(clock, WALL, lambda n: abs(n[1] - 3) < 0.05, lambda n: abs(n[0]) < 0.01 and abs(n[1] - 1) < 0.01),
+    ),
+    "slow_cpu": ({"percent": 5.0}, Look(cpu, SHARES, lambda n: n[0] < min(0.08, n[1] / 1.5), lambda n: n[0] > max(0.08, n[1] / 2))),
+    "memory": (
+        {"headroom": 8.0},
+        Look(memory, "a node that takes 64 MB more: {}", lambda said: said != "it gets 64 MB", "it gets 64 MB".__eq__),
+    ),
+    "fds": ({}, Look(lambda tour: does(tour, "open"), "an open gives {}", "EMFILE".__eq__, "a descriptor".__eq__)),
+    "scheduling": ({"every": 0.1, "idle": 0.5}, Look(priorities, THREADS, lambda n: n[0] > 2, lambda n: n == (1, "[[0, 0]]"))),
+}
+TURNS = ("restart", "rolling")
+NOTHING_TO_BREAK = {("local", "dns")}  # refused there; that there is nothing to break is looked at, too
+
+
+async def nobody():
+    return ()
+
+
+class Tour:
+    """Faults, one after the other, on a cluster of Echo nodes that runs."""
+
+    def __init__(self, cluster):
+        self.cluster, self.plane = cluster, ClientPlane(cluster.plane, cluster.spec.emit)
+        self.lines = {node.name: Line(cluster, node) for node in cluster.nodes}
+        self.clients = {}  # home -> its lines, once the run's clients can be cut off
+        self.tokens = iter(range(1, 100))
+        self.running = Running(cluster.spec.target, cluster, self.access)
+
+    async def rows(self, faults):
+        """One row a fault: {"fault", "cluster", "mechanism", "measured", "after_heal"}."""
+        try:
+            for name in faults:
+                yield await self.one(name)
+                assert await self.plane.traces() == [], name
+        finally:
+            for line in itertools.chain(self.lines.values(), *(lines.values() for lines in self.clients.values())):
+                line.close()
+            await self.plane.close_side()
+
+    async def connect_clients(self):
+        """As a run does whose faults may cut them off."""
+        await self.plane.open_side()
+        sites = {home: self.plane.site(self.cluster, home) for home in NAMES}
+        self.clients = {home: {node.name: Line(site, node) for node in self.cluster.nodes} for home, site in sites.items()}
+
+    async def one(self, name):
+        if (self.cluster.name, name) in NOTHING_TO_BREAK:
+            return await self.refused(name, LASTING[name][1])
+        return await (self.turns(name) if name in TURNS else self.strike(name, *LASTING[name]))
+
+    def access(self, node):
+        found = next(each for each in self.cluster.nodes if each.name == node)
+        return Access(found, self.cluster, self.cluster.spec.target.opt, 1.0)
+
+    async def sees(self, name, look, holds):
+        """What is seen as soon as it is as it must be: on a busy machine a first look may be too early."""
+        end = time.monotonic() + LATER_S
+        while not holds(seen := await asyncio.wait_for(look.at(self), 2 * LATER_S)):
+            assert time.monotonic() < end, f"{name}: {seen}"
+        return look.words.format(*seen if isinstance(seen, tuple | list) else [seen])
+
+    async def inject(self, name, targets, given):
+        fault, token = registry.find("faults", name.partition(",")[0])(), f"tour{next(self.tokens)}"
+        view = View(NAMES, {}, nobody, Random(7), 1.0, running=self.running)
+        outcome = await fault.inject(self.plane, token, targets, parameters(fault, given, "a test", failover_s=1.0), view)
+        assert outcome.result == "injected" and outcome.evidence["in_place"], (name, outcome)
+        return fault, token, outcome.evidence
+
+    async def strike(self, name, given, look):
+        """A fault that lasts, on n1."""
+        for line in self.lines.values():
+            await line.until()
+        if look.at is reached and not self.clients:
+            await self.connect_clients()
+        fault, token, evidence = await self.inject(name, ["n1"], given)
+        measured = await self.sees(name, look, look.bites)
+        healed = await fault.heal(self.plane, token)
+        assert healed.result == "healed" and healed.evidence["exercised"], (name, healed)
+        return self.row(name, evidence, measured, await self.sees(name, look, look.over))
+
+    async def refused(self, name, look):
+        """What cannot be broken, for it is not there without the fault either."""
+        seen = await self.sees(name, look, lambda said: not look.over(said))
+        with pytest.raises(Unsupported) as refusal:
+            await self.inject(name, ["n1"], {})
+        return self.row(name, {"mechanism": "none"}, f"refused: {refusal.value}", f"without any fault, {seen}")
+
+    async def turns(self, name):
+        """One that is over when its op is: n1 alone, or node by node."""
+        nodes = NAMES if name == "rolling" else ["n1"]
+        before = {node: await self.lines[node].until() for node in NAMES}
+        _, _, evidence = await self.inject(name, nodes, {})
+        for line in self.lines.values():
+            line.close()
+        after = {node: await self.lines[node].until() for node in NAMES}
+        anew = [node for node in NAMES if after[node]["starts"] == before[node]["starts"] + 1]
+        at = [after[node]["since"] for node in anew]
+        assert anew == nodes and at == sorted(at) and at[0] > before["n1"]["mono"], (before, after)
+        later = ", ".join(f"{node} {each - at[0]:.1f} s" for node, each in zip(anew, at, strict=True))
+        measured = f"the services that began anew: {later}" if len(anew) > 1 else "n1's service began anew, no other did"
+        return self.row(name, evidence, measured, "all nodes answer")
+
+    def row(self, name, evidence, measured, after):
+        return {"fault": name, "cluster": self.cluster.name, "mechanism": evidence["mechanism"], "measured": measured, "after_heal": after}
+
+
+@contextlib.asynccontextmanager
+async def running(cls, folder, target, attach=None, **more):
+    """A cluster of three that serves; no service ends by itself, but where it may."""
+    may, ended = set(), []
+
+    def emit(kind, fields):
+        if kind == "may-exit":
+            may.update(fields["nodes"])
+        elif kind == "may-exit-no-more":
+            may.difference_update(fields["nodes"])
+        elif kind == "unexpected-exit" and fields["node"] not in may:
+            ended.append(dict(fields))
+
+    nodes = [] if attach else [Node(name, index) for index, name in enumerate(NAMES)]
+    cluster = cls(
+        ClusterSpec(
+            target, target.opt, nodes, f"tour{os.getpid()}", folder / "logs", folder / "work", emit,
+            lambda words: print(words, file=sys.stderr), attach=attach, **more,
+        )
+    )  # fmt: skip
+    try:
+        await cluster.up()
+        await cluster.start(NAMES)
+        yield cluster
+        assert (await cluster.plane.heal())["healed"]
+    finally:
+        await cluster.down()
+    assert ended == []
+
+
+async def tour(cls, folder, faults, where, **more):
+    """Print the rows as they come."""
+    async with running(cls, folder, Echo({}), **more) as cluster, contextlib.aclosing(Tour(cluster).rows(faults)) as every:
+        async for each in every:
+            print(json.dumps(each | {"cluster": where}), flush=True)
+
+
+def main(*arguments, **more):
+    """The exit code: inside the local cluster's namespaces nobody else would print an error."""
+    try:
+        asyncio.run(tour(*arguments, **more))
+    except BaseException:
+        traceback.print_exc()
+        return 1
+    return 0
+
+
+@contextlib.contextmanager
+def containers():
+    """Three that somebody else has started: their names."""
+    engine, mark = docker.from_env(), f"tourists{os.getpid()}"
+    network, made = engine.networks.create(mark), []
+    serve = """echo '{"me": "x", "peers": {}, "data": "/tmp"}' > /tmp/c; exec python3 -I -u /splitbrain/files/node.py /tmp/c"""
+    try:
+        for number in range(1, 4):
+            image = recipe_tag(Echo({}), Echo({}).recipe())
+            made.append(engine.containers.run(image, ["sh", "-c", serve], name=f"{mark}_{number}", network=mark, detach=True))
+        yield tuple(each.name for each in made)
+    finally:
+        for each in made:
+            each.remove(force=True)
+        network.remove()
+        engine.close()
+
+
+def on(name, folder, faults):
+    """Everything that the cluster of this name needs, then the tour: its exit code."""
+    if name == "relays":
+        os.environ["SPLITBRAIN_LOCAL"] = "relay"
+    cls = registry.find("clusters", {"relays": "local", "attached": "docker"}.get(name, name))
+    cls.prepare(Echo({}), False, lambda words: print(words, file=sys.stderr))
+    if name == "attached":
+        with containers() as names:
+            return main(cls, folder, faults, name, attach=Attach(containers=names))
+    if name != "ssh":
+        return cls.enclose(lambda: main(cls, folder, faults, name))
+    from testkit.harness.ssh_hosts import Hosts
+
+    hosts = Hosts(folder / "home")
+    os.environ.update(hosts.env)
+    try:
+        return main(cls, folder, faults, name, ssh=Ssh((",".join(NAMES),)))
+    finally:
+        hosts.close()
+
+
+if __name__ == "__main__":
+    sys.exit(on(sys.argv[1], Path(sys.argv[2]), sys.argv[3:]))

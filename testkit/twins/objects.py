@@ -1,0 +1,207 @@
+"""A bank, rows, a number and ids: each method happens at one moment, or is broken in two."""
+
+import copy
+import time
+
+from splitbrain.harness.capabilities import Result
+from splitbrain.harness.errors import Definite
+from testkit.twins.play import Twin
+
+
+class Bank(Twin):
+    """Broken: a transfer writes what it had read a while ago."""
+
+    async def transfer(self, source, target, amount, ext=None):
+        await self.there()
+        left, got = self.held.get(source, 0) - amount, self.held.get(target, 0) + amount
+        if self.broken:
+            await self.a_while()
+        self.held.update({source: left, target: got})
+        await self.back()
+
+    async def balances(self, accounts, ext=None):
+        await self.there()
+        found = {account: self.held[account] for account in accounts if account in self.held}
+        await self.back()
+        return found
+
+
+class Rows(Twin):
+    """Broken: it looks, and inserts a while later."""
+
+    async def insert_if_none(self, key, table, row, ext=None):
+        await self.there()
+        free = not any(row[0] == key for rows in self.held.values() for row in rows)
+        if self.broken:
+            await self.a_while()
+        if free:
+            self.held.setdefault(table, []).append((key, row))
+        await self.back()
+        return free
+
+
+class Number(Twin):
+    """Broken: two increments may start from the same number."""
+
+    async def increment(self, name, ext=None):
+        await self.there()
+        number = self.held.get(name, 0) + 1
+        if self.broken:
+            await self.a_while()
+        self.held[name] = number
+        await self.back()
+        return number
+
+    async def current(self, name, ext=None):
+        await self.there()
+        number = self.held.get(name, 0)
+        await self.back()
+        return number
+
+
+class Ids(Twin):
+    """Broken: each node counts alone, and only sometimes puts its name before the number."""
+
+    async def next_id(self, ext=None):
+        await self.there()
+        self.held[self.node] = number = self.held.get(self.node, 0) + 1
+        await self.back()
+        return number if self.broken and self.rng.random() < 0.3 else f"{self.node}-{number}"
+
+
+class Locks(Twin):
+    """Broken: it looks whether a lock is free, and takes it a while later."""
+
+    async def acquire(self, name, ext=None):
+        await self.there()
+        free = self.held.get(name) is None
+        if self.broken:
+            await self.a_while()
+        if free:
+            self.held[name] = self
+        token = self.held["tokens"] = self.held.get("tokens", 0) + 1
+        await self.back()
+        return Result(free, {"token": token})
+
+    async def release(self, name, ext=None):
+        await self.there()
+        if self.held.get(name) is not self:
+            raise Definite("not released")
+        self.held[name] = None
+        await self.back()
+
+
+class Forgotten(Locks):
+    """Broken: it forgets locks, as a server does that lost its last writes. Only the refused release shows that."""
+
+    def __init__(self, *args):
+        super().__init__(*args)
+        self.forgets, self.broken = self.broken, False
+
+    async def release(self, name, ext=None):
+        if self.forgets and self.rng.random() < 0.1:
+            self.held[name] = None
+        await super().release(name)
+
+
+class Fences(Locks):
+    """Broken: each node counts tokens alone."""
+
+    async def acquire(self, name, ext=None):
+        broken, self.broken = self.broken, False
+        free, ext = await super().acquire(name)
+        self.broken = broken
+        if broken:
+            ext["token"] = self.held[self.node] = self.held.get(self.node, 0) + 1
+        return Result(free, ext)
+
+
+class Sum(Twin):
+    """Broken: two adds may start from the same sum."""
+
+    async def add(self, name, amount, ext=None):
+        await self.there()
+        total = self.held.get(name, 0) + amount
+        if self.broken:
+            await self.a_while()
+        self.held[name] = total
+        await self.back()
+
+    async def value(self, name, ext=None):
+        await self.there()
+        total = self.held.get(name, 0)
+        await self.back()
+        return total
+
+
+class Leases(Twin):
+    """A lock ends after 40 ms. Broken: its holder believes in it for longer."""
+
+    def __init__(self, *args):
+        super().__init__(*args)
+        self.until = {}
+
+    async def acquire(self, name, ext=None):
+        await self.there()
+        free = time.monotonic() >= self.held.get(name, 0)
+        if free:
+            self.held[name] = self.until[name] = time.monotonic() + 0.04
+        await self.back()
+        return free
+
+    def believes(self, name):
+        return time.monotonic() < self.until.get(name, 0) + (0.04 if self.broken else 0)
+
+    async def holds(self, name, ext=None):
+        await self.a_while()
+        believes = self.believes(name)
+        await self.a_while()
+        return believes
+
+    async def release(self, name, ext=None):
+        await self.there()
+        if self.held.get(name) == self.until.pop(name, None):
+            self.held[name] = 0
+        await self.back()
+
+    async def use(self, name, ext=None):
+        await self.there()
+        if not self.believes(name):
+            raise Definite("the lock is lost")
+        number = self.held["uses", name] = self.held.get(("uses", name), 0) + 1
+        await self.back()
+        return number
+
+
+class Shop(Twin):
+    """Broken: it looks how many units are left, and sells one a while later."""
+
+    async def offer(self, offer, units, closes, ext=None):
+        await self.there()
+        self.held.setdefault(offer, {"units": units, "closes": closes, "orders": {}})
+        await self.back()
+
+    async def order(self, offer, order, ext=None):
+        await self.there()
+        shop = self.held[offer]
+        sold = {each["unit"] for each in shop["orders"].values()}
+        unit = next((unit for unit in range(shop["units"]) if unit not in sold), None)
+        for _ in range(10 * self.broken):
+            await self.a_while()
+        if order not in shop["orders"]:
+            if unit is None or time.time() >= shop["closes"]:
+                raise Definite("sold out, or over")
+            shop["orders"][order] = {"unit": unit, "text": None}
+        await self.back()
+        return shop["orders"][order]["unit"]
+
+    async def change(self, offer, order, text, ext=None):
+        await self.there()
+        self.held[offer]["orders"][order]["text"] = text
+        await self.back()
+
+    async def orders(self, offers, ext=None):
+        await self.there()
+        found = {offer: copy.deepcopy(self.held[offer]["orders"]) if offer in self.held else None for offer in offers}
+        await self.back()
+        return found

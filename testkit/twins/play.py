@@ -1,0 +1,133 @@
+"""A workload against a twin: the real interpreter and client workers, in time that jumps, judged as a run is."""
+
+import asyncio
+import os
+import random
+import tempfile
+import time
+from pathlib import Path
+from unittest import mock
+
+import msgspec
+
+from splitbrain.harness import generators as gen
+from splitbrain.harness.capabilities import ErrorTable, client_of, missing
+from splitbrain.harness.checker import CheckContext, Phase
+from splitbrain.harness.conditions import EVENT, Declared
+from splitbrain.harness.errors import Definite, Indefinite
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.read import read_history
+from splitbrain.harness.options import read_options
+from splitbrain.harness.registry import find
+from splitbrain.harness.run import interpreter
+from splitbrain.harness.run.client_worker import ClientWorker
+from splitbrain.harness.run.drive import pace_load
+from splitbrain.harness.store.journal import Journal
+from splitbrain.harness.verdict import Verdict, worst
+from splitbrain.harness.workload import WorkloadContext
+from testkit import virtual_time
+
+NODES = ("n1", "n2", "n3")
+
+
+class Twin:
+    """One connection. What a method does between `there` and `back` happens at once; `held` is what all connections share.
+
+    A request may be refused, or get lost on its way there or back: a right system keeps its promises all the same.
+    """
+
+    errors = ErrorTable()
+    refused = lost = 0.01
+    nodes = NODES
+    step_s = 0.002  # the mean of each delay
+
+    def __init__(self, held, node, rng, broken, down):
+        self.held, self.node, self.rng, self.broken, self.down = held, node, rng, broken, down
+
+    async def open(self): ...
+
+    def close(self): ...
+
+    async def a_while(self):
+        await asyncio.sleep(self.rng.expovariate(1 / self.step_s))
+        if self.node in self.down:
+            raise ConnectionRefusedError(self.node)
+
+    async def there(self):
+        await self.a_while()
+        drawn = self.rng.random()
+        if drawn < self.refused:
+            raise Definite("refused")
+        if drawn < self.refused + self.lost:
+            raise Indefinite("no answer")
+
+    async def back(self):
+        await self.a_while()
+        if self.rng.random() < self.lost:
+            raise Indefinite("no answer")
+
+
+def play(name, twin, *, broken, seed, rate=400, seconds=0.7, threads=6, nodes=NODES, step_s=Twin.step_s, gone=(), **options):
+    """The history and the verdict of a run of so many simulated seconds, with the final reads. gone: nodes that do not live to see them."""
+    cls = find("workloads", name)
+    options = read_options(cls.options, options, name)
+    needs = cls.needs(options)
+    assert not missing(twin, needs)
+    twin = type(twin.__name__, (twin,), {"nodes": nodes, "step_s": step_s})
+    workload = cls(WorkloadContext(nodes, threads, "run1-", options, cls.model, seed))
+    rng, held = random.Random(seed), {}
+    phases, down = [], set()
+
+    async def work():
+        begun = time.monotonic_ns()
+        workers = {
+            i: ClientWorker(workload, lambda node: client_of(twin(held, node, rng, broken, down), needs), nodes[i % len(nodes)])
+            for i in range(threads)
+        }
+        running = interpreter.Interpreter(workers, journal, clock=lambda: time.monotonic_ns() - begun, op_timeout_s=1.0)
+        load = gen.time_limit(seconds, pace_load(workload, rate, seed))
+        await running.run(load, seconds + 60)
+        loaded = time.monotonic_ns() - begun
+        down.update(gone)
+        await asyncio.sleep(1)
+        phases.extend([Phase("healthy", 0, loaded // 2), Phase("fault", loaded // 2, loaded), Phase("final", loaded + 1, 1 << 62)])
+        if (final := workload.final()) is not None:
+            await running.run(gen.clients(final), 60)
+        await running.close()
+
+    with tempfile.TemporaryDirectory(dir="/dev/shm" if os.path.isdir("/dev/shm") else None) as folder:
+        path = Path(folder) / "history.jsonl"
+        journal = Journal(path, {"splitbrain": 1})
+        with mock.patch.object(interpreter, "gc"):  # it collects all garbage at each start, which takes longer than these runs
+            virtual_time.run(work)
+        journal.close()
+        history = read_history(path)
+    return history, judged(workload, history, phases)
+
+
+def beginnings(name, twin, *, seed, broken=False, consistency="", **options):
+    """The verdicts on the first 10 %, 20 %, ... of a history, as if the run still went on."""
+    history, _ = play(name, twin, broken=broken, seed=seed, **options)
+    cls = find("workloads", name)
+    known = {key: value for key, value in options.items() if key in cls.options}
+    workload = cls(WorkloadContext(NODES, 6, "run1-", read_options(cls.options, known, name), consistency or cls.model, seed))
+    for tenth in range(1, 10):
+        so_far = History(history.ops[: len(history.ops) * tenth // 10], dict(history.header))
+        yield judged(workload, so_far, [Phase("healthy", 0, 1 << 62)], of_runs=False)
+
+
+def judged(workload, history, phases, of_runs=True):
+    """The worst verdict of the workload's own checkers and, if `of_runs`, of what every run must have tried."""
+    context = CheckContext(workload.context.consistency, list(workload.context.nodes), phases, workload.requires(), is_run=True)
+    context.events = [
+        {"event": "clients", "threads": workload.context.concurrency},
+        {"event": EVENT, **msgspec.to_builtins(Declared(workload.conditions()))},
+    ]
+    specs = [spec for spec in workload.judges() if not spec.informs]
+    verdicts = {spec.name: find("checkers", spec.name)(**spec.options).check(history, context) for spec in specs}
+    if of_runs:
+        verdicts["coverage"] = find("checkers", "coverage")().check(history, context)
+    valid = worst(verdict.valid for verdict in verdicts.values())
+    reason = "; ".join(verdict.reason for verdict in verdicts.values() if verdict.valid is valid and verdict.reason)
+    anomalies = [one for verdict in verdicts.values() for one in verdict.anomalies]
+    return Verdict(valid, reason, anomalies, facts=verdicts["coverage"].facts if of_runs else {})

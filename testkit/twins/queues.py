@@ -1,0 +1,101 @@
+"""Queues, stacks, priority queues: elements that come out at one moment, or are looked at first and taken later."""
+
+from splitbrain.harness.capabilities import Result
+from testkit.twins.play import Twin
+
+
+class Containers(Twin):
+    """Broken: who takes looks which one is next, and removes it a while later if it is still there."""
+
+    async def put(self, name, value):
+        await self.there()
+        self.held.setdefault(name, []).append(value)
+        await self.back()
+
+    async def take(self, name, which):
+        await self.there()
+        inside = self.held.setdefault(name, [])
+        value = which(inside) if inside else None
+        if self.broken:
+            await self.a_while()
+        if value in inside:
+            inside.remove(value)
+        await self.back()
+        return value
+
+    async def enqueue(self, name, value, ext=None):
+        await self.put(name, value)
+
+    async def dequeue(self, name, ext=None):
+        return await self.take(name, lambda inside: inside[0])
+
+    async def drain(self, name, ext=None):
+        await self.a_while()
+        return self.held.pop(name, [])
+
+    async def push(self, name, value, ext=None):
+        await self.put(name, value)
+
+    async def pop(self, name, ext=None):
+        return await self.take(name, lambda inside: inside[-1])
+
+    async def insert(self, name, value, ext=None):
+        await self.put(name, value)
+
+    async def take_largest(self, name, ext=None):
+        return await self.take(name, max)
+
+
+class Reliable(Containers):
+    """No answer gets lost, so it is known which dequeues took something."""
+
+    lost = 0.0
+
+
+class Losing(Reliable):
+    """Broken: now and then it acknowledges an element that it has not put in."""
+
+    async def put(self, name, value):
+        if self.broken and self.rng.random() < 0.05:
+            return await self.a_while()
+        return await super().put(name, value)
+
+
+class Deliveries(Containers):
+    """Elements that were not acknowledged come back when their connection closes. Broken: a delivery is as good as an acknowledgement."""
+
+    def __init__(self, *args):
+        super().__init__(*args)
+        self.delivered = []
+
+    async def dequeue(self, name, ext=None):
+        await self.there()
+        inside = self.held.setdefault(name, [])
+        if not inside:
+            return None
+        value = inside.pop(0)
+        if not self.broken:
+            self.delivered.append((name, value))
+            self.held["delivered"] = self.held.get("delivered", 0) + 1
+        await self.back()
+        return Result(value, {"delivery": value})
+
+    async def ack(self, name, delivery, ext=None):
+        await self.there()
+        self.settle([one for one in self.delivered if one[1] == delivery])
+        await self.back()
+
+    def close(self):
+        for name, value in self.delivered:
+            self.held[name].insert(0, value)
+        self.settle(list(self.delivered))
+
+    def settle(self, deliveries):
+        for one in deliveries:
+            self.delivered.remove(one)
+            self.held["delivered"] -= 1
+
+    async def drain(self, name, ext=None):
+        while self.held.get("delivered"):
+            await self.a_while()
+        return await super().drain(name)

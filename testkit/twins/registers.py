@@ -1,0 +1,92 @@
+"""Registers and sets on nodes that hear of writes later, in one order or in none."""
+
+import asyncio
+
+from testkit.twins.play import Twin
+
+
+class Followers(Twin):
+    """One log of all writes that each node follows at its own pace: sequential, and not linearizable. Broken: in any order."""
+
+    async def write(self, key, value, ext=None):
+        await self.there()
+        nodes = self.held.setdefault("nodes", {node: {"log": [], "values": {}} for node in self.nodes})
+        heard = {}
+        for name, node in nodes.items():
+            node["log"].append((key, value))
+            heard[name] = asyncio.ensure_future(self.apply(node, len(node["log"]), 0.002 if name == self.node else 0.07))
+        await heard[self.node]  # who wrote it will find it
+        await self.back()
+
+    async def apply(self, node, place, seconds):
+        await asyncio.sleep(self.rng.expovariate(1 / seconds))
+        node["values"].update(node["log"][place - 1 if self.broken else 0 : place])
+
+    async def read(self, key, ext=None):
+        await self.there()
+        value = self.held["nodes"][self.node]["values"].get(key) if self.held else None
+        await self.back()
+        return value
+
+
+class Copies(Twin):
+    """One copy. Broken: a copy on each node, and what is written on one is on the others later."""
+
+    def copies(self):
+        return self.held.setdefault("copies", {node: {} for node in self.nodes})
+
+    async def everywhere(self, change):
+        """Call `change` with each copy."""
+        for node, copy in self.copies().items():
+            if self.broken and node != self.node:
+                asyncio.get_running_loop().call_later(self.rng.expovariate(40), change, copy)
+            else:
+                change(copy)
+
+    async def write(self, key, value, ext=None):
+        await self.there()
+        await self.everywhere(lambda copy: copy.update({key: value}))
+        await self.back()
+
+    async def read(self, key, ext=None):
+        await self.there()
+        value = self.copies()[self.node].get(key)
+        await self.back()
+        return value
+
+    async def cas(self, key, old, new, ext=None):
+        await self.there()
+        right = self.copies()[self.node].get(key) == old
+        if right:
+            await self.everywhere(lambda copy: copy.update({key: new}))
+        await self.back()
+        return right
+
+    async def add(self, name, element, ext=None):
+        await self.there()
+        await self.everywhere(lambda copy: copy.setdefault(name, []).append(element))
+        await self.back()
+
+    async def elements(self, name, ext=None):
+        await self.there()
+        found = list(self.copies()[self.node].get(name, ()))
+        await self.back()
+        return found
+
+    async def dump(self, prefix="", ext=None):
+        await self.there()
+        return dict(self.copies()[self.node])
+
+
+class Elements(Copies):
+    """A set that is asked for single elements."""
+
+    async def remove(self, name, element, ext=None):
+        await self.there()
+        was_there = element in self.copies()[self.node].get(name, ())
+        await self.everywhere(lambda copy: copy.update({name: [other for other in copy.get(name, ()) if other != element]}))
+        await self.back()
+        return was_there
+
+    async def contains(self, name, element, ext=None):
+        return element in await self.elements(name)

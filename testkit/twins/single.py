@@ -1,0 +1,68 @@
+"""Bugs that need no second node: a check apart from its change, an answer before the change, a buffer that requests share."""
+
+import asyncio
+
+from testkit.twins.play import Twin
+
+
+class Racy(Twin):
+    """Broken: a change is computed from what was there a while ago."""
+
+    async def change(self, key, compute):
+        await self.there()
+        old = self.held.get(key)
+        if self.broken:
+            await self.a_while()
+        if (new := compute(old)) is not None:
+            self.held[key] = new
+        await self.back()
+        return new
+
+    async def read(self, key, ext=None):
+        return await self.get(key)
+
+    async def get(self, key):
+        await self.there()
+        value = self.held.get(key)
+        await self.back()
+        return value
+
+    async def write(self, key, value, ext=None):
+        await self.change(key, lambda old: value)
+
+    async def cas(self, key, old, new, ext=None):
+        return await self.change(key, lambda found: new if found == old else None) is not None
+
+    async def add(self, name, element, ext=None):
+        await self.change(name, lambda old: [*(old or ()), element])
+
+    async def elements(self, name, ext=None):
+        return await self.get(name) or []
+
+    async def next_id(self, ext=None):
+        return await self.change("id", lambda old: (old or 0) + 1)
+
+
+class Buffered(Racy):
+    """Broken: a change is acknowledged at once, and applied later."""
+
+    async def change(self, key, compute):
+        def apply():
+            self.held[key] = compute(self.held.get(key))
+
+        await self.there()
+        if self.broken:
+            asyncio.get_running_loop().call_later(self.rng.expovariate(40), apply)
+        else:
+            apply()
+        await self.back()
+
+
+class Echoes(Twin):
+    """Broken: now and then it answers with the text of the request before."""
+
+    async def echo(self, text, ext=None):
+        await self.there()
+        before, self.held[self.node] = self.held.get(self.node, text), text
+        await self.back()
+        return before if self.broken and self.rng.random() < 0.05 else text

@@ -1,0 +1,84 @@
+"""Transactions over registers: optimistic ones that look again before they commit, or do not."""
+
+import asyncio
+
+from splitbrain.harness.errors import Definite
+from testkit.twins.play import Twin
+
+
+class Open:
+    """A transaction that is under way: what it read, and what it will write."""
+
+    def __init__(self, twin):
+        self.twin, self.read, self.written = twin, {}, {}
+        self.seen = dict(twin.held)
+
+    async def get(self, key):
+        await self.twin.a_while()
+        self.read[key] = self.seen.get(key)
+        return self.written.get(key, self.seen.get(key))
+
+    async def put(self, key, value):
+        await self.twin.a_while()
+        self.written[key] = value
+
+    async def append(self, key, value):
+        await self.put(key, [*(await self.get(key) or ()), value])
+
+
+class Optimistic(Twin):
+    """Reads, works, and commits if nothing that it read or wrote has changed. Broken: it does not look."""
+
+    def looks_at(self, txn):
+        return () if self.broken else txn.read.keys() | txn.written.keys()
+
+    async def transaction(self, body, ext=None):
+        await self.there()
+        txn = Open(self)
+        result = await body(txn)
+        if txn.written and any(txn.seen.get(key) != self.held.get(key) for key in self.looks_at(txn)):
+            raise Definite("a key has changed")
+        self.held.update(txn.written)
+        await self.back()
+        return result
+
+    async def rw_txn(self, micro_ops, ext=None):
+        async def body(txn):
+            done = []
+            for kind, key, value in micro_ops:
+                txn.read[key] = txn.seen.get(key)
+                held = txn.written.get(key, txn.read[key])
+                if kind != "r":
+                    txn.written[key] = value if kind == "w" else [*(held or ()), value]
+                done.append([kind, key, held if kind == "r" else value])
+            await self.a_while()
+            return done
+
+        return await self.transaction(body)
+
+    async def txn(self, micro_ops, ext=None):
+        return await self.rw_txn(micro_ops)
+
+
+class Snapshots(Optimistic):
+    """Broken: it looks only at what it writes, as snapshot isolation does."""
+
+    def looks_at(self, txn):
+        return txn.written if self.broken else super().looks_at(txn)
+
+
+class Replicas(Twin):
+    """Broken: each node takes writes at once, and the others hear of them later."""
+
+    async def rw_txn(self, micro_ops, ext=None):
+        await self.there()
+        copies = self.held.setdefault("copies", {node: {} for node in self.nodes})
+        written = {key: value for kind, key, value in micro_ops if kind == "w"}
+        for node, copy in copies.items():
+            if self.broken and node != self.node:
+                asyncio.get_running_loop().call_later(self.rng.expovariate(40), copy.update, written)
+            else:
+                copy.update(written)
+        done = [[kind, key, copies[self.node].get(key)] for kind, key, _ in micro_ops]
+        await self.back()
+        return done

@@ -1,0 +1,63 @@
+"""Keys whose changes are watched on nodes that hear of them a little later, in order."""
+
+import asyncio
+
+from splitbrain.harness.capabilities import Result
+from splitbrain.harness.errors import Compacted
+from testkit.twins.play import Twin
+
+
+class Watched(Twin):
+    """Broken: who begins to watch misses what comes while it looks through the past."""
+
+    def change(self, key, kind, value):
+        events = self.held.setdefault("events", [])
+        keys = self.held.setdefault("keys", {})
+        if kind == "delete" and key not in keys:
+            return Result(None, {"revision": None})
+        event = {"revision": len(events) + 1, "key": key, "kind": kind, "value": value, "prev": keys.get(key), "create": key not in keys}
+        events.append({**event, "create": kind == "put" and event["create"]})
+        keys[key] = value
+        if kind == "delete":
+            del keys[key]
+        return Result(None, {"revision": event["revision"]})
+
+    async def put(self, key, value, ext=None):
+        await self.there()
+        done = self.change(key, "put", value)
+        await self.back()
+        return done
+
+    async def delete(self, key, ext=None):
+        await self.there()
+        done = self.change(key, "delete", None)
+        await self.back()
+        return done
+
+    async def watch(self, prefix, from_revision, ext=None):
+        await self.there()
+        events, at = self.held["events"], from_revision
+        yield events[at : (at := len(events))]
+        if self.broken:
+            await asyncio.sleep(0.01)
+            at = len(events)
+        while True:
+            await self.a_while()
+            if at < len(events):
+                yield events[at]
+                at += 1
+
+
+class Compacting(Watched):
+    """Only the last few changes can be watched. Broken: the oldest of them is left out."""
+
+    async def watch(self, prefix, from_revision, ext=None):
+        await self.there()
+        events = self.held["events"]
+        oldest = max(0, len(events) // 10 * 10 - 10)
+        if from_revision < oldest:
+            raise Compacted(oldest)
+        at = from_revision + (self.broken and from_revision == oldest)
+        while True:
+            yield events[at : (at := len(events))] or None
+            await self.a_while()

@@ -1,0 +1,36 @@
+"""Finds and checks the recorded histories that tests/corpora/manifest.tsv lists."""
+
+from pathlib import Path
+
+import pytest
+
+from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.history.read import read_history
+from splitbrain.harness.judge.case import known_models
+from splitbrain.harness.judge.infer import infer_model
+from splitbrain.harness.registry import find
+
+CORPORA = Path(__file__).resolve().parents[3] / "shared" / "corpora"
+MANIFEST = Path(__file__).resolve().parents[1] / "corpora" / "manifest.tsv"
+pytestmark = pytest.mark.skipif(not CORPORA.is_dir(), reason="the recorded histories of others are not beside this checkout")
+
+
+def rows(*words):
+    """(path, expected verdict) of the rows whose format has one of the words."""
+    if not CORPORA.is_dir():
+        return []
+    table = [line.split("\t") for line in MANIFEST.read_text().splitlines()[1:]]
+    wanted = [row for row in table if any(word in row[1] for word in words)]
+    return [(row[0], not row[3].lower().startswith(("not", "invalid"))) for row in wanted]
+
+
+def judge(path, model=""):
+    """The verdict by the model that the ops show (or the one given), and the history; all checkers of the model but the counts."""
+    history = read_history(CORPORA / path)
+    found = known_models()[model or infer_model(history)]
+    return judged(history, found), history
+
+
+def judged(history, model):
+    (spec,) = model.checkers
+    return find("checkers", spec.name)(**spec.options).check(history, CheckContext(expected=model.consistency))

@@ -1,0 +1,18 @@
+"""Builds the event logs that the tests of the end-of-run checks use."""
+
+from splitbrain.harness.op import Op
+
+NODES = ["n1", "n2", "n3"]
+S = 1_000_000_000
+
+
+class Log:
+    """A history as it is written; times are the positions, in seconds."""
+
+    def __init__(self):
+        self.ops, self.process = [], 0
+
+    def call(self, f, value, node, answer=None, outcome="ok"):
+        self.process += 1
+        for type_, its in (("invoke", value), (outcome, value if answer is None else answer)):
+            self.ops.append(Op(len(self.ops), len(self.ops) * S, self.process, type_, f, its, node=node))

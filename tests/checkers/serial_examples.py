@@ -1,0 +1,19 @@
+"""Builds small histories for the tests of the serializability checker."""
+
+from splitbrain.harness.history.history import History
+from splitbrain.harness.op import Op
+
+
+def history(*events, header=None):
+    """Events (process, type, micro-ops); two tokens "r x 1" and "w x 1" are micro-ops."""
+    ops = []
+    for process, type_, text in events:
+        mops = [[f, k, None if v == "-" else int(v)] for f, k, v in (mop.split() for mop in text.split(", "))]
+        ops.append(Op(len(ops), len(ops), process, type_, "txn", mops))
+    return History(ops, header)
+
+
+def together(*texts, outcomes=None):
+    """Transactions that all overlap, one a process."""
+    kinds = outcomes or ["ok"] * len(texts)
+    return history(*((i, "invoke", text) for i, text in enumerate(texts)), *((i, kinds[i], text) for i, text in enumerate(texts)))

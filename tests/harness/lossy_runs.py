@@ -1,0 +1,47 @@
+"""Builds and checks stored runs that lose data."""
+
+from splitbrain.checkers.set_full import SetFull
+from splitbrain.harness.checker import CheckContext, Phase
+from splitbrain.harness.history.history import History
+from splitbrain.harness.judge.happened import name_causes
+from splitbrain.harness.op import Op
+from splitbrain.harness.store.results import compose
+
+S = 1_000_000_000
+NODES = ["n1", "n2", "n3"]
+
+
+def run(*faults):
+    """A set of 200 elements that n1 acknowledged before 20 s, of which it has 50 at the end; faults: (kind, nodes, from_s, to_s).
+
+    A fifth value is when its heal was done, if that took a while.
+    """
+    lines = [(element / 10, element, "add", element, element) for element in range(200)]
+    lines += [(21, 900, "read", None, list(range(200))), (25, 901, "read", None, list(range(50)))]
+    lines += [(40, 910 + number, "read", None, list(range(50))) for number in range(3)]
+    ops = []
+    for time, process, f, asked, given in lines:
+        ops += [(time, process, "invoke", f, asked, "n1"), (time + 0.01, process, "ok", f, given, "n1")]
+    for number, (kind, value, begin, end, *healed) in enumerate(faults):
+        ops += [(begin, f"nemesis:{number}", "invoke", kind, {}, None), (begin, f"nemesis:{number}", "ok", kind, value, None)]
+        ops += [
+            (end, f"nemesis:{number}", "invoke", "heal", number, None),
+            (*(healed or [end]), f"nemesis:{number}", "ok", "heal", number, None),
+        ]
+    ops.sort(key=lambda op: op[0])
+    begun = {op[1]: index for index, op in enumerate(ops) if op[2] == "invoke" and op[3] != "heal"}
+    told = [
+        Op(i, round(t * S), who, type_, f, {"of": begun[who]} if f == "heal" else value, node=at)
+        for i, (t, who, type_, f, value, at) in enumerate(ops)
+    ]
+    for op in told:
+        op.node = NODES[op.process - 910] if op.process in (910, 911, 912) else op.node
+    return History(told)
+
+
+def judged(history, *events):
+    context = CheckContext("linearizable", nodes=NODES, phases=[Phase("final", 39 * S, 50 * S)], is_run=True)
+    results = compose("store/x", {"set-full": SetFull().check(history, context)}, "linearizable", [])
+    results.coverage = {"faults": {}}
+    name_causes(history, [{"time": 0, "event": "nodes", "nodes": NODES}, *events], NODES, results)
+    return results

@@ -1,0 +1,28 @@
+"""Builds and runs Maelstrom nodes for tests."""
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.harness.runs import folder_of, splitbrain
+
+TOP = Path(__file__).resolve().parents[2]
+EXAMPLES = TOP / "examples" / "maelstrom"
+NODES = Path(__file__).with_name("nodes")
+
+
+def run(store, workload, node, *more):
+    """The exit code, the results, and the run's folder."""
+    done = splitbrain("maelstrom", "test", "-w", workload, "--bin", node, "--store", store, "--seed", 7, "--settle", 3, "--json", *more)
+    return done.returncode, json.loads(done.stdout) if done.stdout else done.stderr, folder_of(store) if done.stdout else None
+
+
+def built(name, folder):
+    """A Go program."""
+    if shutil.which("go") is None:
+        pytest.skip("no Go here")
+    subprocess.run(["go", "build", "-o", folder / name.stem, name], check=True)
+    return folder / name.stem

@@ -1,0 +1,42 @@
+"""Creates program targets and finds their processes."""
+
+import sys
+from pathlib import Path
+
+from splitbrain.harness.clusters.reach import at_addresses
+from splitbrain.harness.target import Access
+from splitbrain.targets.program.client import client_for
+
+ECHO = """#!{python}
+import json, os, sys
+for line in sys.stdin:
+    request = json.loads(line)
+    answer = {{"id": request["id"], "ok": None}}
+    if request["do"] == "describe": answer["ok"] = ["Set", "Counter"]
+    {more}
+    print(json.dumps(answer), flush=True)
+"""
+
+
+def program(folder, more="pass", text=None):
+    path = folder / "client"
+    path.write_text(text if text is not None else ECHO.format(python=sys.executable, more=more))
+    path.chmod(0o755)
+    return str(path)
+
+
+async def opened(path, cls=None):
+    site = at_addresses(["127.0.0.1:7"], {"port": 7})
+    client = (cls or client_for(path))(Access(site.nodes[0], site, site.options, 1.0))
+    await client.open()
+    return client
+
+
+def processes(path):
+    """The processes that run a program of this path."""
+    for each in Path("/proc").glob("[0-9]*/cmdline"):
+        try:
+            if path.encode() in each.read_bytes():
+                yield each
+        except OSError:
+            continue

@@ -1,0 +1,23 @@
+"""Helpers for tests of the replication patterns of quorum_store."""
+
+import asyncio
+
+import pytest
+
+LWW = {"mode": "lww", "r": 1, "w": 1}
+
+
+def on(**options):
+    return pytest.mark.parametrize("lab", [{**LWW, **options}], indirect=True)
+
+
+async def held(lab, node, key, want, within_s=10.0):
+    """Wait until this node alone holds `want` under the key; what it holds at the end."""
+    client = await lab.client(node, timeout_s=5)
+    loop = asyncio.get_running_loop()
+    end = loop.time() + within_s
+    while True:
+        found = (await client.dump()).get(key)
+        if found == want or loop.time() > end:
+            return found
+        await asyncio.sleep(0.05)
