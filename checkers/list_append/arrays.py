@@ -1,7 +1,7 @@
-"""Converts a large history's transactions to arrays, from its file's columns or from its ops.
+"""Convert the transactions of a large history to arrays, from the file's columns or from its ops.
 
-Why it exists  the fast path (fast.py) needs arrays, and creating them must cost less than they save.
-Relies on      nothing being repaired here: an irregular history gets no arrays and goes to the exact rules, which report the problem.
+The fast path (fast.py) needs arrays, and building them must cost less than they save. Nothing is repaired here: a malformed history gets no
+arrays and goes to the plain Python rules, which report the problem.
 """
 
 from __future__ import annotations
@@ -22,21 +22,23 @@ if TYPE_CHECKING:
     Ints = NDArray[np.int64]
     Shorts = NDArray[np.int32]
 
-UNSEEN = -1  # instead of a read's length
+UNSEEN = -1  # the length of a read whose result is unknown
 _OUTCOMES = (INVOKE, OK, FAIL, INFO)
 
 
 class Lists(NamedTuple):
-    """A history's transactions as arrays.
+    """The transactions of a history as arrays.
 
-    call, ret, done  per transaction, positions; ret is NEVER unless it certainly ended, done is -1 without a completion
-    outcome          per transaction: 1 ok, 2 fail, 3 info; process
-    first, size      per transaction: its micro-ops
-    f, key           per micro-op: 0 a read, 1 an append; keys are numbers below `keys`
-    value            for an append: its element
-    start, length    for a read: its elements in `elements`; length -1: unknown. Reads may share elements
+    call, ret, done  per transaction: positions in the history; ret is NEVER if the outcome is unknown, done is -1 without a completion
+    outcome          per transaction: 1 ok, 2 fail, 3 info
+    process          per transaction
+    first, size      per transaction: the index of its first micro-op, and how many it has
+    f, key           per micro-op: 0 for a read, 1 for an append; the key as a number below `keys`
+    value            per append: its element
+    start, length    per read: its slice of `elements`, which reads may share; length is -1 if the result is unknown
     rank             per key: its position in order of first use, -1 if unused
-    lines            number of ops
+    lines            the number of ops
+    names            decodes key and element numbers
     """
 
     call: Ints
@@ -63,31 +65,34 @@ class Lists(NamedTuple):
 
 
 class Names(NamedTuple):
-    """The meaning of numbers: from a file's columns, or from lists by number (elements None: they are plain integers)."""
+    """Decodes key and element numbers, using the file's columns or else these tables. `elements` is None for plain integers."""
 
     columns: TxnColumns | None
     keys: Sequence[Hashable] = ()
     elements: Sequence[Hashable] | None = None
 
     def key(self, number: int) -> Hashable:
-        """A key."""
+        """Return the key with this number."""
         return self.keys[number] if self.columns is None else self.columns.key_name(number)
 
     def element(self, value: int) -> Hashable:
-        """An element."""
+        """Return the element with this number."""
         if self.columns is not None:
             return self.columns.element(value)
         return int(value) if self.elements is None else self.elements[value]
 
     def several(self, values: list[int]) -> tuple[Hashable, ...]:
-        """Elements."""
+        """Return the elements with these numbers."""
         if self.elements is None if self.columns is None else max(values, default=0) < STRING:
             return tuple(values)
         return tuple(map(self.element, values))
 
 
 def lists_of(history: History) -> Lists | None:
-    """The arrays, or None if an op is irregular. Cost: from columns a few ns per micro-op; from ops 1 us, and 0.1 us per element."""
+    """Return the history as arrays, or None if an op is malformed.
+
+    This costs a few ns per micro-op from columns; from ops, 1 us per micro-op and 0.1 us per element.
+    """
     import numpy as np
 
     from splitbrain.checkers.list_append.kernels import settle
@@ -112,8 +117,11 @@ def lists_of(history: History) -> Lists | None:
 
 
 def _pair(history: History) -> tuple[list[int], list[int], list[int], list[str], list[int], list[bool], list[Any]]:
-    """Per transaction: call, return, completion, outcome, process, whether its reads were seen, value that counts. Raises KeyError,
-    ValueError: if ops do not pair, or a completion omits writes."""
+    """Pair invocations with completions, and return one list per transaction field.
+
+    The fields are call, ret, done, outcome, process, whether the read results are known, and the micro-ops. Raise KeyError or ValueError if
+    the ops do not pair up, or if a completion omits writes.
+    """
     call: list[int] = []
     ret: list[int] = []
     ends: list[int] = []
@@ -154,7 +162,10 @@ def _pair(history: History) -> tuple[list[int], list[int], list[int], list[str],
 def _unfold(
     call: list[int], ret: list[int], ends: list[int], outcome: list[str], processes: list[int], seen: list[bool], values: list[Any]
 ) -> tuple[tuple[Any, ...], tuple[Any, ...], Names]:
-    """Arrays per transaction and micro-op; a null read has length -1 still. Raises TypeError, ValueError, OverflowError."""
+    """Flatten the transactions into the fields of `ListArrays`. A read of null still has length -1.
+
+    Raise TypeError, ValueError or OverflowError for a malformed micro-op.
+    """
     import numpy as np
 
     size: list[int] = []
@@ -193,7 +204,7 @@ def _unfold(
 
 
 def _numbered(value: list[Any], flat: list[Any]) -> tuple[Ints, list[Hashable] | None]:
-    """All elements as unique numbers, and their meaning (None: the integers themselves)."""
+    """Encode all elements as numbers. Return the numbers and a decoding table, which is None if the elements are integers already."""
     import numpy as np
 
     if set(map(type, value)) | set(map(type, flat)) <= {int}:

@@ -1,11 +1,9 @@
-"""The list-append checker: finds phenomena and cycles, the models that they rule out, and those that still hold.
+"""The entry point of the list-append checker; the package docstring describes what it decides.
 
-Decides    see the package's docstring.
-Right      small histories use the rules of phenomena.py and cycles.py; large ones use arrays (fast.py), and those rules on the relevant
-           parts.
-Unknown    an element appended twice to a key; no successful read.
-Rules out  see checkers/data/models.tsv for each type.
-Source     Kingsbury & Alvaro, Elle, PVLDB 2020; Adya, Weak Consistency, 1999.
+Small histories are checked by the plain Python rules in phenomena.py and cycles.py. Large ones are checked as arrays (fast.py), and the
+plain rules are applied only to the relevant parts.
+
+Source: Kingsbury & Alvaro, Elle, PVLDB 2020; Adya, Weak Consistency, 1999.
 """
 
 from __future__ import annotations
@@ -37,13 +35,13 @@ if TYPE_CHECKING:
     from splitbrain.checkers.list_append.arrays import Lists
     from splitbrain.harness.history.columns import Columns
 
-# Anomalies that need only reads and appends, without any order between transactions.
+# The models that can be decided without real-time or process order.
 UNTIMED = frozenset(model for model in DECIDED if not model.startswith("strict-") and not model.startswith("strong-"))
-LARGE = 15_000  # ops; for fewer the exact rules are faster than loading numba
+LARGE = 15_000  # below this, the plain rules are faster than loading numba
 
 
 class ListAppend:
-    """Option: consistency, the model promised; without it the context's, else strict-serializable."""
+    """Checks list-append transactions. `consistency` is the promised model; the default is the context's, or strict-serializable."""
 
     name: ClassVar[str] = "list-append"
 
@@ -63,7 +61,7 @@ class ListAppend:
 
     @staticmethod
     def compile_kernels(columns: Columns | None) -> None:
-        """Compile the kernels for large histories by checking a small one with a lost update. columns: unused."""
+        """Compile the kernels for large histories by checking a small one with a lost update. `columns` is unused."""
         values: list[Any] = [[["r", 1, []], ["append", 1, 1], ["append", 2, 1]], [["r", 1, []], ["append", 1, 2], ["r", 2, [1]]]]
         ops = [Op(0, 0, i % 2, type_, "txn", values[i % 2]) for i, type_ in enumerate((INVOKE, INVOKE, OK, OK))]
         lists = _lists(History(ops))
@@ -71,8 +69,11 @@ class ListAppend:
         _judge_lists(lists, STRICT)
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"txns", "ok", "fail", "info", "keys"}. Anomalies: first those that the promised model prohibits, at most 8 of a type;
-        counts: components for cycles, transactions for other types."""
+        """Return the verdict, with the facts "txns", "ok", "fail", "info" and "keys".
+
+        Anomalies that the promised model prohibits come first, at most 8 of each type. Counts are of components for cycle types, and of
+        transactions for the other types.
+        """
         verdict = self._judge(history, context)
         verdict.at_end = appends_at_end(history, context)
         return verdict
@@ -88,18 +89,18 @@ class ListAppend:
 
 
 def _is_large(history: History) -> bool:
-    """Whether arrays pay, or are there already."""
+    """Return whether the history is large enough for the fast path, or is already in arrays."""
     return len(history) > LARGE or history.txns is not None
 
 
 def _by_arrays(history: History, expected: str) -> Verdict | None:
-    """The verdict of the fast path, or None if the history does not fit."""
+    """Return the verdict of the fast path, or None if it cannot handle the history."""
     lists = history.shared[ListAppend.name] if ListAppend.name in history.shared else _lists(history)
     return None if lists is None else _judge_lists(lists, expected)
 
 
 def _lists(history: History) -> Lists | None:
-    """The history as arrays; None if it is irregular, or there is no writable folder for compiled code."""
+    """Return the history as arrays, or None if it is malformed or there is no writable folder for compiled code."""
     if not _compilable():
         return None
     from splitbrain.checkers.list_append.arrays import lists_of
@@ -128,8 +129,11 @@ def judge(
     undecided: str = "",
     crowd: Callable[[], Verdict | None] = lambda: None,
 ) -> Verdict:
-    """The verdict on transactions by all rules, for the given models; undecided: why other models are not decided; crowd: which pairs come
-    first if there are too many readers and later appends (dependencies.py)."""
+    """Check the transactions with the plain Python rules and return the verdict.
+
+    `decided` are the models that can be decided, and `undecided` is the reason why others cannot. `crowd` is tried first if there are too
+    many pairs of readers and unread appends (dependencies.py); a verdict that it returns is used instead.
+    """
     versions = Versions(txns)
     outcomes = Counter(txn.outcome for txn in txns)
     facts: dict[str, Any] = {
@@ -154,8 +158,10 @@ def judge(
         return Verdict("unknown", reason="no transaction with a read succeeded, so nothing was observed", facts=facts)
     anomalies = [tell_finding(finding) for finding in first_of_each(findings, SHOWN)]
     anomalies += [tell_cycle(cycle, versions, edges) for cycle in shown(found)]
+    # Some rw edges were skipped, so only the models that ignore rw edges are decided.
     if near:
         return compose(counts, anomalies, expected, facts, decided & BY_READS, CROWDED)
+    # A snapshot model that allows these cycles may still depend on the order of unread appends.
     if found and not (violated := ruled_out(counts)) >= FAMILY:
         open_, refuted = settle(txns, _groups(versions, edges), group(edges), ties(versions), violated)
         if open_ is not None:
@@ -167,18 +173,19 @@ def judge(
 
 
 def _groups(versions: Versions, edges: Edges) -> list[list[int]]:
-    """Components with a cycle, of dependencies and real time."""
+    """Return the cyclic components of dependencies and real time."""
     nodes = [txn.number for txn in versions.txns if versions.committed[txn.number]]
     return cyclic_components(with_real_time(versions.txns, nodes, edges), len(versions.txns))
 
 
 def find_cycles(versions: Versions, edges: Edges) -> list[Cycle]:
-    """All cycles to report, by component."""
+    """Return the cycles to report, component by component."""
     txns = versions.txns
     groups = _groups(versions, edges)
     if not groups:
         return []
     nodes = [txn.number for txn in txns if versions.committed[txn.number]]
+    # The components of the graph without rw edges prune the search for G-single-item.
     calm = with_real_time(txns, nodes, (pair for pair, why in edges.items() if why.kind != RW))
     rank = strong_components(calm)
     following = group(edges)

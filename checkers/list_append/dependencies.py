@@ -1,17 +1,25 @@
-"""Finds dependencies between committed transactions: ww, wr, rw, each with the append that proves it.
+"""Infer the ww, wr and rw dependencies between committed transactions, each with the append that shows it.
 
-Why it exists  consistency models of transactions are defined by cycles of these edges (Adya 1999).
-Relies on      the version order of versions.py. Elements of failed writers, and elements that nobody appended, are not committed versions
-               and are skipped.
+Transactional consistency models are defined by cycles of these edges (Adya 1999). They follow from the version order (versions.py):
 
-wr: the writer of the last element of a read -> the reader. ww: the writer of a version -> the writer of the next. rw: the reader of a
-version -> the writer of the next. All committed appends that were never read come after the last version that was read: the next version is
-one of them, followed by the others, so an edge to each of them represents one rw (or ww) edge and further ww edges.
-Between two transactions only the first of ww, wr, rw counts: an anomaly that allows rw allows the others.
+    wr  the writer of the last element of a read -> the reader
+    ww  the writer of a version -> the writer of the next version
+    rw  the reader of a version -> the writer of the next version
 
-If very many transactions read the last version and very many appends came after it (because a replica never shows new data), there are too
-many pairs: for each reader only edges to the earliest appends and to those around its own time are kept. Anomalies found with them are
-real; but without anomalies, models that rw edges may violate are not proved.
+Elements whose writer failed, and elements that nobody appended, are not committed versions and are skipped.
+
+Invariant: every edge holds whatever the order of the unread appends was. Committed appends that were never read all come after the last
+version that was read. One of them is the next version and the others follow it, so an edge to any of them stands for one rw (or ww) edge
+and further ww edges.
+
+Example: A, B and C append 1, 2 and 3 to x. The longest read is [1 2], and R reads [1]. This gives A -ww-> B, A -wr-> R and R -rw-> B.
+Nobody read 3, which gives B -ww-> C, and an rw edge to C from each reader of [1 2].
+
+Between two transactions only the first of ww, wr, rw is kept: an anomaly type that allows rw at a step also allows the others.
+
+If very many transactions read the last version and very many appends follow it (as when a replica never shows new data), there are too many
+pairs. Each reader then gets edges only to the earliest unread appends and to those near its own position. Anomalies found this way are
+real, but their absence does not establish models that rw edges can violate.
 """
 
 from __future__ import annotations
@@ -25,13 +33,13 @@ from splitbrain.checkers.list_append.versions import Key, Reading, Versions
 from splitbrain.checkers.transactions.edges import RW, WR, WW
 from splitbrain.checkers.transactions.txns import Txn
 
-MOST_PAIRS = 3_000_000  # pairs of readers and appends; a million of them take 10 s and 500 MB
-NEAR = 16
+MOST_PAIRS = 3_000_000  # pairs of readers and unread appends; a million of them take 10 s and 500 MB
+NEAR = 16  # with too many pairs, keep this many unread appends at the start and on each side of a reader
 CROWDED = "a key's last version has too many readers and later appends to check all pairs"
 
 
 class Why(NamedTuple):
-    """The proof of an edge: `before` and `element` of `key` (before: None for the empty list); unread: no read has the element."""
+    """The evidence for an edge: in `key`, `element` follows `before` (None for the empty list). `unread`: no read contains `element`."""
 
     kind: int
     key: Hashable
@@ -45,7 +53,7 @@ T = TypeVar("T")
 
 
 def crowded(versions: Versions) -> bool:
-    """Whether there are too many pairs of readers and later appends."""
+    """Return whether there are too many pairs of readers and unread appends to build an edge for each."""
     pairs = 0
     for key in versions.keys.values():
         last = sum(len(reading.elements) >= len(key.order) for reading in key.readings)
@@ -54,7 +62,7 @@ def crowded(versions: Versions) -> bool:
 
 
 def dependencies(versions: Versions, *, near: bool = False) -> Edges:
-    """(from, to), transaction numbers -> proof; without edges from a transaction to itself. near: not all pairs, see above."""
+    """Return the evidence for each edge (from, to), without self-loops. With `near`, keep only nearby unread appends."""
     edges: Edges = {}
     for key in versions.keys.values():
         for first, second, why in edges_of_key(versions, key, near=near):
@@ -66,7 +74,7 @@ def dependencies(versions: Versions, *, near: bool = False) -> Edges:
 
 
 def edges_of_key(versions: Versions, key: Key, *, near: bool = False) -> Iterator[tuple[Txn, Txn, Why]]:
-    """(from, to, proof) in order of priority; may include edges from a transaction to itself."""
+    """Yield one key's edges as (from, to, evidence), in order of priority. Self-loops may be included."""
     name = key.name
     placed = [(element, key.appends[element].txn) for element in key.order if element in key.appends]
     placed = [(element, writer) for element, writer in placed if versions.committed[writer.number]]
@@ -85,17 +93,18 @@ def edges_of_key(versions: Versions, key: Key, *, near: bool = False) -> Iterato
             append = key.appends.get(before)
             if append is not None and versions.committed[append.txn.number]:
                 yield append.txn, reading.txn, Why(WR, name, None, before)
+        # Unread appends are in order of invocation; find the reader's position among them.
         at = bisect_left(calls, reading.txn.number)
         yield from _overwritten(key, reading, before, follower, unread if not near else nearest(unread, at))
 
 
 def nearest(unread: Sequence[T], at: int) -> Sequence[T]:
-    """The first ones and those around a position."""
+    """Return the first NEARBY_APPENDS items, and as many on each side of position `at`."""
     return [*unread[:NEAR], *unread[max(NEAR, at - NEAR) : at + NEAR]]
 
 
 def _followers(key: Key, committed: set[Hashable]) -> dict[Hashable, Hashable]:
-    """Element -> the next committed element in the version order, if any. None stands for the empty list."""
+    """Map each element to the next committed element in the version order, or to None. The key None stands for the empty list."""
     follower: dict[Hashable, Hashable] = {}
     following: Hashable = None
     for element in reversed(key.order):
@@ -109,6 +118,8 @@ def _followers(key: Key, committed: set[Hashable]) -> dict[Hashable, Hashable]:
 def _overwritten(
     key: Key, reading: Reading, before: Hashable, follower: dict[Hashable, Hashable], unread: Sequence[tuple[Txn, Hashable]]
 ) -> Iterator[tuple[Txn, Txn, Why]]:
+    """Yield the rw edges from a read that ends with `before`: to the next version's writer, or else to all unread appends."""
+    # The read contradicts the version order, so its successor is unknown.
     if before not in follower:
         return
     following = follower[before]

@@ -1,9 +1,15 @@
-"""The compiled part of fast.py for dependencies: the edges of good keys, as a graph and individually.
+"""Kernels that infer dependencies for fast.py, by the rules of dependencies.py, for keys whose reads agree ("good" keys).
 
-Why it exists  a history has three edges per micro-op; only those inside a component with a cycle are needed individually.
-Relies on      the rules of dependencies.py, for keys whose reads agree. All that came last (unread appends) are followers of each last
-               reader: a ladder of two helpers an unread append, one that leads to all up to it and one that leads to all from it on, keeps
-               that linear, and leads no transaction to itself: its own unread appends of a key stand together.
+A history has three edges per micro-op. `fill_graph` writes them without evidence, for the cycle test. `collect_cycle_edges` writes them
+with evidence, but only inside cyclic components. `Lists` in arrays.py and `Orders` in fast.py describe the arrays; `row` is (first, size,
+f, key, place). t is a transaction, m a micro-op and k a key.
+
+Every reader of a key's last version precedes all its unread appends, which would take quadratically many edges. Two ladders of helper
+vertices keep this linear. Invariant: helper up + j reaches the writers of the key's unread appends from j on, and helper down + j reaches
+those up to j. A transaction's own unread appends to a key are contiguous, so it can skip them and never reaches itself.
+
+Example: the unread appends 0, 1, 2 are by A, B, C. A reader R gets one edge, to up + 0. If B is a reader too, it gets edges to down + 0
+(reaching A) and up + 2 (reaching C).
 """
 
 from __future__ import annotations
@@ -18,7 +24,7 @@ WW, WR, RW = 0, 1, 2
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _add(source, target, kind, edges, s, t, k, call, ret):  # type: ignore[no-untyped-def]
-    """Store an edge that real time does not imply; returns the number of edges."""
+    """Store the edge s -> t of kind k unless it is a self-loop or real time implies it. Return the new number of edges."""
     if s == t or ret[s] < call[t]:
         return edges
     source[edges], target[edges], kind[edges] = s, t, k
@@ -27,7 +33,7 @@ def _add(source, target, kind, edges, s, t, k, call, ret):  # type: ignore[no-un
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _own(t, k, first, size, f, key, place):  # type: ignore[no-untyped-def]
-    """(first, last) of the transaction's own unread appends to the key, as positions among the unread ones; (-1, -1) if it has none."""
+    """Return the first and last index in `listed` of t's own unread appends to key k, or (-1, -1) if it has none."""
     low = high = -1
     for m in range(first[t], first[t] + size[t]):
         if f[m] == APPEND and key[m] == k and place[m] <= -2:
@@ -39,7 +45,7 @@ def _own(t, k, first, size, f, key, place):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _climb(t, k, what, row, edges, source, target, kind, up, down, begin):  # type: ignore[no-untyped-def]
-    """Add edges to all unread appends of the key except its own; returns the number of edges."""
+    """Link t through the ladders to all unread appends of key k except its own. Return the new number of edges."""
     first, size, f, key, place = row
     if begin[k] == begin[k + 1]:
         return edges
@@ -58,18 +64,22 @@ def _climb(t, k, what, row, edges, source, target, kind, up, down, begin):  # ty
 
 @njit(cache=True, nogil=True)
 def graph(call, ret, row, length, owner, committed, bad, offset, placed, begin, listed, source, target, kind):  # type: ignore[no-untyped-def]
-    """The graph of good keys: transactions, then the ladders' helpers. Edges that real time implies are left out. Returns the number of
-    edges."""
+    """Write the edges of good keys to `source`, `target` and `kind`, and return their number.
+
+    The vertices are the transactions, then the two ladders. Edges that real time implies are left out.
+    """
     first, size, f, key, _ = row
     count, edges = len(call), 0
     up, down = count, count + len(listed)
     for k in range(len(bad)):
         if bad[k]:
             continue
+        # ww edges along the version order, and from its last writer to the unread appends.
         for j in range(offset[k] + 1, offset[k + 1]):
             edges = _add(source, target, kind, edges, owner[placed[j - 1]], owner[placed[j]], WW, call, ret)
         if offset[k + 1] > offset[k]:
             edges = _climb(owner[placed[offset[k + 1] - 1]], k, WW, row, edges, source, target, kind, up, down, begin)
+        # The ladders: each helper leads to its own writer and to the next helper in its direction.
         for j in range(begin[k], begin[k + 1]):
             for helper in (up + j, down + j):
                 source[edges], target[edges], kind[edges] = helper, owner[listed[j]], WW
@@ -85,6 +95,7 @@ def graph(call, ret, row, length, owner, committed, bad, offset, placed, begin, 
             k = key[m]
             if f[m] != READ or length[m] < 0 or bad[k]:
                 continue
+            # The read is a prefix of the order, so it saw placed[at - 1] last and missed placed[at].
             at = offset[k] + length[m]
             if length[m] > 0:
                 edges = _add(source, target, kind, edges, owner[placed[at - 1]], t, WR, call, ret)
@@ -97,7 +108,7 @@ def graph(call, ret, row, length, owner, committed, bad, offset, placed, begin, 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _note(found, noted, component, s, t, kind, before, element, at):  # type: ignore[no-untyped-def]
-    """Store an edge inside a component, if there is room; returns their number."""
+    """Store an edge if it lies inside a component and `found` has room. Return the number of such edges, stored or not."""
     if s == t or component[s] != component[t]:
         return noted
     if noted < len(found):
@@ -108,9 +119,12 @@ def _note(found, noted, component, s, t, kind, before, element, at):  # type: ig
 
 @njit(cache=True, nogil=True)
 def named(row, length, owner, committed, bad, offset, placed, begin, listed, component, cyclic, near, most, found):  # type: ignore[no-untyped-def]
-    """Edges of good keys inside components: (from, to, kind, the append before or -1, the append that proves it, place within its kind and
-    key). Returns their number; if `found` is too small, call again with a larger one. near, most: dependencies.py; -1 if there are more
-    pairs than `most`."""
+    """Write the edges of good keys that lie inside components to `found`, and return their number.
+
+    A row is (from, to, kind, the previous append or -1, the append that shows the edge, a tie-breaker within its kind and key). If the
+    result exceeds len(found), call again with a larger array. If `near` is 0 and there are more than `most` pairs of readers and unread
+    appends, return -1. A positive `near` keeps only nearby appends, as in dependencies.py.
+    """
     first, size, f, key, _ = row
     noted = pairs = 0
     for k in range(len(bad)):
@@ -141,10 +155,11 @@ def named(row, length, owner, committed, bad, offset, placed, begin, listed, com
                 pairs += end - low
                 if near == 0 and pairs > most:
                     return -1
-                skip, on = end, end  # all, or the first `near` and those about the reader's place
+                skip, on = end, end  # take low..skip and on..end: all, or the first `near` and those around the reader
                 if near > 0:
                     place = low
                     reach = end
+                    # Binary search for the reader's position among the writers of the unread appends.
                     while place < reach:
                         middle = (place + reach) // 2
                         if owner[listed[middle]] < t:

@@ -1,7 +1,7 @@
-"""Explains the case that two transactions appended to a key, no read shows which came first, and each order closes a cycle.
+"""Explain an anomaly in which no read shows the order of two appends to a key, and either order closes a cycle.
 
-Why it exists  no single cycle proves such a history wrong, so the message must cover both orders.
-Relies on      unordered.py for the lines: the last two are the two orders, earlier ones show the necessary order of other pairs.
+No single cycle shows that such a history is invalid, so the message must cover both orders. The refutation comes from unordered.py: its
+last two lines are the two orders, and earlier lines establish the order of other pairs.
 """
 
 from __future__ import annotations
@@ -20,8 +20,11 @@ from splitbrain.harness.verdict import Anomaly
 
 
 def tell_either(refuted: Refuted, versions: Versions, edges: Edges) -> Anomaly:
-    """The refutation as an anomaly. Its witness: `lines`, each {"first", "second", "key", "edges"}; an edge with "assumed" is the order
-    that the line refutes, or one that an earlier line established."""
+    """Return the refutation as an anomaly.
+
+    Its witness has `lines`, each {"first", "second", "key", "edges"}. An edge marked "assumed" is either the order that the line refutes or
+    one that an earlier line established.
+    """
     numbers = list(dict.fromkeys(number for line in refuted.lines[::-1] for number, _, _ in line.steps))
     names = {number: f"T{i + 1}" for i, number in enumerate(numbers)}
     txns = {number: versions.numbered[number] for number in numbers}
@@ -52,7 +55,7 @@ def _lemma(line: Line, told: dict[str, Any], refuted: Refuted, versions: Version
 
 
 def _proved(told: dict[str, Any]) -> str:
-    """All edges except the one that the line refutes."""
+    """Join the explanations of all edges except the one that the line refutes."""
     return "; ".join(edge["why"] for edge in told["edges"] if (edge["from"], edge["to"]) != (told["first"], told["second"]))
 
 

@@ -1,7 +1,8 @@
-"""Checks whether all acknowledged appends are still there at the end, and on which nodes.
+"""Check whether all acknowledged appends are still present at the end of a run, and on which nodes.
 
-Why it exists  both a lost append and one missed by a single read appear as a cycle; only the final reads show how many are lost.
-Relies on      a run's final phase, which reads each key on every node; files have none. Keys without an answer from all nodes are left out.
+A lost append and an append that a single read missed both appear as cycles; only the final reads show how many were lost. This needs a
+run's final phase, which reads each key on every node, so it does not apply to history files. Keys that some nodes did not answer for are
+left out.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from splitbrain.harness.verdict import AtEnd
 
 
 def appends_at_end(history: History, context: CheckContext) -> list[AtEnd]:
-    """Count lost appends for each key. Cost: O(n)."""
+    """Count the acknowledged appends that the final reads miss, in O(n)."""
     start = min((phase.start for phase in context.phases if phase.name == "final"), default=None)
     if start is None:
         return []
@@ -48,7 +49,7 @@ def appends_at_end(history: History, context: CheckContext) -> list[AtEnd]:
 
 
 def _calls(history: History, start: int) -> list[Call]:
-    """The transactions; of a long run only those with a key that is used from `start` on."""
+    """Return the transactions. For a long run, return only those that touch a key used at or after the time `start`."""
     txns = history.txns
     if txns is None or history.lines is None:
         return list(history.calls())
@@ -62,7 +63,7 @@ def _calls(history: History, start: int) -> list[Call]:
 
 
 def _gaps(calls: list[Call], lost: Mapping[Hashable, Mapping[Hashable, tuple[int, int]]]) -> Iterator[Gap]:
-    """When these elements disappeared, by all reads of their keys."""
+    """Yield the intervals in which the lost elements disappeared, according to all reads of their keys."""
     reads: dict[Hashable, list[Shown]] = {key: [] for key in lost}
     for invoke, done in calls:
         if done is not None and done.type == OK and isinstance(done.value, list):

@@ -1,9 +1,15 @@
-"""Looks for an order of the starts and commits of a component's transactions that satisfies a snapshot model, or proves that there is none.
+"""Search for an order of a component's start and commit events that satisfies a snapshot model, or show that none exists.
 
-Why it exists  the order of two unread appends to a key is unknown; which orders are possible depends on starts and commits.
-Relies on      (ww ∪ wr ∪ order) ; rw? having no cycle exactly if starts and commits have an order (checkers/serial/events.py): a ww, wr or
-               order edge leads from a commit to a start, an rw edge from a start to a commit. So a path from a start to a commit never has
-               two adjacent rw edges, and the cycle that it closes is always forbidden by the model.
+Idea: split each transaction into a start and a commit. A ww, wr, process or real-time edge leads from a commit to a start, and an rw edge
+from a start to a commit. The events can be ordered if and only if (ww ∪ wr ∪ order) ; rw? is acyclic (checkers/serial/events.py). Two
+transactions with unread appends to one key must not overlap, but their order is unknown. If b's start already reaches a's commit, a cannot
+come first, so b must.
+
+Invariant: every edge in the graph holds in every valid order. A path from a start to a commit never has two adjacent rw edges, so the model
+always forbids the cycle that it closes.
+
+Example: A and B both append to x unread, and A -rw-> B and B -rw-> A on other keys. Each starts before the other commits, so neither can
+come first, and snapshot isolation is refuted.
 """
 
 from __future__ import annotations
@@ -17,14 +23,16 @@ from splitbrain.checkers.transactions.edges import PROCESS, REALTIME, RW
 from splitbrain.checkers.transactions.txns import NEVER, Txn
 
 WORK = 20_000_000  # maximum number of edges followed to find the forced order of appends
-ASSUMED = -1  # instead of a kind: an assumed order of two unread appends
+ASSUMED = -1  # in place of an edge kind: an assumed order of two unread appends
 
 Following = Mapping[int, Sequence[tuple[int, int]]]
 
 
 class Line(NamedTuple):
-    """A line of a refutation: `first` did not come before `second`, because these steps (from, kind, to) would then be a cycle. Its ASSUMED
-    steps are this order and those that earlier lines established."""
+    """One line of a refutation: `first` cannot precede `second`, because `steps` (from, kind, to) would then form a cycle.
+
+    The ASSUMED steps are that order itself and orders that earlier lines established.
+    """
 
     first: int
     second: int
@@ -32,9 +40,13 @@ class Line(NamedTuple):
 
 
 class Events:
-    """Starts (2 i) and commits (2 i + 1) of a component's transactions, and their certain order; order: "", process, realtime.
+    """The graph of the starts (2i) and commits (2i + 1) of a component's transactions.
 
-    lines  the proof that no order is possible, once found
+    `order` is the order that counts besides dependencies: "", "process" or "realtime".
+
+    successors  per event or helper vertex: the events that must follow it
+    priority    per vertex: its preferred position in a topological sort
+    lines       the refutation, once one is found
     """
 
     def __init__(self, txns: Sequence[Txn], members: Sequence[int], following: Following, order: str) -> None:
@@ -55,7 +67,7 @@ class Events:
             self._in_time([txns[number] for number in members], by_process=order == "process")
 
     def _in_time(self, txns: Sequence[Txn], *, by_process: bool) -> None:
-        """Adds helper nodes, in one chain or one per process: completed transactions come before later invocations."""
+        """Add a chain of helper vertices, or one chain per process, that puts each commit before all later invocations."""
         events = [(txn.call, True, txn) for txn in txns]
         events += [(txn.ret, False, txn) for txn in txns if txn.ret != NEVER]  # without unknown outcomes
         newest: dict[int, int] = {}
@@ -73,12 +85,12 @@ class Events:
                 newest[line] = helper
 
     def serves(self, ties: Sequence[Sequence[int]]) -> bool:
-        """Whether an order was found in which all tied transactions follow each other; False does not prove that there is none."""
+        """Return whether an order was found in which the transactions of each tie do not overlap. False is not a refutation."""
         same = [[self.at[number] for number in tie] for tie in ties]
         return self._fits(same) or (self._force(same) and self._fits(same))
 
     def _fits(self, ties: Sequence[Sequence[int]]) -> bool:
-        """Try them in their commit order, given the certain edges."""
+        """Guess that each tie follows the commit order of one topological sort, and return whether that leaves the graph acyclic."""
         place = self._order(self.out)
         if place is None:
             return False
@@ -89,8 +101,10 @@ class Events:
         return self._order(out) is not None
 
     def _force(self, ties: Sequence[Sequence[int]]) -> bool:
-        """Add the order of each pair that has only one possible order. False if a pair has none (then `lines` has the proof), or it takes
-        too long."""
+        """Add an edge for each pair that has only one possible order, until nothing changes.
+
+        Return False if a pair has no possible order (`lines` then holds the refutation) or if the work limit is reached.
+        """
         pairs = sorted({pair for tie in ties for pair in combinations(sorted(tie), 2)})
         edges = sum(map(len, self.out))
         known: list[Line] = []
@@ -101,6 +115,7 @@ class Events:
                 work += 2 * edges
                 if work > WORK:
                     return False
+                # A path from b's start to a's commit rules out "a before b".
                 ways = [(a, b, self._way(2 * b, 2 * a + 1)) for a, b in (pair, pair[::-1])]
                 closed = [Line(self.numbers[a], self.numbers[b], self._steps(a, way)) for a, b, way in ways if way is not None]
                 if len(closed) == 2:
@@ -109,13 +124,14 @@ class Events:
                 if closed:
                     known += closed
                     ((a, b),) = [(a, b) for a, b, way in ways if way is None]
+                    # Only "a before b" remains. The new edge may decide other pairs in the next round.
                     self.out[2 * a + 1].append(2 * b)
                     pairs.remove(pair)
                     changed = True
         return True
 
     def _way(self, start: int, goal: int) -> list[int] | None:
-        """A shortest way."""
+        """Return a shortest path from `start` to `goal`, or None."""
         came = {start: start}
         newest = [start]
         while newest and goal not in came:
@@ -134,7 +150,7 @@ class Events:
         return way[::-1]
 
     def _steps(self, first: int, way: Sequence[int]) -> list[tuple[int, int, int]]:
-        """The cycle that results if `first` comes before the transaction at whose start this path begins."""
+        """Return the cycle that results if `first` precedes the transaction at whose start the path begins."""
         steps = [(self.numbers[first], ASSUMED, self.numbers[way[0] // 2])]
         left, by_order = way[0], False
         for event in way[1:]:
@@ -144,6 +160,7 @@ class Events:
             if event // 2 != left // 2:
                 pair = self.numbers[left // 2], self.numbers[event // 2]
                 kind = self.kinds.get(pair, ASSUMED)
+                # An rw edge leaves a start, so a step that leaves a commit must be an assumed order instead.
                 if by_order or (kind == RW and left % 2):
                     kind = self.ordered if by_order else ASSUMED
                 steps.append((pair[0], kind, pair[1]))
@@ -151,7 +168,7 @@ class Events:
         return steps
 
     def _order(self, out: Sequence[Sequence[int]]) -> list[int] | None:
-        """Position of each event, by default in order of invocation; None if there is a cycle."""
+        """Return each event's position in a topological sort that prefers invocation order, or None if there is a cycle."""
         before = [0] * len(out)
         for targets in out:
             for event in targets:
@@ -171,7 +188,7 @@ class Events:
 
 
 def _needed(known: Sequence[Line], last: Sequence[Line]) -> list[Line]:
-    """The last lines, and the earlier ones that they depend on."""
+    """Return the last lines, preceded by the earlier lines that they depend on."""
     wanted = {(line.first, line.second) for line in last}
     kept = list(last)
     used = {(source, target) for line in last for source, kind, target in line.steps if kind == ASSUMED} - wanted

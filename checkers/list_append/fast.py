@@ -1,17 +1,16 @@
-"""The fast path: checks large histories with arrays, and applies the exact rules only to the ops that matter.
+"""The fast path: check a large history as arrays, and apply the plain Python rules only to the ops that matter.
 
-Why it exists  most histories are valid, and 100,000 transactions in plain Python take seconds; in invalid ones only a few keys and
-               components matter.
-Relies on      the kernels giving the same results as the exact rules (versions.py, phenomena.py, dependencies.py) for good keys: all their
-               committed reads are prefixes of one list, and each of its elements has one committed writer. The tests compare both paths.
+Most histories are valid, and plain Python takes seconds for 100,000 transactions. In invalid ones, only a few keys and components matter.
 
-Right  1. Rules about one transaction are judged by the exact rules wherever a kernel sees a deviation, rules about one key wherever the key
-          is not good. Of good keys only intermediate reads and lost updates remain, which kernels count exactly.
-       2. Real time and dependencies have no cycle together exactly if the dependencies that real time does not imply have none, and no
-          transaction comes after one that was called after it returned (graph_kernels.py). Then no read is fractured, and no update lost
-          unless a transaction read its own append before making it, since both would close a cycle. So the history is valid.
-       3. Otherwise cycles are searched in each component of the whole graph as usual; fractured reads and lost updates are within one
-          component.
+A key is "good" if all its committed reads are prefixes of one list and each element has one committed writer; otherwise it is "bad". For
+good keys the kernels give the same results as the plain rules (versions.py, phenomena.py, dependencies.py). The tests compare both paths.
+Nothing is missed, because:
+
+1. The plain rules check each transaction in which a kernel sees a deviation, and each bad key. For good keys, only intermediate reads and
+lost updates remain, which the kernels count exactly.
+2. One pass decides whether dependencies and real time form a cycle (graph_kernels.py). If not, no read is fractured, and no update is lost
+unless a transaction read its own append before making it, since both would close a cycle.
+3. Otherwise each component is searched for cycles as usual. A fractured read or lost update lies within one component.
 """
 
 from __future__ import annotations
@@ -31,21 +30,21 @@ if TYPE_CHECKING:
     Shorts = NDArray[np.int32]
     Flags = NDArray[np.bool_]
 
-MOST_EDGES = 30_000_000  # inside components; more would not fit into memory as Python objects
+MOST_EDGES = 30_000_000  # inside components; more would not fit in memory as Python objects
 Repeated = tuple[int, int]
 
 
 class Orders(NamedTuple):
-    """Facts derived from the appends and reads.
+    """The version orders and other facts derived from the appends and reads. Appends and reads are micro-op indices.
 
-    owner, final     per micro-op: its transaction, or -1 if it does not count; whether it is its transaction's last append to the key
-    committed        per transaction
-    best             per key: its longest read, -1 if there is none
-    bad              per key: the exact rules must judge it
-    offset, placed   a good key's appends in order: placed[offset[k] : offset[k + 1]]
-    begin, listed    its committed appends that nobody read: listed[begin[k] : begin[k + 1]]
-    place            per append: its position in its key's order; -2 - its position in `listed`; -1 if in neither
-    observed         whether an acknowledged transaction read anything
+    owner, final    per micro-op: its transaction (-1 if none uses it); whether it is that transaction's last append to the key
+    committed       per transaction
+    best            per key: its longest read, or -1
+    bad             per key: whether the plain rules must check it
+    offset, placed  the appends of good key k in version order: placed[offset[k] : offset[k + 1]]
+    begin, listed   its committed appends that nobody read: listed[begin[k] : begin[k + 1]]
+    place           per append: its position in its key's version order, or -2 - its index in `listed`, or -1 if it is in neither
+    observed        whether an acknowledged transaction read anything
     """
 
     owner: Shorts
@@ -62,20 +61,20 @@ class Orders(NamedTuple):
 
 
 class Sifted(NamedTuple):
-    """odd: transactions that the exact rules must judge; half: (writer, reader, key) of each intermediate read of a good key."""
+    """`odd`: the transactions that the plain rules must check. `half`: (writer, reader, key) of each intermediate read of a good key."""
 
     odd: Ints
     half: Ints
 
 
 def facts_of(lists: Lists) -> dict[str, Any]:
-    """The verdict's facts."""
+    """Return the counts of transactions, outcomes and keys for the verdict."""
     outcomes = [int((lists.outcome == kind).sum()) for kind in range(4)]
     return {"txns": len(lists.call), "ok": outcomes[1], "fail": outcomes[2], "info": outcomes[3], "keys": int((lists.rank >= 0).sum())}
 
 
 def orders_of(lists: Lists) -> Orders | Repeated:
-    """The orders, or the first two appends of one element to one key."""
+    """Infer the version orders. If an element is appended twice to a key, return the first two such appends instead."""
     import numpy as np
 
     from splitbrain.checkers.list_append import kernels
@@ -83,6 +82,7 @@ def orders_of(lists: Lists) -> Orders | Repeated:
     count, keys = len(lists.f), lists.keys
     row = (lists.first, lists.size, lists.f, lists.key)
     owner, final = np.full(count, -1, np.int32), np.zeros(count, np.bool_)
+    # A hash table from (key, element) to its append, at most half full.
     table = np.full(1 << max(4, int(2 * np.count_nonzero(lists.f)).bit_length()), -1, np.int32)
     first, second = kernels.note_appends(*row, lists.value, owner, final, table, np.full(keys, -1, np.int64))
     if first >= 0:
@@ -97,7 +97,7 @@ def orders_of(lists: Lists) -> Orders | Repeated:
     np.cumsum(np.where(best >= 0, lists.length[best], 0), out=offset[1:])
     placed, place = np.empty(offset[-1], np.int32), np.full(count, -1, np.int32)
 
-    def order(low: int, high: int) -> None:  # no two keys share an append
+    def order(low: int, high: int) -> None:  # safe in parallel: no two keys share an append
         some = slice(*np.searchsorted(offset[:-1], (low, high)))
         kernels.order(lists.key, lists.value, *reads, owner, committed, table, best[some], bad[some], offset[some], placed, place)
 
@@ -111,7 +111,7 @@ def orders_of(lists: Lists) -> Orders | Repeated:
 
 
 def sift(lists: Lists, orders: Orders) -> Sifted:
-    """Find certain and possible violations without a cycle."""
+    """Find the intermediate reads, and the transactions that may contradict themselves."""
     import numpy as np
 
     from splitbrain.checkers.list_append import kernels
@@ -125,7 +125,7 @@ def sift(lists: Lists, orders: Orders) -> Sifted:
 
 
 def graph_of(lists: Lists, orders: Orders, others: Sequence[tuple[int, int, int]]) -> Graph:
-    """The graph of dependencies. others: (from, to, kind) for keys that are not good."""
+    """Build the dependency graph. `others` are the edges (from, to, kind) of the bad keys."""
     import numpy as np
 
     from splitbrain.checkers.list_append import edge_kernels
@@ -145,9 +145,11 @@ def graph_of(lists: Lists, orders: Orders, others: Sequence[tuple[int, int, int]
 
 
 class Named(NamedTuple):
-    """The edges inside components that count, one for each pair, by source and target: (from, to, kind, the append before or -1, the append
-    that proves it). An edge of another key than a good one has -1 - its place among `others` as the last. near: not all pairs of readers
-    and later appends (dependencies.py)."""
+    """The edges inside components, one per pair of transactions, sorted by source and target.
+
+    A row is (from, to, kind, the previous append or -1, the append that shows the edge). For an edge of a bad key, the last column is -1 -
+    its index in `others`. `near` is set if only nearby unread appends got edges (dependencies.py).
+    """
 
     rows: Ints
     near: bool = False
@@ -156,9 +158,10 @@ class Named(NamedTuple):
 def named_edges(
     lists: Lists, orders: Orders, parts: Components, others: Sequence[tuple[int, int, int]], ranks: Sequence[int]
 ) -> Named | None:
-    """For each pair of transactions the edge used in explanations: the first by kind, key and position. None if there are too many.
+    """Return the edges inside components with their evidence, or None if there are too many.
 
-    others, ranks: edges of keys that are not good, in the order of the exact rules, and the ranks of those keys.
+    Each pair of transactions keeps its first edge by kind, key and position, as in the plain rules. `others` are the edges of bad keys in
+    the plain rules' order, and `ranks` the ranks of their keys.
     """
     import numpy as np
 
@@ -167,6 +170,7 @@ def named_edges(
 
     row = (lists.first, lists.size, lists.f, lists.key, orders.place)
     found, noted, near = np.empty((1 << 16, 6), np.int64), 1 << 62, 0
+    # Retry with only nearby appends if there are too many pairs, or with a larger array. 1 << 62 marks the first try.
     while noted < 0 or noted > len(found):
         if noted < 0:
             near = NEAR
@@ -185,6 +189,7 @@ def named_edges(
         inside = (more[:, 0] != more[:, 1]) & (parts.component[more[:, 0]] == parts.component[more[:, 1]])
         found = np.concatenate((found, more[inside]))
         rank = np.concatenate((rank, np.array(ranks, np.int64)[inside]))
+    # Sort by (from, to, kind, key rank, position), then keep the first row of each pair.
     by = np.lexsort((found[:, 5], rank, found[:, 2], found[:, 1], found[:, 0]))
     found = found[by, :5]
     fresh = np.ones(len(found), np.bool_)

@@ -1,8 +1,13 @@
-"""The compiled part of fast.py for versions: writers, commits, each key's version order, and violations without a cycle.
+"""Kernels for fast.py that find writers, committed transactions, each key's version order, and anomalies without a cycle.
 
-Why it exists  a million transactions have some ten million such facts; plain Python processes half a million per second.
-Relies on      numba's cache. A key is `bad` here if its reads contradict each other, or have an element twice, without a writer, or of an
-               uncommitted writer: the exact rules in plain Python judge such keys. For all other keys every read is a prefix of one list.
+A million transactions have some ten million such facts, and plain Python processes half a million per second.
+
+A key is marked `bad` if its reads contradict each other, or contain an element twice, an element without a writer, or one whose writer did
+not commit. The plain Python rules check those keys. Invariant for all other keys: every committed read is a prefix of the longest one, so
+its length alone says what it saw.
+
+`Lists` in arrays.py and `Orders` in fast.py describe the arrays. t is a transaction, m a micro-op, a an append and k a key. `table` is a
+hash table with linear probing from (key, element) to the append's micro-op; -1 marks a free slot.
 """
 
 from __future__ import annotations
@@ -13,13 +18,13 @@ from splitbrain.harness.compiled.kernels import njit
 
 READ, APPEND = 0, 1
 OK, FAIL, INFO = 1, 2, 3
-SCALAR = -2
-WIDE = 64  # transactions with more micro-ops are left to the exact rules
+SCALAR = -2  # the length of a read that returned a single value instead of a list
+WIDE = 64  # transactions with more micro-ops are left to the plain rules
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _slot(table, key, value):  # type: ignore[no-untyped-def]
-    """The first hash slot for an append; successive elements are adjacent."""
+    """Return the first hash slot for an append. Consecutive elements of a key get adjacent slots."""
     block = (np.uint64(key) * np.uint64(0x9E3779B97F4A7C15)) ^ (np.uint64(value >> 5) * np.uint64(0xC2B2AE3D27D4EB4F))
     block = (block ^ (block >> np.uint64(29))) * np.uint64(0xBF58476D1CE4E5B9)
     return np.int64(((block >> np.uint64(20)) + np.uint64(value & 31)) & np.uint64(len(table) - 1))
@@ -27,7 +32,7 @@ def _slot(table, key, value):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _find(table, keys, values, key, value):  # type: ignore[no-untyped-def]
-    """The append of the element to the key, or -1."""
+    """Return the micro-op that appended the element to the key, or -1."""
     slot = _slot(table, key, value)
     while table[slot] >= 0:
         a = table[slot]
@@ -39,8 +44,10 @@ def _find(table, keys, values, key, value):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def settle(outcome, first, size, f, key, length, rank):  # type: ignore[no-untyped-def]
-    """Adjust read lengths to the outcome (null in an ok is the empty list, a fail saw nothing), and rank keys by first use. False if a
-    micro-op is not one of lists."""
+    """Normalise read lengths by outcome, and rank the keys by first use. Return False if a micro-op is not a list operation.
+
+    In an ok transaction null is the empty list. The reads of a failed transaction have no result.
+    """
     ranked = 0
     for t in range(len(first)):
         for m in range(first[t], first[t] + size[t]):
@@ -56,7 +63,10 @@ def settle(outcome, first, size, f, key, length, rank):  # type: ignore[no-untyp
 
 @njit(cache=True, nogil=True)
 def note_appends(first, size, f, key, value, owner, final, table, last):  # type: ignore[no-untyped-def]
-    """Fill owner and final per micro-op and the table of appends. (-1, -1), or the first two appends of one element to one key."""
+    """Fill `owner`, `final` and `table`. Return the first two appends of the same element to a key, or (-1, -1).
+
+    `last` is scratch space for each key's latest append so far.
+    """
     for t in range(len(first)):
         for m in range(first[t], first[t] + size[t]):
             owner[m] = t
@@ -79,9 +89,10 @@ def note_appends(first, size, f, key, value, owner, final, table, last):  # type
 
 @njit(cache=True, nogil=True)
 def commit(outcome, first, size, f, key, value, start, length, elements, owner, table, committed, keys):  # type: ignore[no-untyped-def]
-    """Mark committed transactions: ok ones, and unknown ones read by a committed one."""
+    """Mark the committed transactions: the ok ones, and those with unknown outcome whose element a committed one read."""
+    # Per key: the longest slice of `elements` scanned so far. A read that shares it scans only the rest.
     seen_start, seen_length = np.full(keys, -1, np.int64), np.zeros(keys, np.int64)
-    waiting, doubtful = np.empty(len(first), np.int32), np.zeros(keys, np.bool_)  # only keys that an unknown one touched matter
+    waiting, doubtful = np.empty(len(first), np.int32), np.zeros(keys, np.bool_)  # a queue; the keys that an info transaction touched
     count = 0
     for t in range(len(first)):
         if outcome[t] == OK:
@@ -114,7 +125,7 @@ def commit(outcome, first, size, f, key, value, start, length, elements, owner, 
 
 @njit(cache=True, nogil=True)
 def longest(outcome, first, size, f, key, length, committed, best):  # type: ignore[no-untyped-def]
-    """Each key's longest read of a committed transaction, the first of several, in `best`. True if an ok transaction read anything."""
+    """Fill `best` with each key's first longest committed read. Return whether an ok transaction read anything."""
     observed = False
     for t in range(len(first)):
         if not committed[t]:
@@ -129,7 +140,7 @@ def longest(outcome, first, size, f, key, length, committed, best):  # type: ign
 
 @njit(cache=True, nogil=True)
 def agree(first, size, f, key, start, length, elements, committed, best, bad):  # type: ignore[no-untyped-def]
-    """Mark keys as bad if a committed read is not a prefix of the longest one."""
+    """Mark a key as bad if one of its committed reads is not a prefix of the longest."""
     for t in range(len(first)):
         if not committed[t]:
             continue
@@ -137,7 +148,7 @@ def agree(first, size, f, key, start, length, elements, committed, best, bad):  
             if f[m] != READ or length[m] <= 0 or bad[key[m]]:
                 continue
             whole, mine = start[best[key[m]]], start[m]
-            if whole != mine:
+            if whole != mine:  # reads that share their storage agree
                 for j in range(length[m]):
                     if elements[whole + j] != elements[mine + j]:
                         bad[key[m]] = True
@@ -146,7 +157,7 @@ def agree(first, size, f, key, start, length, elements, committed, best, bad):  
 
 @njit(cache=True, nogil=True)
 def order(key, value, start, length, elements, owner, committed, table, best, bad, offset, placed, place):  # type: ignore[no-untyped-def]
-    """Each key's appends in order: `placed` from its offset on; `place` per append. Keys whose elements are not all committed are bad."""
+    """Fill `placed` and `place` from each key's longest read. Mark the key as bad if an element is repeated or has no committed writer."""
     for k in range(len(best)):
         m = best[k]
         if m < 0:
@@ -162,8 +173,7 @@ def order(key, value, start, length, elements, owner, committed, table, best, ba
 
 @njit(cache=True, nogil=True)
 def unread(first, size, f, key, committed, bad, place, begin, listed):  # type: ignore[no-untyped-def]
-    """Committed appends of good keys that nobody read, by key in order of the history: `listed` from begin[key] on; `place` gets -2 - its
-    position in `listed`."""
+    """Fill `listed` with each good key's unread committed appends in history order, and set their `place` to -2 - the index there."""
     at = begin[:-1].copy()
     for t in range(len(first)):
         if not committed[t]:
@@ -177,7 +187,7 @@ def unread(first, size, f, key, committed, bad, place, begin, listed):  # type: 
 
 @njit(cache=True, nogil=True)
 def count_unread(first, size, f, key, committed, bad, place, count):  # type: ignore[no-untyped-def]
-    """The number of unread appends of each key."""
+    """Fill `count` with the number of unread committed appends of each good key."""
     for t in range(len(first)):
         if committed[t]:
             for m in range(first[t], first[t] + size[t]):
@@ -187,8 +197,9 @@ def count_unread(first, size, f, key, committed, bad, place, count):  # type: ig
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _follows(begin, m, f, key, value, start, length, elements):  # type: ignore[no-untyped-def]
-    """Whether a read follows from the transaction's earlier micro-ops: its last read of the key and the appends since."""
+    """Return whether read m agrees with its transaction's previous read of the key and its appends since then."""
     own, before = 0, -1
+    # Walk back to the previous read, matching the transaction's own appends against the end of the list.
     for i in range(m - 1, begin - 1, -1):
         if key[i] == key[m]:
             if f[i] == READ:
@@ -210,8 +221,10 @@ def _follows(begin, m, f, key, value, start, length, elements):  # type: ignore[
 
 @njit(cache=True, nogil=True)
 def sift(outcome, committed, first, size, f, key, value, start, length, elements, owner, final, bad, offset, placed, place, odd, half):  # type: ignore[no-untyped-def]
-    """Mark in `odd` the transactions whose own rules (internal, future-read, duplicates) the exact rules must judge; store in `half`
-    (writer, reader, key) of each intermediate read of a good key. Returns their number."""
+    """Mark in `odd` the transactions that the plain rules must check for internal, future-read and duplicate-elements.
+
+    Store (writer, reader, key) of each intermediate read of a good key in `half`, and return their number.
+    """
     noted = 0
     for t in range(len(first)):
         begin, end = first[t], first[t] + size[t]
@@ -222,11 +235,13 @@ def sift(outcome, committed, first, size, f, key, value, start, length, elements
                 odd[t] = True
             elif not odd[t]:
                 odd[t] = not _follows(begin, m, f, key, value, start, length, elements)
+                # A future read: the list contains an element that this transaction appends later.
                 for i in range(m + 1, end):
                     if f[i] == APPEND and key[i] == key[m] and 0 <= place[i] < length[m]:
                         odd[t] = True
             if not committed[t] or bad[key[m]] or length[m] == 0:
                 continue
+            # The read is intermediate (G1b) if its last element is not its writer's final append to the key.
             a = placed[offset[key[m]] + length[m] - 1]
             if final[a] or owner[a] == t:
                 continue
@@ -241,8 +256,10 @@ def sift(outcome, committed, first, size, f, key, value, start, length, elements
 
 @njit(cache=True, nogil=True)
 def lost(first, size, f, key, length, committed, bad, cyclic, found):  # type: ignore[no-untyped-def]
-    """(key, length read, transaction) for each marked committed transaction that first read a good key and then appended to it. Returns
-    their number."""
+    """Store (key, length read, transaction) for each committed transaction in `cyclic` that read a good key first and then appended to it.
+
+    Return the number of rows. Two rows with the same key and length are a lost update.
+    """
     noted = 0
     for t in range(len(first)):
         if not cyclic[t] or not committed[t]:
@@ -264,7 +281,7 @@ def lost(first, size, f, key, length, committed, bad, cyclic, found):  # type: i
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _misses(reader, w, shown, first, size, f, key, length, place):  # type: ignore[no-untyped-def]
-    """Whether the reader read another key that the writer appended to, but missed one of its elements there."""
+    """Return whether the reader missed an element that writer w appended to a key other than `visible_key`."""
     for b in range(first[w], first[w] + size[w]):
         if f[b] != APPEND or key[b] == shown:
             continue
@@ -276,10 +293,13 @@ def _misses(reader, w, shown, first, size, f, key, length, place):  # type: igno
 
 @njit(cache=True, nogil=True)
 def fractured(first, size, f, key, length, owner, bad, committed, cyclic, offset, placed, place, mixed, found):  # type: ignore[no-untyped-def]
-    """(writer, reader) of each fractured read of a marked reader whose keys are all good. Readers of several keys, one of them bad, are
-    marked in `mixed` instead, whether marked before or not. Returns their number; -1 if `found` is full."""
+    """Store (writer, reader) for each fractured read by a reader in `cyclic` that read only good keys.
+
+    Any committed reader of several keys, one of them bad, is marked in `mixed` instead. Return the number of rows, or -1 if `found` is
+    full.
+    """
     noted = 0
-    examined = np.full(len(first), -1, np.int64)
+    examined = np.full(len(first), -1, np.int64)  # per writer: the last reader reported with it
     for t in range(len(first)):
         if not committed[t]:
             continue

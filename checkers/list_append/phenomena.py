@@ -1,19 +1,19 @@
-"""Anomalies without a cycle, found in one transaction or in one key's reads.
+"""Find the anomalies that need no cycle search.
 
-internal            a transaction's reads do not follow from its own earlier reads and appends
-future-read         a read holds an element that the same transaction appends later
-garbage-read        a read contains an element that was never appended
-G1a                 a read holds an element of a failed transaction
-G1b                 a read ends with an element that was not its writer's last append to that key
-dirty-update        a failed transaction's element is followed, perhaps after unknown ones, by an acknowledged one
-duplicate-elements  a read holds an element twice
-incompatible-order  two reads of a key, neither a prefix of the other
-lost-update         two transactions read the same version of a key and both appended to it
-fractured-read      a transaction read an element of another one, and a key that this one appended to too without its element there
+    internal            a transaction's reads do not follow from its own earlier reads and appends
+    future-read         a read contains an element that the same transaction appends later
+    garbage-read        a read contains an element that was never appended
+    G1a                 a read contains an element of a failed transaction
+    G1b                 a read ends with an element that was not its writer's last append to that key
+    dirty-update        a failed transaction's element is followed, perhaps after unknown ones, by an acknowledged one
+    duplicate-elements  a read contains an element twice
+    incompatible-order  neither of two reads of a key is a prefix of the other
+    lost-update         two transactions read the same version of a key and both appended to it
+    fractured-read      a transaction saw another's append to one key, but missed its append to a second key
 
-Why it exists  aborted reads, intermediate reads and similar anomalies violate read committed, or even weaker models, without any cycle.
-Relies on      versions.py; the rules are those of Elle, with `null` and `[]` the same list. A transaction with unknown outcome that was
-               observed has committed, and its reported reads count like those of an acknowledged one.
+Aborted reads, intermediate reads and the like violate read committed, or even weaker models, without any cycle. The rules are Elle's, with
+`null` and `[]` as the same list. A transaction with unknown outcome whose append was observed has committed (versions.py), and the reads
+that it reported count like acknowledged ones.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from splitbrain.harness.op import FAIL, INFO, OK
 
 
 class Finding(NamedTuple):
-    """An anomaly: its transactions, key, element, and lists (expected and found, or two reads)."""
+    """An anomaly without a cycle. `lists` depends on the type: for example the expected and the actual list, or two conflicting reads."""
 
     type: str
     txns: tuple[Txn, ...]
@@ -38,26 +38,26 @@ class Finding(NamedTuple):
 
 
 def phenomena(versions: Versions) -> list[Finding]:
-    """All anomalies, by transaction and key in order of the history."""
+    """Return all anomalies without a cycle, by transaction and by key in history order."""
     found = [finding for txn in versions.txns for finding in of_transaction(txn, committed=versions.committed[txn.number])]
     found += [finding for key in versions.keys.values() for finding in of_key(versions, key)]
     return found + list(fractured(versions))
 
 
 def of_transaction(txn: Txn, *, committed: bool) -> list[Finding]:
-    """The anomalies within a transaction."""
+    """Return the anomalies within one transaction."""
     own = [*_internal(txn), *_future_reads(txn)] if committed else []
     return own + list(_duplicates(txn))
 
 
 def of_key(versions: Versions, key: Key) -> list[Finding]:
-    """The anomalies in the appends and reads of one key."""
+    """Return the anomalies in the appends and reads of one key."""
     found = [*_strange_elements(key), *_intermediate(key), *_dirty_updates(versions, key)]
     return [*found, *_incompatible(key), *_lost_updates(key)]
 
 
 def _internal(txn: Txn) -> Iterator[Finding]:
-    """Replay the transaction; returns the first mismatch for each key. Until a key is read, only the end of its list is known."""
+    """Replay the transaction and yield the first mismatch for each key. Until a key is read, only the end of its list is known."""
     known: dict[Hashable, tuple[bool, Elements]] = {}  # key -> (the whole list is known, list or its end)
     told: set[Hashable] = set()
     for mop in txn.mops:
@@ -100,7 +100,7 @@ def _duplicates(txn: Txn) -> Iterator[Finding]:
 
 
 def _strange_elements(key: Key) -> Iterator[Finding]:
-    """garbage-read and G1a: for each element the first read that has it is the proof, and each reading transaction counts."""
+    """Yield garbage-read and G1a findings, one for each reading transaction and element, from its first read with that element."""
     failed = {element for element, append in key.appends.items() if append.txn.outcome == FAIL}
     strange: dict[Elements, list[Hashable]] = {}
     told: set[tuple[int, Hashable]] = set()
@@ -178,7 +178,7 @@ def _lost_updates(key: Key) -> Iterator[Finding]:
 
 
 def fractured(versions: Versions, readers: Container[int] | None = None) -> Iterator[Finding]:
-    """One for each reader and writer: the first key that shows the writer, and the first other one that misses one of its elements."""
+    """Yield one fractured read per reader and writer, with the first key that shows the writer and the first other key that misses it."""
     reads: dict[int, list[tuple[Hashable, Reading]]] = {}
     for name, key in versions.keys.items():
         for reading in key.readings:

@@ -1,7 +1,7 @@
-"""Verifies a witness from the ops that it quotes, using only the definitions.
+"""Verify a list-append witness against the history, edge by edge, using only the definitions.
 
-Why it exists  this small function must confirm every anomaly independently, edge by edge.
-Relies on      no other part of the package: it reads the history's ops itself, and finds a key's version order naively.
+To stay independent of the checker, this module uses nothing else in the package: it reads the ops itself and derives version orders
+naively.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class _Txn(NamedTuple):
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted ops are in the history and prove the anomaly. Cost: O(size of the history) per edge."""
+    """Return whether the quoted ops are in the history and demonstrate the anomaly. Each edge takes a pass over the history."""
     txns = {txn.call: txn for txn in _txns(history)}
     named = {quoted["name"]: txns.get(quoted["ops"][0]) for quoted in anomaly.witness["txns"]}
     cast = [txn for txn in named.values() if txn is not None]
@@ -40,8 +40,11 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
 
 def _either(anomaly: Anomaly, named: dict[str, _Txn | None], txns: list[_Txn]) -> bool:
-    """Check line by line: an order of two appends to one key closes a cycle, given the orders that earlier lines established; in the end
-    both orders do."""
+    """Verify a refutation line by line.
+
+    Each line must show that one order of two appends closes a cycle, given the orders that earlier lines established. In the end both
+    orders of some pair must be refuted.
+    """
     committed, left, types = _committed(txns), set[tuple[str, str]](), set[str]()
     for line in anomaly.witness["lines"]:
         order, two = (line["first"], line["second"]), [named[line["first"]], named[line["second"]]]
@@ -80,7 +83,7 @@ def _appends(txn: _Txn, key: Any) -> list[Any]:
 
 
 def _committed(txns: list[_Txn]) -> list[_Txn]:
-    """ok transactions, and unknown ones with an element that a committed one read."""
+    """Return the ok transactions, and those with unknown outcome whose element a committed one read."""
     found = [txn for txn in txns if txn.outcome == "ok"]
     unknown = [txn for txn in txns if txn.outcome == "info"]
     while unknown:
@@ -113,6 +116,7 @@ def _edge(edge: dict[str, Any], first: _Txn | None, second: _Txn | None, txns: l
     longest = max(everything, key=len, default=[])
     order = list({ident(other): other for other in longest}.values())
     written = [mop for txn in committed for mop in _appends(txn, key)]
+    # `before` is the part of the version order that precedes the element: all of it, if the element was never read.
     after = next((i for i, other in enumerate(order) if same(other, element)), len(order))
     unread = not any(has(read, element) for read in everything)
     before = order[:after] if after < len(order) or unread else None
@@ -168,8 +172,10 @@ def _phenomenon(anomaly: Anomaly, cast: list[_Txn], txns: list[_Txn]) -> bool:
 
 
 def _contradicts_itself(txn: _Txn, key: Any) -> bool:
-    """Whether no initial list explains the transaction's reads: the first read without the transaction's own earlier appends is the only
-    candidate."""
+    """Return whether no initial list explains the transaction's reads of the key.
+
+    The only candidate is the first read, minus the transaction's own earlier appends.
+    """
     own: list[Any] = []
     base: list[Any] | None = None
     for mop in txn.mops:

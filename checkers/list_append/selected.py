@@ -1,8 +1,8 @@
-"""Checks a large history with arrays, and applies the exact rules only to the transactions and keys that matter.
+"""Build the verdict of the fast path, applying the plain Python rules only to the transactions and keys that matter.
 
-Why it exists  counting works on arrays, but explanations need transaction objects; this creates the few objects that are needed.
-Relies on      fast.py to find what matters. The rules are the exact ones, with fewer keys: all transactions that use a key are included
-               when it is judged, so each rule gets the same input.
+Counting works on arrays, but explanations need transaction objects, so the few that are needed are created here. fast.py finds them, and
+defines good and bad keys. When a key is checked by the plain rules, all transactions that use it are included, so each rule gets the same
+input as on the plain path.
 """
 
 from __future__ import annotations
@@ -35,21 +35,21 @@ if TYPE_CHECKING:
 
     Ints = NDArray[Any]
 
-SHARE = 0.6  # share of the transactions; if more of them matter, the exact rules are as fast
+SHARE = 0.6  # if a larger share of the transactions matters, the plain rules are as fast
 _OUTCOMES = ("", OK, FAIL, INFO)
-Other = tuple[Txn, Txn, Why, int]
+Other = tuple[Txn, Txn, Why, int]  # from, to, evidence, rank of the key
 Step = tuple[int, int]  # from, to
 
 
 class Cast(OnDemand):
-    """The transactions, made from the arrays; bare: without their micro-ops."""
+    """The transactions, built from the arrays on demand. With `bare`, they have no micro-ops."""
 
     def __init__(self, lists: Lists, *, bare: bool = False) -> None:
         super().__init__(len(lists.call))
         self.lists, self.bare = lists, bare
 
     def make(self, number: int) -> Txn:
-        """The transaction with this number."""
+        """Build the transaction with this number."""
         lists, done = self.lists, int(self.lists.done[number])
         call, ret, process = int(lists.call[number]), int(lists.ret[number]), int(lists.process[number])
         mops = () if self.bare else tuple(self._mops(number))
@@ -70,12 +70,13 @@ class Cast(OnDemand):
 
 
 def judge_lists(lists: Lists, expected: str) -> Verdict | None:
-    """The verdict, or None if so much of the history matters that the exact rules should judge all of it."""
+    """Return the verdict, or None if so much of the history matters that the plain rules should check all of it."""
     facts = facts_of(lists)
     orders = orders_of(lists)
     if not isinstance(orders, Orders):
         return Verdict("unknown", reason=_repeated(lists, *orders), facts=facts)
     cast_, others, tied = Cast(lists), list[Other](), list[tuple[int, Tie]]()
+    # Bad keys get their edges from the plain rules.
     rotten = orders.bad.nonzero()[0]
     if len(rotten):
         versions = _versions(lists, orders, rotten, cast_)
@@ -109,7 +110,7 @@ def judge_lists(lists: Lists, expected: str) -> Verdict | None:
         if edges.near:
             decided, undecided = BY_READS, CROWDED
         elif found and not (violated := ruled_out(counts)) >= FAMILY:
-            by_rank = sorted([*tied, *_ties(lists, orders, parts)], key=lambda pair: pair[0])  # as the exact rules find them
+            by_rank = sorted([*tied, *_ties(lists, orders, parts)], key=lambda pair: pair[0])  # in the plain rules' order
             open_, refuted = settle(Cast(lists, bare=True), _members(parts), _following(edges), [tie for _, tie in by_rank], violated)
             if open_ is not None:
                 decided, undecided = DECIDED - open_.models, open_.reason if expected in open_.models else ""
@@ -124,20 +125,20 @@ def judge_lists(lists: Lists, expected: str) -> Verdict | None:
 
 
 def _with_cycles(lists: Lists, orders: Orders, others: Sequence[tuple[int, int, int]]) -> Graph | None:
-    """The graph of dependencies; None if it has no cycle, not even with real time."""
+    """Return the dependency graph, or None if it has no cycle even together with real time."""
     graph = graph_of(lists, orders, others)
     return None if is_forward(graph, lists.call, lists.ret) else graph
 
 
 def _repeated(lists: Lists, first: int, second: int) -> str:
-    """The message about an element that was appended twice."""
+    """Return the message about an element that was appended twice."""
     key, element = lists.names.key(lists.key[first]), lists.names.element(lists.value[first])
     ops = [int(lists.call[((lists.first <= m) & (m < lists.first + lists.size)).nonzero()[0][0]]) for m in (first, second)]
     return f"{show(element)} is appended to {show(key)} twice (#{ops[0]}, #{ops[1]}): a read of it does not show which one it saw"
 
 
 def _versions(lists: Lists, orders: Orders, keys: Ints, txns: Cast) -> Versions | None:
-    """Versions of these keys, from all transactions that use them; None if those are most of the history."""
+    """Return the versions of these keys from all transactions that use them, or None if those are most of the history."""
     import numpy as np
 
     wanted = np.zeros(lists.keys, np.bool_)
@@ -153,13 +154,13 @@ def _names(names: Names, keys: Ints) -> frozenset[Hashable]:
 
 
 def _cycles(lists: Lists, parts: Components, edges: Named) -> list[Cycle]:
-    """All cycles to report, by component."""
+    """Return the cycles to report, component by component."""
     following, txns, rank = _following(edges), Cast(lists, bare=True), parts.rank.tolist()
     return [cycle for group in _members(parts) for cycle in cycles(Region(txns, group, following, rank))]
 
 
 def _following(edges: Named) -> dict[int, list[tuple[int, int]]]:
-    """Edges by source as (target, kind)."""
+    """Return the edges by source as (target, kind)."""
     following: dict[int, list[tuple[int, int]]] = {}
     for source, target, kind in edges.rows[:, :3].tolist():
         following.setdefault(source, []).append((target, kind))
@@ -167,7 +168,7 @@ def _following(edges: Named) -> dict[int, list[tuple[int, int]]]:
 
 
 def _members(parts: Components) -> list[list[int]]:
-    """Components with a cycle."""
+    """Return the transactions of each cyclic component."""
     groups: dict[int, list[int]] = {}
     members = parts.cyclic.nonzero()[0]
     for number, component in zip(members.tolist(), parts.component[members].tolist(), strict=True):
@@ -176,7 +177,7 @@ def _members(parts: Components) -> list[list[int]]:
 
 
 def _ties(lists: Lists, orders: Orders, parts: Components) -> list[tuple[int, Tie]]:
-    """Rank and tie of good keys with unread appends of several transactions on cycles."""
+    """Return (key rank, tie) for each good key that has unread appends by several transactions on cycles."""
     import numpy as np
 
     found: list[tuple[int, Tie]] = []
@@ -191,7 +192,7 @@ def _ties(lists: Lists, orders: Orders, parts: Components) -> list[tuple[int, Ti
 def _phenomena(
     lists: Lists, orders: Orders, sifted: Sifted, parts: Components | None, rotten: Ints, txns: Cast
 ) -> tuple[Counter[str], list[Finding]] | None:
-    """The count of each type, and at least the findings that are reported. None if most of the history matters."""
+    """Return the count of each anomaly type and at least the findings to report, or None if most of the history matters."""
     import numpy as np
 
     odd = [(txns[number], bool(orders.committed[number])) for number in sifted.odd.tolist()]
@@ -211,12 +212,12 @@ def _phenomena(
     counts = Counter(finding.type for finding in [*findings, *(one for _, one in by_key), *pieces])
     counts.update({"G1b": len(sifted.half), "lost-update": len(lost), "fractured-read": len(torn)})
     by_key += _half_read(lists, orders, sifted, txns) + _lost_updates(lists, orders, lost, txns)
-    by_key.sort(key=lambda pair: pair[0])  # by key in order of first use, as in the exact rules
+    by_key.sort(key=lambda pair: pair[0])  # by key in order of first use, as in the plain rules
     return +counts, [*findings, *(one for _, one in by_key), *pieces, *_torn(lists, orders, torn, txns)]
 
 
 def _few(lists: Lists, orders: Orders, numbers: Iterable[int], keys: Iterable[int], txns: Cast) -> Versions:
-    """Findings of these transactions on these keys, which are good and in order of first use in the whole history."""
+    """Return the versions of these good keys, from these transactions only. Keys keep their order of first use in the whole history."""
     ordered = sorted(set(keys), key=lambda key: int(lists.rank[key]))
     names = [lists.names.key(key) for key in ordered]
     versions = Versions([txns[number] for number in sorted(numbers)], names, cast(MutableSequence[bool], orders.committed))
@@ -225,7 +226,7 @@ def _few(lists: Lists, orders: Orders, numbers: Iterable[int], keys: Iterable[in
 
 
 def _half_read(lists: Lists, orders: Orders, sifted: Sifted, txns: Cast) -> list[tuple[int, Finding]]:
-    """The reported intermediate reads of good keys, by the key's rank."""
+    """Return (key rank, finding) for the intermediate reads of good keys that will be reported."""
     calls = lists.call
     rows = sorted({(int(calls[w]), int(calls[r]), int(lists.rank[k]), k, w, r) for w, r, k in sifted.half.tolist()})[:SHOWN]
     found: list[tuple[int, Finding]] = []
@@ -238,7 +239,7 @@ def _half_read(lists: Lists, orders: Orders, sifted: Sifted, txns: Cast) -> list
 
 
 def _lost_updates(lists: Lists, orders: Orders, lost: Sequence[tuple[int, Ints]], txns: Cast) -> list[tuple[int, Finding]]:
-    """The reported lost updates of good keys, by the key's rank."""
+    """Return (key rank, finding) for the lost updates of good keys that will be reported."""
     calls, groups = lists.call, [(key, same.tolist()) for key, same in lost]
     rows = sorted((len(same), calls[same].tolist(), int(lists.rank[key]), key, same) for key, same in groups)[:SHOWN]
     found: list[tuple[int, Finding]] = []
@@ -250,7 +251,7 @@ def _lost_updates(lists: Lists, orders: Orders, lost: Sequence[tuple[int, Ints]]
 
 
 def _torn(lists: Lists, orders: Orders, torn: Sequence[tuple[int, int]], txns: Cast) -> list[Finding]:
-    """The reported fractured reads of readers whose keys are all good."""
+    """Return the fractured reads that will be reported, for readers whose keys are all good."""
     found: list[Finding] = []
     for *_, writer, reader in sorted((int(lists.call[w]), int(lists.call[r]), w, r) for w, r in torn)[:SHOWN]:
         begin = int(lists.first[reader])
@@ -260,7 +261,7 @@ def _torn(lists: Lists, orders: Orders, torn: Sequence[tuple[int, int]], txns: C
 
 
 def _fractured(lists: Lists, orders: Orders, parts: Components | None) -> tuple[list[tuple[int, int]], list[int]]:
-    """(writer, reader) of each fractured read with only good keys; and the readers of several keys that the exact rules must judge."""
+    """Return (writer, reader) of each fractured read on good keys, and the multi-key readers that the plain rules must check."""
     import numpy as np
 
     from splitbrain.checkers.list_append.kernels import fractured
@@ -281,8 +282,10 @@ def _fractured(lists: Lists, orders: Orders, parts: Components | None) -> tuple[
 
 
 def _lost(lists: Lists, orders: Orders, sifted: Sifted, parts: Components | None) -> list[tuple[int, Ints]]:
-    """(key, transactions) of each version of a good key that several transactions read and then appended to. They close a cycle, unless one
-    of them read its own append before making it."""
+    """Return (key, transactions) for each version of a good key that several transactions read and then appended to.
+
+    Such transactions form a cycle, unless one of them read its own append before making it.
+    """
     import numpy as np
 
     from splitbrain.checkers.list_append.kernels import lost
@@ -298,7 +301,7 @@ def _lost(lists: Lists, orders: Orders, sifted: Sifted, parts: Components | None
 
 
 def _whys(lists: Lists, orders: Orders, edges: Named, others: Sequence[Other], wanted: Set[Step]) -> Edges:
-    """The proofs of those steps that are dependencies."""
+    """Return the evidence for those wanted steps that are dependencies."""
     whys: Edges = {}
     for source, target, kind, before, proof in edges.rows.tolist():
         if (source, target) not in wanted:
@@ -313,7 +316,7 @@ def _whys(lists: Lists, orders: Orders, edges: Named, others: Sequence[Other], w
 
 
 def _told(lists: Lists, orders: Orders, whys: Edges, steps: Set[Step], tied: Mapping[Step, Hashable], txns: Cast) -> Versions:
-    """The transactions needed to explain these steps, and for each key the one that read the longest list."""
+    """Return the versions needed to explain these steps: their transactions, and the longest reader of each of their keys."""
     numbers = {number for step in (*steps, *tied) for number in step}
     names = {why.key for why in whys.values()} | set(tied.values())
     for number in list(numbers):

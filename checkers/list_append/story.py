@@ -1,7 +1,6 @@
-"""Explains anomalies: the transactions by name, a sentence for each edge, and the contradiction at the end.
+"""Explain list-append anomalies: name the transactions, give a sentence for each edge, and end with the contradiction.
 
-Why it exists  users must be able to follow the reasoning of a verdict.
-Relies on      edges with the append that proves them; long lists are shortened to their ends, but all ops are named.
+Long lists are shortened to their ends, but all ops are named.
 """
 
 from __future__ import annotations
@@ -22,14 +21,14 @@ QUOTED = 8  # maximum number of list elements shown in full
 
 
 def listed(elements: Sequence[Hashable]) -> str:
-    """A list as text; a long one is shortened to its ends."""
+    """Format a list, shortening a long one to its ends."""
     if len(elements) > QUOTED:
         return f"[{' '.join(map(show, elements[:2]))} … {' '.join(map(show, elements[-4:]))}]"
     return f"[{' '.join(map(show, elements))}]"
 
 
 def said(mop: Mop) -> str:
-    """A micro-op as text."""
+    """Format a micro-op."""
     return f"append {show(mop.key)} {show(mop.value)}" if mop.kind == APPEND else f"r {show(mop.key)} {_read(mop.value)}"
 
 
@@ -38,7 +37,7 @@ def _read(elements: Sequence[Hashable] | None) -> str:
 
 
 def tell_cycle(cycle: Cycle, versions: Versions, edges: Edges) -> Anomaly:
-    """A cycle as an anomaly."""
+    """Return the anomaly for a cycle."""
     numbers = [source for source, _, _ in cycle.steps]
     names = {number: f"T{i + 1}" for i, number in enumerate(numbers)}
     txns = {number: versions.numbered[number] for number in numbers}
@@ -49,12 +48,12 @@ def tell_cycle(cycle: Cycle, versions: Versions, edges: Edges) -> Anomaly:
 
 
 def cast_of(txns: Mapping[int, Txn], names: Mapping[int, str]) -> str:
-    """The transactions, quoted by name."""
+    """Format the transactions, each with its name."""
     return ". ".join(quoted(names[number], txn, said) for number, txn in txns.items())
 
 
 def edge_of(step: tuple[int, int, int], names: Mapping[int, str], versions: Versions, edges: Edges) -> dict[str, Any]:
-    """A step (from, kind, to) of a cycle as the witness has it."""
+    """Return the witness entry for one step (from, kind, to) of a cycle."""
     source, kind, target = step
     edge: dict[str, Any] = {"from": names[source], "to": names[target], "kind": KINDS[kind], "key": None, "value": None}
     if kind >= PROCESS:
@@ -90,7 +89,7 @@ def _proved(why: Why, first: str, second: str) -> str:
 
 
 def tell_finding(finding: Finding) -> Anomaly:
-    """The anomaly for a finding without a cycle."""
+    """Return the anomaly for a finding without a cycle."""
     txns = list(dict.fromkeys(finding.txns))
     names = {txn.number: f"T{i + 1}" for i, txn in enumerate(txns)}
     told = _SAID[finding.type](finding, [names[txn.number] for txn in finding.txns])
@@ -105,7 +104,7 @@ def tell_finding(finding: Finding) -> Anomaly:
 
 
 def value_of(mop: Mop) -> Any:
-    """What a micro-op appended or read, as JSON."""
+    """Return what a micro-op appended or read, as JSON."""
     return plain(mop.value) if mop.kind == APPEND else _plain_list(mop.value)
 
 

@@ -1,14 +1,11 @@
-"""Snapshot models with unread appends: finds an order of these appends that satisfies the model, or proves that there is none.
+"""Decide the snapshot models when there are unread appends: find an order of them that satisfies the model, or show that none does.
 
-Why it exists  the order of two unread appends to a key is unknown, and under snapshot isolation their transactions did not overlap. Most
-               models allow any order that fits the other edges; those that allow adjacent rw edges in a cycle may be violated by both
-               orders.
-Relies on      such transactions being in the same component: between components the order follows that of the components and closes no
-               cycle.
+Transactions with unread appends to the same key form a "tie". Their order is unknown, but under snapshot isolation they did not overlap.
+Most models allow any order that fits the other edges. The models that allow cycles with adjacent rw edges can be violated by both orders.
+Only ties within a component matter: between components, the order of the components closes no cycle.
 
-Right  A model holds only if there is an order of starts and commits (events.py) in which no two such transactions overlap; it is violated
-       only if both orders of some pair close a cycle that the model forbids. Otherwise the model, and consistent view, which it implies,
-       stay undecided.
+A model holds only if there is an order of starts and commits (events.py) in which no two tied transactions overlap. It is violated only if
+both orders of some pair close a cycle that it forbids. Otherwise it stays undecided, as does consistent view, which it implies.
 """
 
 from __future__ import annotations
@@ -30,7 +27,7 @@ Tie = tuple[Hashable, list[int]]  # a key, and the committed transactions with u
 
 
 class Unsettled(NamedTuple):
-    """Undecided models, and two transactions on whose order they depend."""
+    """The undecided models, and two transactions on whose order they depend."""
 
     models: frozenset[str]
     first: Txn
@@ -38,16 +35,17 @@ class Unsettled(NamedTuple):
 
     @property
     def reason(self) -> str:
-        """Why, in a sentence."""
+        """A sentence that says why the models are undecided."""
         ops = f"#{self.first.call} and #{self.second.call}"
         return f"{ops} appended to one key, no read shows which came first, and with rw edges each order may close a forbidden cycle"
 
 
 class Refuted(NamedTuple):
-    """Both orders of two transactions close a cycle, shown by the last two lines; earlier lines establish the order of other pairs.
+    """A refutation: both orders of two transactions close a cycle.
 
-    type    the cycles' type if all have the same one, else not-snapshot-isolated
-    models  those that forbid each of the cycles
+    type    the type of the cycles if they all have the same one, else not-snapshot-isolated
+    models  the models that forbid every one of the cycles
+    lines   the last two are the two orders; earlier ones establish the order of other pairs
     keys    (first, second) of a line -> a key to which both appended
     """
 
@@ -58,19 +56,19 @@ class Refuted(NamedTuple):
 
     @property
     def edges(self) -> set[tuple[int, int]]:
-        """The steps that are not assumed, by their ends."""
+        """(from, to) of the steps that are not assumed."""
         return {(source, target) for line in self.lines for source, kind, target in line.steps if kind != ASSUMED}
 
 
 class Settled(NamedTuple):
-    """The undecided and the refuted models, if any."""
+    """The undecided models (`open`) and the refutation, each None if there is none."""
 
     open: Unsettled | None = None
     refuted: Refuted | None = None
 
 
 def ties(versions: Versions) -> list[Tie]:
-    """Keys with unread appends of several transactions."""
+    """Return the keys that have unread appends by several transactions, with those transactions."""
     same = [(key.name, sorted({txn.number for txn, _ in versions.unread(key)})) for key in versions.keys.values()]
     return [tie for tie in same if len(tie[1]) > 1]
 
@@ -78,9 +76,9 @@ def ties(versions: Versions) -> list[Tie]:
 def settle(
     txns: Sequence[Txn], groups: Sequence[Sequence[int]], following: Following, ties: Sequence[Tie], violated: frozenset[str]
 ) -> Settled:
-    """Decide the snapshot models by the possible orders of tied transactions.
+    """Decide the snapshot models from the possible orders of tied transactions.
 
-    Args:    groups: components by number; following: dependencies in them; violated: models that are ruled out anyway.
+    `groups` are the cyclic components, `following` their dependencies, and `violated` the models that are already ruled out.
     """
     tied = _by_component(groups, ties)
     if not tied:
@@ -106,7 +104,7 @@ def settle(
 
 
 def _by_component(groups: Sequence[Sequence[int]], ties: Iterable[Tie]) -> dict[int, list[list[int]]]:
-    """The tied transactions within one component, by component."""
+    """Split the ties by component, keeping the parts with at least two transactions."""
     component = {number: place for place, members in enumerate(groups) for number in members}
     tied: dict[int, list[list[int]]] = {}
     for _, tie in ties:

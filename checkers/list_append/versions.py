@@ -1,12 +1,11 @@
-"""Versions of lists: the writer of each element, committed transactions, and the version order of each key.
+"""Infer the writer of each element, the committed transactions, and the version order of each key.
 
-Why it exists  dependencies and phenomena both need these facts. A list that was read shows all earlier versions, which makes lists better
-               for testing than registers.
-Relies on      no element being appended twice to a key (`repeated` names one that is; then the verdict is unknown).
+A list that was read shows all its earlier versions, which makes lists better for testing than registers. This requires that no element is
+appended twice to a key; otherwise `repeated` names one and the verdict is unknown.
 
 A transaction committed if it is ok, or if its outcome is unknown and a committed transaction read one of its elements. Only reads of
-committed transactions count: an aborted one may have seen anything. The version order of a key is the longest list read, without
-repetitions; an element that was never read is not in it, but came after the last version that was read.
+committed transactions count, because an aborted one may have seen anything. The version order of a key is the longest list read, without
+repetitions. An element that was never read is not in that order, but came after the last version that was read.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ class Reading(NamedTuple):
 
 
 class Key:
-    """The appends and reads of one key."""
+    """The appends and reads of one key. `order` is its version order; `compatible` is whether all reads are prefixes of the longest."""
 
     def __init__(self, name: Hashable) -> None:
         self.name = name
@@ -58,12 +57,12 @@ class Key:
 
 
 class Versions:
-    """All keys of a history, in order of first use; or some of its keys, with the transactions that use them.
+    """The version orders of all keys of a history, in order of first use.
 
-    Args: keys: the relevant keys; committed: the committed transactions by number, if already known.
+    If `keys` is given, only those keys are considered. `committed` gives the committed transactions by number, if they are already known.
 
-    numbered  transactions by number
-    repeated  (key, element, first op, second op) of an element appended twice, or None
+    numbered  the transactions by number
+    repeated  (key, element, first op, second op) for an element that was appended twice, or None
     """
 
     def __init__(
@@ -100,7 +99,7 @@ class Versions:
             key.appends[mop.value] = Append(txn, True)
 
     def _note_readings(self, txns: Iterable[Txn]) -> None:
-        """Add these transactions' reads; if they prove that an unknown writer committed, its reads are added, too."""
+        """Record these transactions' reads. If a read shows that a writer with unknown outcome committed, record its reads too."""
         seen: dict[Hashable, set[Elements]] = {}
         waiting = list(txns)
         while waiting:
@@ -125,7 +124,7 @@ class Versions:
                 yield append.txn
 
     def unread(self, key: Key) -> list[tuple[Txn, Hashable]]:
-        """Committed appends that no committed transaction read: they came after the last version. None if reads conflict."""
+        """Return the key's committed appends that no committed transaction read, or an empty list if its reads conflict."""
         if not key.compatible:
             return []
         placed = set(key.order)

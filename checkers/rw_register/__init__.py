@@ -1,14 +1,20 @@
-"""Rw-register: do the values that transactions read and wrote show an order that the promised model allows?
+"""The rw-register checker: do the values that transactions read and wrote fit an order that the promised model allows?
 
-Decides    which of Elle's anomalies a history of registers has, and fractured reads, each by exact rules, hence which models it violates;
-           and whether the promised model holds: completely for read committed, read atomic, causal, snapshot isolation, serializability.
-Right      an anomaly is a contradiction in what was observed, so it is never false: orders.py says what each claim about versions is based
-           on. A history is valid only if an order of its transactions was executed (serial_order.py), or a complete search says so
-           (complete.py).
-Unknown    a value written twice to a key, if the complete searches do not decide it; no successful read; a model between those decided.
-Rules out  per anomaly: checkers/data/models.tsv.
-Source     Kingsbury & Alvaro, Elle, PVLDB 2020; where we differ from Elle: orders.py (claims that need no assumption), versions.py (unknown
-           writers that were observed), phenomena.py (future-read, garbage-read, dirty-update).
+It finds Elle's anomalies and fractured reads, and from them the violated models (checkers/data/models.tsv). It decides read committed, read
+atomic, causal consistency, snapshot isolation and serializability completely.
+
+Idea: a register shows one version at a time, so unlike with lists the version order must be inferred, and is only partly known (orders.py).
+Every anomaly is a contradiction in what was observed, so there are no false alarms. But finding none does not show validity: for that, an
+order of the transactions must be found and replayed (serial_order.py), or a complete search must succeed (complete.py).
+
+Example: T1 writes x = 1. T2 reads x = 1 and writes x = 2, so 1 precedes 2. After T2 has completed, T3 is invoked and reads x = 1. Then T3
+-rw-> T2, and T2 precedes T3 in real time: G-single-item-realtime.
+
+The verdict is unknown if a value is written twice to a key and the complete searches do not decide the history, if no read succeeded, or if
+the model lies between those that are decided.
+
+Source: Kingsbury & Alvaro, Elle, PVLDB 2020. The differences from Elle are in orders.py (version orders that need no assumption),
+versions.py (observed writers with unknown outcome) and phenomena.py (future-read, garbage-read, dirty-update).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Steps of a large history of registers, straight from its file's columns.
+"""Build the input of the serial-order search directly from the columns of a large history file.
 
-Why it exists  creating a million transactions as Python objects takes longer than ordering them.
-Relies on      repairing nothing: an irregular history gets no steps, and the exact rules say what is wrong with it.
+Creating a million transactions as Python objects takes longer than ordering them. Nothing is repaired here: a malformed history gives None,
+and the plain Python rules report the problem.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def steps_from(columns: TxnColumns) -> Steps | None:
-    """The same as serial_order.steps_of, as arrays. Cost: about 0.2 us a micro-op."""
+    """Return the same as `steps_of` in serial_order.py, but as arrays. This costs about 0.2 us per micro-op."""
     import numpy as np
 
     from splitbrain.checkers.rw_register.kernels import OK, WRITE, arrange, note_reads, note_writes
@@ -23,7 +23,7 @@ def steps_from(columns: TxnColumns) -> Steps | None:
     from splitbrain.harness.history.txn_columns import NEVER
 
     txns, keys, writes = len(columns.call), len(columns.key_texts[0]), int(np.count_nonzero(columns.f == WRITE))
-    if (columns.f == 1).any():
+    if (columns.f == 1).any():  # an append: these are not registers
         return None
     mops = (columns.outcome, columns.first, columns.size, columns.f, columns.key, columns.value)
     table = np.full(1 << max(4, (2 * writes).bit_length()), -1, np.int64)
@@ -31,7 +31,7 @@ def steps_from(columns: TxnColumns) -> Steps | None:
     final = np.empty(writes, np.bool_)
     written = (table, of_key, of_value, of_txn, final)
     last, stamp = np.empty(keys, np.int64), np.full(keys, -1, np.int64)
-    # Lines outside transactions have micro-ops too: only those of transactions are numbered.
+    # The columns also hold micro-ops that no transaction refers to; those get no number.
     if not note_writes(*mops, NULL, *written, last, stamp):
         return None
     numbered = int((table >= 0).sum())
@@ -51,6 +51,7 @@ def steps_from(columns: TxnColumns) -> Steps | None:
     ret = np.where(ok, columns.ret, NEVER)
     made = (key, writer, reader_at, reader, write_at, write, first, latest, chain)
     count = arrange(columns.call, ret, of_key, of_txn, kept, read_at, read, *made, NEVER)
+    # Group the versions by key, each key's in order of earliest completion.
     ranked = np.flatnonzero(kept)
     ranked = ranked[np.lexsort((first[ranked], of_key[ranked]))]
     rank_at = np.concatenate(([0], np.cumsum(np.bincount(of_key[ranked], minlength=keys))))

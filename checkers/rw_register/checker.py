@@ -1,10 +1,9 @@
-"""The rw-register checker: phenomena, cycles, the models that they rule out, and those that still hold.
+"""The entry point of the rw-register checker; the package docstring describes what it decides.
 
-Decides    see the package's docstring.
-Right      see the package's docstring.
-Unknown    see the package's docstring.
-Rules out  what checkers/data/models.tsv says for each type.
-Source     Kingsbury & Alvaro, Elle, PVLDB 2020; Adya, Weak Consistency, 1999.
+It first looks for a serial order, then for phenomena and cycles, and finally runs a complete search if the promised model is still
+undecided.
+
+Source: Kingsbury & Alvaro, Elle, PVLDB 2020; Adya, Weak Consistency, 1999.
 """
 
 from __future__ import annotations
@@ -33,12 +32,16 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.op import OK
 from splitbrain.harness.verdict import Anomaly, Verdict
 
-BY_CYCLES = BY_READS  # these hold for any order of writes that wr (and process or real time) allows: their cycles decide them
-OF_REAL_TIME = frozenset({"strong-read-uncommitted", "strong-read-committed"})  # unknown in a file of sessions
+BY_CYCLES = BY_READS  # any write order that fits wr (and process or real-time) edges satisfies these, so cycles decide them
+OF_REAL_TIME = frozenset({"strong-read-uncommitted", "strong-read-committed"})  # undecidable if only the order within sessions is known
 
 
 class RwRegister(StartsAs):
-    """Options: consistency, the promised model (default: the context's, else strict-serializable); and Elle's assumptions about keys."""
+    """Checks transactions on read-write registers.
+
+    `consistency` is the promised model; the default is the context's, or strict-serializable. The `*_keys` options are Elle's assumptions
+    about keys.
+    """
 
     name: ClassVar[str] = "rw-register"
     options: ClassVar[dict[str, str]] = {
@@ -74,12 +77,15 @@ class RwRegister(StartsAs):
 
     @staticmethod
     def compile_kernels(_: object) -> None:
-        """Compile the code for large histories by judging a small one."""
+        """Compile the kernels for large histories by checking a small one."""
         compile_all()
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"txns", "ok", "fail", "info", "keys"}. Anomalies: those that the promised model prohibits first, at most 8 of a type;
-        counts: for types of cycles the components that have it; for others the transactions that show it."""
+        """Return the verdict, with the facts "txns", "ok", "fail", "info" and "keys".
+
+        Anomalies that the promised model prohibits come first, at most 8 of each type. Counts are of components for cycle types, and of
+        transactions for the other types.
+        """
         expected = self.consistency or model_named(context.expected or STRICT)
         if not history.by_sessions and (self.initial is None or type(self.initial) is int):
             swift = history if self.initial is None else _from_null(history, self.initial)
@@ -91,14 +97,14 @@ class RwRegister(StartsAs):
 
 
 def _from_null(history: History, initial: int) -> History:
-    """A history of which only the columns are used."""
+    """Return a history that has only columns, in which the initial value is replaced by null."""
     made = History([])
     made.txns = None if history.txns is None else columns_from_null(history.txns, initial)
     return made
 
 
 def judge(txns: Sequence[Txn], expected: str, assumed: Sequence[str] = (), *, by_sessions: bool = False) -> Verdict:
-    """The verdict on transactions by all rules. by_sessions: positions of different processes say nothing about real time."""
+    """Check the transactions with all rules and return the verdict. With `by_sessions`, positions say nothing about real time."""
     timed = txns
     if by_sessions:
         txns = [txn._replace(ret=NEVER) for txn in txns]
@@ -133,7 +139,7 @@ def judge(txns: Sequence[Txn], expected: str, assumed: Sequence[str] = (), *, by
 def _without_versions(
     txns: Sequence[Txn], expected: str, facts: dict[str, Any], assumed: Sequence[str], reason: str, *, by_sessions: bool
 ) -> Verdict:
-    """A value was written twice: the searches for an order of transactions, which do not need versions, may still decide."""
+    """Check a history in which a value was written twice. The searches for an order need no versions and may still decide it."""
     settled = settle(txns, expected, frozenset(), assumed, by_sessions=by_sessions)
     if settled.counts or settled.holds:
         return compose(Counter(settled.counts), settled.anomalies, expected, facts, frozenset(settled.holds), settled.undecided or reason)

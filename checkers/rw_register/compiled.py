@@ -1,8 +1,7 @@
-"""The loops of windows.py and executing.py, compiled, on arrays.
+"""Compiled versions of the loops in windows.py and executing.py.
 
-Why it exists  compiled code orders a million transactions in a second; plain Python takes minutes.
-Relies on      numba compiling the same functions: the modules are loaded a second time with each function compiled, so that there is one
-               source for both. numba caches them between processes.
+Compiled code orders a million transactions in a second, where plain Python takes minutes. To keep one source for both, the modules are
+loaded a second time and each function is compiled with numba, which caches the result between processes.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from splitbrain.harness.compiled.kernels import njit
 
 @cache
 def compiled() -> Loops:
-    """The loops. Raises: RuntimeError if numba finds no writable folder for compiled code."""
+    """Return the compiled loops. Raise RuntimeError if numba finds no writable folder for compiled code."""
     windows, executing = _loaded("splitbrain.checkers.rw_register.windows"), _loaded("splitbrain.checkers.rw_register.executing")
     return Loops(
         windows.tighten,
@@ -36,7 +35,7 @@ def compiled() -> Loops:
 
 
 def as_arrays(steps: Steps) -> Steps:
-    """Lists as arrays."""
+    """Return the problem with its lists converted to arrays."""
     return Steps(*(np.array(column, np.int64) for column in steps))
 
 

@@ -1,9 +1,8 @@
-"""Decides by complete searches whether the promised model holds, if inference leaves it open.
+"""Run complete searches to decide the promised model when dependency inference leaves it open.
 
-Why it exists  anomalies rule models out; finding none proves nothing if the order of versions is unknown.
-Relies on      checkers.serial (serializability and snapshot isolation in three variants, complete) and checkers.weak_isolation (causal). A
-               model that they do not decide holds if a stronger one that they decide holds.
-               An order found there satisfies the user's assumptions about keys only if its model promises them.
+Anomalies rule models out, but with an unknown version order their absence shows nothing. checkers.serial decides serializability and
+snapshot isolation in three variants each, and checkers.weak_isolation decides causal consistency. Any other model holds if a stronger one
+among those holds. An order found by a search satisfies the user's assumptions about keys only if its model guarantees them.
 """
 
 from __future__ import annotations
@@ -24,13 +23,13 @@ CAUSAL = "causal-cerone"
 ASKED = ("snapshot-isolation", "serializable", "strong-session-snapshot-isolation", "strong-session-serializable",
          "strong-snapshot-isolation", "strict-serializable")  # fmt: skip
 NO_TIME = ("snapshot-isolation", "serializable")
-MANY, SLACKS = 1000, (8, 16, 32, 64, 128, 256)  # from this many transactions, look first for an order that nearly keeps real time
+MANY, SLACKS = 1000, (8, 16, 32, 64, 128, 256)  # above this size, first look for an order that nearly respects real time
 FEW = 300  # up to this many transactions, check the other models too, so that `holds` is complete
 
 
 @dataclass
 class Settled:
-    """Proved models, with those that they imply; additional anomalies; why nothing was decided."""
+    """What the searches found: the models that hold (with those they imply), further anomalies, and the reason if undecided."""
 
     holds: set[str] = field(default_factory=set)
     anomalies: list[Anomaly] = field(default_factory=list)
@@ -39,7 +38,7 @@ class Settled:
 
 
 def settle(txns: Sequence[Txn], expected: str, violated: frozenset[str], assumed: Sequence[str], *, by_sessions: bool) -> Settled:
-    """Decide the promised model, unless it is violated; for few transactions also the other models."""
+    """Decide the promised model unless it is already violated. For a small history, decide the other models too."""
     settled = Settled()
     wanted = [expected] if expected not in violated else []
     if len(txns) <= FEW:
@@ -55,14 +54,14 @@ def settle(txns: Sequence[Txn], expected: str, violated: frozenset[str], assumed
 
 
 def _causal(txns: Sequence[Txn], settled: Settled, assumed: Sequence[str]) -> frozenset[str]:
-    """Complete, apart from the user's assumptions. Returns the violated models."""
+    """Decide causal consistency, apart from the user's assumptions. Update `result` and return the violated models."""
     from splitbrain.checkers.weak_isolation.checker import compose
     from splitbrain.checkers.weak_isolation.levels import judge
 
     judgement = judge(txns, sessions=False)
     if judgement.broken is not None:
         return _take(settled, compose(judgement, CAUSAL, False))
-    if judgement.unclear is not None:  # this read was left out, which can only hide an anomaly
+    if judgement.unclear is not None:  # an ambiguous read was left out, which can only hide an anomaly
         settled.undecided = f"whether {CAUSAL} holds is not known: {compose(judgement, CAUSAL, False).reason}"
         return frozenset()
     if not _keeps(CAUSAL, assumed):
@@ -79,7 +78,7 @@ def _causal(txns: Sequence[Txn], settled: Settled, assumed: Sequence[str]) -> fr
 
 
 def _causal_with(txns: Sequence[Txn]) -> bool:
-    """The same, counting the reads of observed transactions with unknown outcome."""
+    """Return whether causal consistency still holds when the reads of observed transactions with unknown outcome count too."""
     from splitbrain.checkers.weak_isolation.levels import judge
 
     versions = Versions(txns)
@@ -90,7 +89,10 @@ def _causal_with(txns: Sequence[Txn]) -> bool:
 
 
 def _orders(txns: Sequence[Txn], model: str, settled: Settled, assumed: Sequence[str], by_sessions: bool, expected: str) -> frozenset[str]:
-    """Complete for the models in ASKED, apart from the user's assumptions; others by implication. Returns the violated models."""
+    """Decide a model by searching for an order, apart from the user's assumptions. Update `result` and return the violated models.
+
+    A model outside SEARCHABLE_MODELS is decided only if a stronger one holds.
+    """
     from splitbrain.checkers.serial.checker import judge
 
     asked = asked_for(model)
@@ -109,12 +111,12 @@ def _orders(txns: Sequence[Txn], model: str, settled: Settled, assumed: Sequence
 
 
 def asked_for(model: str) -> str | None:
-    """The model of ASKED that decides this one."""
+    """Return the weakest of SEARCHABLE_MODELS that is or implies this model, or None."""
     return model if model in ASKED else next((stronger for stronger in ASKED if model in implied([stronger])), None)
 
 
 def _take(settled: Settled, verdict: Verdict) -> frozenset[str]:
-    """Add anomalies of new types."""
+    """Add the verdict's anomalies of types not seen so far, and return the models that they rule out."""
     fresh = [anomaly for anomaly in verdict.anomalies if anomaly.type not in settled.counts]
     settled.anomalies += fresh
     settled.counts.update({anomaly.type: verdict.counts[anomaly.type] for anomaly in fresh})
@@ -122,7 +124,7 @@ def _take(settled: Settled, verdict: Verdict) -> frozenset[str]:
 
 
 def _keeps(model: str, assumed: Sequence[str]) -> bool:
-    """Whether every order of the model satisfies the assumptions. All models keep a version read before a write before it."""
+    """Return whether every order that the model allows satisfies the assumptions. Every model satisfies wfr-keys."""
     within = implied([model])
     sessions = "strong-session-snapshot-isolation" in within
     real_time = "strong-snapshot-isolation" in within

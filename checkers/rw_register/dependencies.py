@@ -1,13 +1,22 @@
-"""Dependencies between committed transactions: ww, wr, rw, each with the claim about versions that proves it.
+"""Infer the ww, wr and rw dependencies between committed register transactions, each with its evidence.
 
-Why it exists  consistency models of transactions are defined by cycles of these edges (Adya 1999).
-Relies on      orders.py. Three graphs, each containing the one before: edges that always hold; also those from the order of each process's
-               writes; also those from real time. A cycle that needs the second is an X-process, the third an X-realtime.
+Transactional consistency models are defined by cycles of these edges (Adya 1999). wr leads from the writer of a value to its readers. Each
+claim from orders.py that version v precedes v' gives:
 
-wr: the writer of a value -> its readers. For a claim that v came before v': ww: writer of v -> writer of v'; rw: readers of v -> writer of
-v'. An rw edge to a version that is not the next one stands for an rw edge followed by ww edges; every model that forbids one forbids the
-other. Null came before every version: its readers have an edge to the versions that no other claim orders after something.
-Between two transactions only the first of ww, wr, rw counts: an anomaly that allows rw allows the others.
+    ww  the writer of v -> the writer of v'
+    rw  each reader of v -> the writer of v'
+
+Null precedes every version, so its readers get an rw edge to each version that no other claim places after something.
+
+Invariant: each edge stands for a path in the true dependency graph. If v' is not the very next version, the rw edge stands for an rw edge
+followed by ww edges, and every model that forbids the one forbids the other.
+
+Example: A writes x = 1, B reads x = 1 and writes x = 2, and R reads x = 1. This gives A -wr-> B, A -wr-> R and, since 1 precedes 2, R -rw->
+B.
+
+There are three graphs, each containing the previous one: the edges that always hold, those that also use the order of each process's
+writes, and those that also use real time. A cycle that needs the second is named X-process, one that needs the third X-realtime. Between
+two transactions only the first of ww, wr, rw is kept: an anomaly type that allows rw at a step also allows the others.
 """
 
 from __future__ import annotations
@@ -29,12 +38,15 @@ from splitbrain.checkers.rw_register.versions import Key, Versions
 from splitbrain.checkers.transactions.edges import RW, WR, WW
 from splitbrain.checkers.transactions.txns import Txn
 
-MOST_PAIRS, NEAR = 100_000, 16  # for a key: readers of null times writers
+MOST_PAIRS, NEAR = 100_000, 16  # per key: readers of null times writers; beyond that, only nearby writers get edges
 
 
 class Why(NamedTuple):
-    """What proves an edge: `value` of `key`; of ww and rw also the version `before` it (None: null), and the claim that it was so
-    (None: nothing comes before null)."""
+    """The evidence for an edge: `value` of `key`.
+
+    For ww and rw, `before` is the earlier version (None for null) and `claim` the reason why it is earlier (None for null, which precedes
+    everything).
+    """
 
     kind: int
     key: Hashable
@@ -44,7 +56,7 @@ class Why(NamedTuple):
 
     @property
     def source(self) -> str:
-        """The source of the order of versions."""
+        """The name of the rule that orders the two versions."""
         return self.claim.source if self.claim is not None else INITIAL
 
 
@@ -52,7 +64,7 @@ Edges = dict[tuple[int, int], Why]
 
 
 class Dependencies(NamedTuple):
-    """(from, to), numbers of transactions -> why: edges that always hold; also those from processes' writes; also those from real time."""
+    """The three graphs, each as (from, to) -> evidence, and the contradictions found in the assumed version orders."""
 
     always: Edges
     process: Edges
@@ -61,7 +73,7 @@ class Dependencies(NamedTuple):
 
 
 def dependencies(versions: Versions, assumed: Sequence[str] = ()) -> Dependencies:
-    """The graphs. assumed: sources of order that the user assumes. No edge leads from a transaction to itself."""
+    """Return the three graphs, without self-loops. `assumed` names the sources of version order that the user assumes."""
     always: Edges = {}
     process: Edges = {}
     realtime: Edges = {}
@@ -71,6 +83,7 @@ def dependencies(versions: Versions, assumed: Sequence[str] = ()) -> Dependencie
         own = list(read_before_write(versions, key))
         add_edges(always, _reads_from(versions, key))
         add_edges(always, _replaced(versions, key, claims))
+        # The ww edge of a read-before-write claim is already there as wr, so only its rw edges are added.
         add_edges(always, (edge for edge in _replaced(versions, key, own) if edge[2].kind == RW))
         add_edges(always, _ended_the_start(key, {claim.after for claim in (*claims, *own)}))
         add_edges(process, _replaced(versions, key, of_each_process(key)))
@@ -83,7 +96,7 @@ Edge = tuple[Txn, Txn, Why]
 
 
 def add_edges(edges: Edges, found: Iterable[Edge]) -> None:
-    """Add them, except from a transaction to itself; between two transactions the first of the smallest kind counts."""
+    """Add the edges, skipping self-loops. Each pair of transactions keeps its first edge of the smallest kind."""
     for first, second, why in found:
         if first.number != second.number:
             known = edges.get((first.number, second.number))
@@ -92,7 +105,7 @@ def add_edges(edges: Edges, found: Iterable[Edge]) -> None:
 
 
 def together(edges: Edges, more: Edges) -> Edges:
-    """The union; the same object if nothing is added."""
+    """Return the union of two graphs. If `more` is empty, return `edges` itself."""
     if not more:
         return edges
     both = dict(edges)
@@ -112,6 +125,7 @@ def _reads_from(versions: Versions, key: Key) -> Iterator[Edge]:
 
 
 def _replaced(versions: Versions, key: Key, claims: Iterable[Before]) -> Iterator[Edge]:
+    """Yield the ww and rw edges that follow from these claims."""
     for claim in claims:
         following = key.version(claim.after, versions.committed)
         assert following is not None
@@ -123,8 +137,11 @@ def _replaced(versions: Versions, key: Key, claims: Iterable[Before]) -> Iterato
 
 
 def _ended_the_start(key: Key, later: set[Hashable]) -> Iterator[Edge]:
-    """If there are very many pairs, each reader gets edges only to the earliest writers and to those near its own time; the complete
-    searches decide the rest."""
+    """Yield rw edges from the readers of null to the writers of the versions that are not in `later`.
+
+    If there are too many pairs, each reader gets edges only to the earliest writers and to those near its own time. The complete searches
+    decide the rest.
+    """
     versions = [(value, writer) for value, writer in key.finals if value not in later]
     readers = key.readers.get(None, [])
     calls = [writer.call for _, writer in versions]

@@ -1,9 +1,12 @@
-"""The compiled part of large.py: what committed transactions read, and the dependencies that follow, by the rules of dependencies.py.
+"""Kernels for invalid.py that find what committed transactions read, and infer dependencies by the rules of dependencies.py.
 
-Why it exists  an invalid history of a million transactions has ten million such facts; plain Python takes minutes for them.
-Relies on      versions as numbers: each write by its place in the history, then the start (null) of each key; -1: a value that was never
-               written. Keys are visited in order of first use, and edges noted in the order of the exact rules, so that of several reasons
-               for an edge both name the same one.
+An invalid history of a million transactions has ten million such facts, for which plain Python takes minutes.
+
+Versions are numbers: first the writes in history order, then the initial version (null) of each key. -1 is a value that was never written.
+`Noted` in invalid.py describes the arrays, and kernels.py the hash table. t is a transaction, m a micro-op, v a version and k a key.
+
+Invariant: keys are visited in order of first use and edges are recorded in the same order as by the plain rules, so if an edge has several
+reasons, both paths name the same one.
 """
 
 from __future__ import annotations
@@ -15,14 +18,14 @@ from splitbrain.harness.compiled.kernels import njit
 
 WW, WR, RW = 0, 1, 2
 ALWAYS, PROCESS, REALTIME = 0, 1, 2  # the graph to which an edge belongs
-INITIAL, OWN, LATER = 0, 1, 2  # what orders its versions: null comes first; its writer had read the other; process or real time
-UNREAD, NEVER_WRITTEN = -2, -1  # instead of a version: nothing was read, or a value without a write
-WIDE = 64  # transactions with more micro-ops are left to the exact rules
+INITIAL, OWN, LATER = 0, 1, 2  # why two versions are ordered: null comes first; read before write; process or real time
+UNREAD, NEVER_WRITTEN = -2, -1  # in place of a version: nothing was read; a value that nobody wrote
+WIDE = 64  # transactions with more micro-ops are left to the plain rules
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _shown(t, m, outcome, f, key, value, length, null, table, of_key, of_value):  # type: ignore[no-untyped-def]
-    """The version that a read shows; UNREAD for a write and for a null that says nothing."""
+    """Return the version that micro-op m read; UNREAD for a write, or for a null in a transaction that is not ok."""
     if f[m] == WRITE or (length[m] == NULL_LENGTH and outcome[t] != OK):
         return UNREAD
     if length[m] == NULL_LENGTH or value[m] == null:
@@ -32,9 +35,9 @@ def _shown(t, m, outcome, f, key, value, length, null, table, of_key, of_value):
 
 @njit(cache=True, nogil=True)
 def commit(outcome, first, size, f, key, value, length, null, table, of_key, of_value, of_txn, committed, shown, rank):  # type: ignore[no-untyped-def]
-    """Mark committed transactions; fill `shown` per micro-op (UNREAD where nobody else was read) and the rank of each key by first use.
+    """Fill `committed`, `shown` (the version that each micro-op read from another transaction) and `rank` (keys by first use).
 
-    False if a read is not one of a register.
+    Return False if a read is not a register read.
     """
     waiting = np.empty(len(outcome), np.int64)
     count = ranked = 0
@@ -50,6 +53,7 @@ def commit(outcome, first, size, f, key, value, length, null, table, of_key, of_
                 rank[key[m]] = ranked
                 ranked += 1
     at = 0
+    # Breadth first from the ok transactions: a writer with unknown outcome committed if a committed one read its value.
     while at < count:
         t = waiting[at]
         at += 1
@@ -67,7 +71,7 @@ def commit(outcome, first, size, f, key, value, length, null, table, of_key, of_
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _again(begin, m, key, shown):  # type: ignore[no-untyped-def]
-    """Whether the transaction had read the same version before."""
+    """Return whether the transaction had already read the same version before micro-op m."""
     found = False
     for i in range(begin, m):
         found = found or (key[i] == key[m] and shown[i] == shown[m])
@@ -76,8 +80,11 @@ def _again(begin, m, key, shown):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def readers(first, size, key, committed, shown, of_txn, reader_at, reader, met, met_at, rank):  # type: ignore[no-untyped-def]
-    """Fill `reader`, the transactions that read each version, from reader_at[version] on; and `met`, the written versions by key and first
-    reading, from met_at[rank of the key] on."""
+    """Fill `reader` with each version's readers, starting at reader_at[version].
+
+    Also fill `met` with each key's written versions in order of their first read, starting at met_at[rank of the key]. This is a counting
+    sort: one pass counts, and a second places the entries.
+    """
     writes = len(of_txn)
     for t in range(len(first)):
         if committed[t]:
@@ -104,7 +111,10 @@ def readers(first, size, key, committed, shown, of_txn, reader_at, reader, met, 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _is_odd(begin, end, known, f, key, value, length, null):  # type: ignore[no-untyped-def]
-    """Whether a read differs from what the transaction had read or written there, or shows a later write. known: nulls count, too."""
+    """Return whether a read differs from the transaction's previous access to the key, or returns one of its later writes.
+
+    Reads of null count only if `known` is set.
+    """
     for m in range(begin, end):
         if f[m] == WRITE or (length[m] == NULL_LENGTH and not known):
             continue
@@ -122,8 +132,11 @@ def _is_odd(begin, end, known, f, key, value, length, null):  # type: ignore[no-
 
 @njit(cache=True, nogil=True)
 def sift(outcome, first, size, f, key, value, length, null, committed, shown, of_txn, final, odd, strange):  # type: ignore[no-untyped-def]
-    """Mark transactions that the exact rules must judge by themselves; note (transaction, micro-op) of each read of a value that was never
-    written, of a failed write, or of one that was not the last. Returns their number."""
+    """Mark in `odd` the transactions that the plain rules must check for internal anomalies.
+
+    Store (transaction, micro-op) in `strange` for each read of a value that was never written, was aborted, or was not its writer's last.
+    Return the number of rows.
+    """
     noted = 0
     for t in range(len(first)):
         if not committed[t]:
@@ -140,7 +153,7 @@ def sift(outcome, first, size, f, key, value, length, null, committed, shown, of
 
 @njit(cache=True, nogil=True)
 def before_writing(first, size, f, key, of_key, of_txn, kept, shown, before):  # type: ignore[no-untyped-def]
-    """Per committed last write the version that its transaction had read there before it wrote; UNREAD if there is none."""
+    """Fill `before` with the version that each committed final write's transaction first read from that key, or UNREAD."""
     for v in range(len(of_txn)):
         before[v] = UNREAD
         if kept[v]:
@@ -153,7 +166,10 @@ def before_writing(first, size, f, key, of_key, of_txn, kept, shown, before):  #
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _note(found, noted, call, ret, component, s, t, kind, graph, by, after, earlier):  # type: ignore[no-untyped-def]
-    """Note an edge if there is room: without components one that real time does not imply, else one inside a component. Their number."""
+    """Record the edge s -> t if `found` has room, and return the number of edges, stored or not.
+
+    If `component` is empty, edges that real time implies are skipped. Otherwise edges between components are skipped.
+    """
     if s == t or (ret[s] < call[t] if len(component) == 0 else component[s] != component[t]):
         return noted
     if noted < len(found):
@@ -165,7 +181,10 @@ def _note(found, noted, call, ret, component, s, t, kind, graph, by, after, earl
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _replaced(found, noted, times, of_txn, read_by, graph, by, after, earlier):  # type: ignore[no-untyped-def]
-    """The edges of a claim that one version came before another; only rw if the writer had read it, since that is a wr edge."""
+    """Record the ww and rw edges of the claim that version `earlier` precedes `after`.
+
+    If the writer had read the earlier version, the ww edge is left out, because it is already there as wr.
+    """
     call, ret, component = times
     reader_at, reader = read_by
     t = of_txn[after]
@@ -178,7 +197,10 @@ def _replaced(found, noted, times, of_txn, read_by, graph, by, after, earlier): 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _from_start(found, noted, times, of_txn, read_by, start, open_, count, most, near):  # type: ignore[no-untyped-def]
-    """Who read null comes before the `count` versions in `open_`; of very many pairs only some (dependencies.py)."""
+    """Record rw edges from the readers of null to the writers of the first `count` versions in `candidates`.
+
+    With more than `most` pairs, each reader gets only the first `near` writers and those around it, as in dependencies.py.
+    """
     call, ret, component = times
     reader_at, reader = read_by
     some = count * (reader_at[start + 1] - reader_at[start]) > most
@@ -187,6 +209,7 @@ def _from_start(found, noted, times, of_txn, read_by, start, open_, count, most,
         skip = on = end = count
         if some:
             place, reach = 0, count
+            # Binary search for the reader's position among the writers.
             while place < reach:
                 middle = (place + reach) // 2
                 if of_txn[open_[middle]] < r:
@@ -203,9 +226,12 @@ def _from_start(found, noted, times, of_txn, read_by, start, open_, count, most,
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _in_real_time(found, noted, times, of_txn, read_by, finals, by_return, begin, end, newest):  # type: ignore[no-untyped-def]
-    """Edges of versions whose writers did not overlap, with none between them (orders.successive); those of one process were noted
-    before."""
+    """Record the edges between versions whose writers follow each other directly in real time, like `successive` in orders.py.
+
+    Pairs within one process were recorded earlier.
+    """
     call, ret, _ = times
+    # newest[:count] are the versions whose writers have completed and that no other completed writer follows.
     count, done = 0, begin
     for at in range(begin, end):
         after = finals[at]
@@ -229,23 +255,28 @@ def _in_real_time(found, noted, times, of_txn, read_by, finals, by_return, begin
 def edges(  # type: ignore[no-untyped-def]
     times, outcome, process, of_txn, kept, before, read_by, met, met_at, finals, by_return, final_at, starts, most, near, found,
 ):  # fmt: skip
-    """Note all edges, or those inside components: (from, to, kind) and, if there are columns for them, (graph, what orders the versions,
-    the version that proves it, the one before). Returns their number; if it is too large for `found`, call again.
+    """Write all edges, or those inside components, to `found` and return their number. If it exceeds len(found), call again.
 
-    times: call, ret, component per transaction; finals, by_return: committed last writes by key, in order of call and of return; starts:
-    per key the version null. Processes are numbers below that of the transactions.
+    A row is (from, to, kind) and, if `found` is wider, (graph, why the versions are ordered, the later version, the earlier version).
+
+    times              (call, ret, component) per transaction; an empty `component` selects all edges that real time does not imply
+    process            per transaction: a process number below the number of transactions
+    finals, by_return  each key's committed final writes in order of invocation and of completion, starting at final_at[k]
+    starts             per key: its initial version
     """
     call, ret, component = times
     reader_at, reader = read_by
     open_, newest = np.empty(len(finals), np.int64), np.empty(len(finals), np.int64)
+    # Per process: its last acknowledged version, valid only if stamp is the current key.
     last, stamp = np.empty(len(call), np.int64), np.full(len(call), -1, np.int64)
     noted = 0
     for k in range(len(final_at) - 1):
         begin, end = final_at[k], final_at[k + 1]
         for at in range(met_at[k], met_at[k + 1]):
             v = met[at]
-            for place in range(reader_at[v], reader_at[v + 1]):  # after a failed writer, too, which is on no cycle
+            for place in range(reader_at[v], reader_at[v + 1]):  # wr; also from a failed writer, which is on no cycle
                 noted = _note(found, noted, call, ret, component, of_txn[v], reader[place], WR, ALWAYS, INITIAL, v, -1)
+        # A version follows the one that its writer read. The others are only known to follow null.
         count = 0
         for at in range(begin, end):
             v = finals[at]
@@ -254,6 +285,7 @@ def edges(  # type: ignore[no-untyped-def]
             else:
                 open_[count] = v
                 count += 1
+        # Then the edges from null, from process order and from real time.
         noted = _from_start(found, noted, times, of_txn, read_by, starts[k], open_, count, most, near)
         for at in range(begin, end):
             v = finals[at]
@@ -268,7 +300,7 @@ def edges(  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _own(a, k, first, size, f, key):  # type: ignore[no-untyped-def]
-    """Whether a transaction wrote a key."""
+    """Return whether transaction a wrote key k."""
     found = False
     for m in range(first[a], first[a] + size[a]):
         found = found or (f[m] == WRITE and key[m] == k)
@@ -277,9 +309,11 @@ def _own(a, k, first, size, f, key):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def sights(first, size, f, key, committed, shown, of_txn, found):  # type: ignore[no-untyped-def]
-    """(seen transaction, other or -1, reader, micro-op that saw it, micro-op that read the other or null) where a reader saw a transaction
-    and yet read in another key that this one wrote something else (fractured.py). Returns their number; if it is too large for
-    `found`, call again."""
+    """Find each reader that saw a transaction, yet read another version of a key that this transaction wrote (fractured.py).
+
+    A row of `found` is (the transaction seen, the writer of the other version or -1 for null, the reader, the micro-op that saw the
+    transaction, the micro-op that read the other version). Return the number of rows. If it exceeds len(found), call again.
+    """
     writes = len(of_txn)
     noted = 0
     for t in range(len(first)):

@@ -1,32 +1,47 @@
-"""Executes transactions one after another, each as late as possible: the loop of serial_order.py, in plain Python and compiled.
+"""Build a serial order by executing each transaction as late as possible. This is the inner loop of serial_order.py.
 
-Why it exists  the same code runs on lists for small histories and, compiled, on arrays for large ones.
-Relies on      backtracking: if a transaction would overwrite a version that a transaction depending on it has yet to read, it had to come
-               before that version's writer; this is noted, and everything since then is executed again.
+The same code runs on lists for small histories and, compiled by compiled.py, on arrays for large ones. `Steps` in serial_order.py describes
+the input arrays, and windows.py the precedence constraints (`note`, `noted`, `of`, `following`).
 
-An edge of the stack is "soft" if the upper transaction waits only for readers of the current version: then it might have come earlier.
+Idea: take the transactions in order of completion, and execute each after its prerequisites, depth first with an explicit stack. Invariant:
+every read of an executed transaction returned the version that was current at that point.
+
+A dependency on the stack is "soft" if the waiting transaction only needs the readers of a key's current version to go first; it could
+instead have preceded that version's writer. When the search is stuck, it reverses one soft dependency, records that as a constraint, and
+undoes everything from that writer on.
+
+Example: A wrote x = 1 and was executed. B writes x = 2 and y = 2, so it waits for R, which reads x = 1. But R also reads y = 2 and waits
+for B. The soft dependency is B's, so the search records "B before A", undoes A, and arrives at B, A, R.
 """
 
 from __future__ import annotations
 
 # mypy: disable-error-code="no-untyped-def, no-untyped-call"
 
-ATTEMPTS, SETTLED = 400, 100  # attempts at one position; a position that far behind is settled
+ATTEMPTS, SETTLED = 400, 100  # attempts at one dead end; the count resets this many transactions past it
 
 
 def execute(
     call, ret, due, read_at, read, write_at, write, reader_at, reader, key, writer, chain, rank_at, rank, first, last, starts, due_place,
     rank_place, found, state, now, waiting, head, stack, soft, place, was, note, noted, of, following, given, waits,
 ):  # fmt: skip
-    """Fill `found`; return its length, or -1.
+    """Fill `found` with a serial order and return its length, or -1 if the search gives up.
 
-    state: 0 new, 1 on the stack, 2 executed; now: per key its version; waiting: per version where in `reader` those begin that may not have
-    been executed yet; head: per key the same in `rank`; place: per transaction its place in `found`; was: per last write what it replaced;
-    note: per transaction the first of its notes in `noted` (transactions that must come before it), `following` the next one.
+    starts                 the first initial version; lower numbers are writes
+    due_place, rank_place  the inverses of `due` and `rank`
+    state                  per transaction: 0 new, 1 on the stack, 2 executed
+    now                    per key: its current version
+    waiting                per version: the index in `reader` of its first reader that may not have been executed
+    head                   per key: the index in `rank` of its first version that may not have been written
+    stack, soft            the waiting transactions; for each, the version whose readers it waits for, or -1
+    place                  per executed transaction: its index in `found`
+    was                    per entry of `write`: the version that it replaced
+    given                  the number of constraints that were inferred, and so may not be dropped
+    waits                  scratch space for `depends_on`
     """
     count = at = attempt = farthest = tries = 0
     notes = given
-    steps = len(found) * 30 + 1000
+    steps = len(found) * 30 + 1000  # a work limit that keeps the search linear
     while at < len(due):
         root = due[at]
         at += 1
@@ -52,11 +67,13 @@ def execute(
                 depth -= 1
                 continue
             soft[depth - 1] = there
+            # A prerequisite can be pushed unless it is on the stack already or was invoked after the root completed.
             if needed >= 0 and state[needed] == 0 and call[needed] < moment:
                 state[needed] = 1
                 stack[depth] = needed
                 depth += 1
                 continue
+            # A dead end: choose a soft dependency to reverse.
             tries += 1
             chosen = -1 if needed < 0 else wrong_turn(
                 needed, state, stack, soft, depth, starts, writer, place, read_at, read, write_at, write, key, first, last, note, noted,
@@ -68,6 +85,7 @@ def execute(
             if needed < 0 or notes == len(noted) or attempt > ATTEMPTS:
                 return -1
             notes, until = mend(chosen, count, stack, soft, writer, place, note, noted, of, following, given, notes, attempt)
+            # Clear the stack and undo the executions from `until` on. Resume at the earliest transaction that was undone.
             for one in range(depth):
                 state[stack[one]] = 0
             depth = 0
@@ -80,7 +98,7 @@ def execute(
 
 
 def run(txn, count, found, place, state, write_at, write, key, now, was):
-    """Execute a transaction."""
+    """Append the transaction to the order and apply its writes."""
     state[txn] = 2
     found[count] = txn
     place[txn] = count
@@ -90,9 +108,11 @@ def run(txn, count, found, place, state, write_at, write, key, now, was):
 
 
 def mend(chosen, count, stack, soft, writer, place, note, noted, of, following, given, notes, attempt):
-    """Note the opposite order where the search went wrong. If there is no such place, the latest notes contradict each other: some recent
-    ones are dropped and others tried, chosen by the attempt's number. Returns how many notes there are, and how many executed transactions
-    remain."""
+    """Record the reverse of the chosen soft dependency. Return the number of constraints and how many executed transactions to keep.
+
+    If none was chosen, the latest constraints contradict each other. Some recent ones are then dropped, how many depending on `attempt`, so
+    that others can be tried.
+    """
     if chosen < 0:
         until = max(0, count - 50 - 20 * (attempt % 16))
         while notes > given and place[of[notes - 1]] >= until:
@@ -108,7 +128,7 @@ def mend(chosen, count, stack, soft, writer, place, note, noted, of, following, 
 
 
 def replay(order, call, ret, due, read_at, read, write_at, write, key, now, done):
-    """Execute the order again: every transaction once, within its interval, with every read returning the last write."""
+    """Return whether the order is valid: each acknowledged transaction once, within its interval, and every read sees the last write."""
     moment = call[order[0]] if len(order) else 0
     for txn in order:
         moment = max(moment, call[txn])
@@ -127,7 +147,7 @@ def replay(order, call, ret, due, read_at, read, write_at, write, key, now, done
 
 
 def places(due, rank, starts, due_place, rank_place, now):
-    """Where each transaction is in `due`, each version in `rank`; every key has its start."""
+    """Fill `due_place` and `rank_place` with the inverses of `due` and `rank`, and set each key in `now` to its initial version."""
     for place in range(len(due)):
         due_place[due[place]] = place
     for place in range(len(rank)):
@@ -159,8 +179,10 @@ def wrong_turn(
     attempt,
     drawn,
 ):
-    """The position on the stack of the soft edge to reverse: of those that may be reversed, the one of the latest writer. -1: there is
-    none."""
+    """Return the stack position of the soft dependency to reverse, or -1 if none can be reversed.
+
+    The first attempt takes the one with the latest writer. Later attempts choose pseudo-randomly, seeded by `drawn`.
+    """
     begin = 0
     if state[needed] == 1:  # a cycle: only its own edges count
         while stack[begin] != needed:
@@ -173,19 +195,20 @@ def wrong_turn(
         late = writer[soft[at]]
         if attempt == 0 and chosen >= 0 and place[late] < place[writer[soft[chosen]]]:
             continue
+        # It cannot be reversed if real time puts the current version first, or if the transaction depends on that writer.
         forced = False
         for w in range(write_at[stack[at]], write_at[stack[at] + 1]):
             forced = forced or (key[write[w]] == key[soft[at]] and first[soft[at]] < last[write[w]])
         if not forced and not depends(stack[at], late, starts, writer, read_at, read, note, noted, following, waits):
             possible += 1
             drawn = (drawn * 1103515245 + 12345) & 0x7FFFFFFF
-            if attempt == 0 or (drawn >> 8) % possible == 0:
+            if attempt == 0 or (drawn >> 8) % possible == 0:  # reservoir sampling
                 chosen = at
     return chosen
 
 
 def depends(txn, other, starts, writer, read_at, read, note, noted, following, waits):
-    """Whether a transaction comes after the other by its reads or notes, over a few steps."""
+    """Return whether a bounded search finds that `txn` must follow `other`, by its reads or by constraints."""
     waits[0] = txn
     at, end = 0, 1
     while at < end:
@@ -208,7 +231,7 @@ def depends(txn, other, starts, writer, read_at, read, note, noted, following, w
 
 
 def take_back(txn, read_at, read, write_at, write, reader_at, key, rank_place, state, now, waiting, head, was):
-    """Undo its execution."""
+    """Undo the execution of a transaction."""
     state[txn] = 0
     for at in range(write_at[txn], write_at[txn + 1]):
         name = key[write[at]]
@@ -222,14 +245,19 @@ def prerequisite(
     txn, read_at, read, write_at, write, reader_at, reader, key, writer, chain, rank_at, rank, first, last, starts, state, now, waiting,
     head, note, noted, following,
 ):  # fmt: skip
-    """A transaction to execute before this one, and the version whose reader it is (-1: it must come first for another reason).
-    (-1, -1): there is none; (-2, -1): what it reads is gone."""
+    """Return (a transaction that must be executed before `txn`, the version that it has yet to read or -1).
+
+    A version is given only for a soft dependency. (-1, -1) means that `txn` can run now, and (-2, -1) that a version it reads has been
+    overwritten.
+    """
+    # First the writers of the versions that it reads.
     for at in range(read_at[txn], read_at[txn + 1]):
         version = read[at]
         if now[key[version]] != version:
             if version >= starts or state[writer[version]] == 2:
                 return -2, -1
             return writer[version], -1
+    # Then the recorded constraints.
     one = note[txn]
     while one >= 0:
         if state[noted[one]] != 2:
@@ -240,12 +268,14 @@ def prerequisite(
         name = key[version]
         while head[name] < rank_at[name + 1] and state[writer[rank[head[name]]]] == 2:
             head[name] += 1
+        # Then, for each key that it writes, the versions of other chains that real time puts first.
         for place in range(head[name], rank_at[name + 1]):
             other = rank[place]
             if first[other] >= last[version]:
                 break
             if chain[other] != chain[version] and state[writer[other]] != 2:
                 return writer[other], -1
+        # Last, the remaining readers of the version that it would overwrite: the soft dependencies.
         there = now[name]
         while waiting[there] < reader_at[there + 1] and state[reader[waiting[there]]] == 2:
             waiting[there] += 1

@@ -1,7 +1,7 @@
-"""The fast path: a history that has a serial order satisfies every model, and has no anomaly.
+"""The fast path: a history with a serial order that respects real time satisfies every model and has no anomaly.
 
-Why it exists  most histories are valid; then nothing needs to be inferred or searched.
-Relies on      serial_order.py, which executes the order that it found: it answers "valid" or nothing.
+Most histories are valid, and then nothing needs to be inferred or searched. serial_order.py replays the order that it finds, so the answer
+is either "valid" or no answer.
 """
 
 from __future__ import annotations
@@ -11,13 +11,14 @@ from collections.abc import Sequence
 from splitbrain.checkers.rw_register.serial_order import PLAIN, Loops, Steps, explains, serial_order, steps_of
 from splitbrain.checkers.transactions.txns import NEVER, Txn
 
-LARGE = 20_000  # transactions; below, plain Python takes less than a second, as long as loading the compiled code
+LARGE = 20_000  # below this, plain Python takes under a second, as long as loading the compiled code
 
 
 def has_serial_order(txns: Sequence[Txn], slacks: Sequence[int] = (0,)) -> bool:
-    """Whether an order was found that keeps real time within one of `slacks`, in positions of the history; False proves nothing.
+    """Return whether a serial order was found that respects real time within one of `slacks`. False is not a refutation.
 
-    An order that only nearly keeps real time is still a serial order, and few serializable systems deviate far from real time.
+    A slack is a number of positions in the history. An order that only nearly respects real time is still a serial order, and few
+    serializable systems deviate far from real time.
     """
     steps = steps_of(txns)
     if steps is None:
@@ -34,12 +35,12 @@ def has_serial_order(txns: Sequence[Txn], slacks: Sequence[int] = (0,)) -> bool:
 
 
 def has_order(steps: Steps, loops: Loops, slacks: Sequence[int]) -> bool:
-    """The same of steps."""
+    """Do the same as `has_serial_order` for a prepared problem."""
     return any(_explained(_loosened(steps, slack), loops) for slack in slacks)
 
 
 def _loosened(steps: Steps, slack: int) -> Steps:
-    """Each transaction may act up to `slack` positions before its invocation or after its completion."""
+    """Return a copy in which each transaction may take effect up to `slack` positions before its invocation or after its completion."""
     ranked, first, last = steps.rank.copy(), steps.first.copy(), steps.last.copy()
     if not slack:
         return steps._replace(rank=ranked, first=first, last=last)
@@ -52,7 +53,7 @@ def _loosened(steps: Steps, slack: int) -> Steps:
 
 
 def _explained(steps: Steps, loops: Loops) -> bool:
-    """At least something was read, and an order explains it."""
+    """Return whether something was read and a serial order explains all reads."""
     if not len(steps.read):
         return False
     order = serial_order(steps, loops)

@@ -1,13 +1,17 @@
-"""Fractured reads: a transaction that sees some writes of another one, and older values instead of the rest.
+"""Find fractured reads: a transaction sees some writes of another one, but older values instead of the rest.
 
-Decides    whether an order of all transactions exists that has each before those that read from it and in which, for every t3 that reads
-           x from t1, every other writer t2 of x that t3 reads anything from comes before t1.
-Right      the rule does not mention the order itself, so what it demands is a set of edges; with the edges wr, and those ww that are known,
-           the order exists exactly if they have no cycle (Biswas & Enea). Null is written before everything: reading it together with a
-           value of a transaction that wrote that key too is a contradiction.
-Rules out  read atomic; and repeatable read and consistent view, since with any order of versions t3 -> t2 -> t3 is a G-single: were t2's
-           version of x before t1's whenever t3 sees t2, those ww edges and wr would be acyclic.
-Source     Bailis et al., Scalable atomic visibility, 2014; Biswas, Enea: On the complexity of checking transactional consistency, 2019.
+Read atomic requires a total order in which each writer precedes its readers and this rule holds: if t3 reads x from t1, and also reads
+anything from another writer t2 of x, then t2 precedes t1. The rule's condition does not mention the order, so it is simply a set of
+required edges ("demands"). The order exists if and only if these, the wr edges and the known ww edges have no cycle (Biswas & Enea). Null
+is written before everything, so seeing a transaction and reading null from a key that it wrote is a contradiction by itself.
+
+Example: t1 and t2 both write x and y, and t3 reads x from t1 and y from t2. The read of x demands t2 before t1, and the read of y demands
+t1 before t2.
+
+A fractured read rules out read atomic. It also rules out repeatable read and consistent view, because every version order then has a
+G-single t3 -> t2 -> t3: if t2's version of x preceded t1's whenever t3 sees t2, those ww edges and wr would be acyclic.
+
+Source: Bailis et al., Scalable atomic visibility, 2014; Biswas & Enea, On the complexity of checking transactional consistency, 2019.
 """
 
 from __future__ import annotations
@@ -25,7 +29,7 @@ from splitbrain.checkers.transactions.txns import READ, UNSEEN, Txn
 
 
 class Demand(NamedTuple):
-    """Why t2 comes before t1: `reader` (t3) read `shown` of key `seen` from t2, and `value` of `key`, which t2 wrote too, from t1."""
+    """Why t2 must precede t1: `reader` read the value `shown` of key `seen` from t2, but `value` of `key` from t1, though t2 wrote `key`."""
 
     kind: int
     key: Hashable
@@ -36,13 +40,16 @@ class Demand(NamedTuple):
 
 
 class Fracture(NamedTuple):
-    """A cycle (from, why, to) of wr, ww and demands, at least one; or a wr edge and the rw edge of the same two over null."""
+    """A fractured read as a cycle of (from, evidence, to).
+
+    It consists either of wr edges, ww edges and at least one demand, or of a wr edge and an rw edge from a read of null.
+    """
 
     steps: list[tuple[Txn, Why | Demand, Txn]]
 
 
 class Sight(NamedTuple):
-    """A read that shows a transaction to another one."""
+    """A read that shows one transaction's write to another transaction."""
 
     writer: Txn
     key: Hashable
@@ -50,7 +57,7 @@ class Sight(NamedTuple):
 
 
 def fractures(versions: Versions, always: Edges) -> list[Fracture]:
-    """Those with null, once for each reader; then a shortest one for each component."""
+    """Return the fractured reads: those with a read of null, one per reader, and then a shortest cycle for each component."""
     wrote = _written(versions)
     found: list[Fracture] = []
     order: dict[tuple[int, int], Why | Demand] = {pair: why for pair, why in always.items() if why.kind != RW}
@@ -79,7 +86,7 @@ def fractures(versions: Versions, always: Edges) -> list[Fracture]:
 
 
 def _sights(versions: Versions) -> dict[int, list[Sight]]:
-    """Reader -> the committed transactions that it read from, each by its first read."""
+    """Map each reader to the committed transactions that it read from, each with the first such read."""
     sights: dict[int, dict[int, Sight]] = {}
     for key in versions.keys.values():
         for reading in key.readings:
@@ -91,7 +98,7 @@ def _sights(versions: Versions) -> dict[int, list[Sight]]:
 
 
 def _written(versions: Versions) -> dict[int, dict[Hashable, Hashable]]:
-    """Committed transaction -> key -> its version there."""
+    """Map each committed transaction to its final value for each key that it wrote."""
     wrote: dict[int, dict[Hashable, Hashable]] = {}
     for key in versions.keys.values():
         for value, txn in key.finals:
@@ -100,7 +107,7 @@ def _written(versions: Versions) -> dict[int, dict[Hashable, Hashable]]:
 
 
 def _reads(versions: Versions, reader: Txn) -> list[tuple[Hashable, Hashable]]:
-    """Keys and values that a transaction read from others, or null."""
+    """Return the (key, value) pairs that a transaction read from other transactions, including reads of null."""
     found: list[tuple[Hashable, Hashable]] = []
     for mop in reader.mops:
         if mop.kind == READ and mop.value is not UNSEEN:
@@ -111,7 +118,7 @@ def _reads(versions: Versions, reader: Txn) -> list[tuple[Hashable, Hashable]]:
 
 
 def torn_over_null(sight: Sight, reader: Txn, key: Hashable, value: Hashable) -> Fracture:
-    """A reader that saw a transaction, and yet read null in a key where that one had written `value`."""
+    """Return the fractured read of a reader that saw a transaction, yet read null from a key to which it had written `value`."""
     return Fracture(
         [
             (sight.writer, Why(WR, sight.key, sight.value), reader),
@@ -121,7 +128,7 @@ def torn_over_null(sight: Sight, reader: Txn, key: Hashable, value: Hashable) ->
 
 
 def broken_orders(txns: Sequence[Txn], order: Mapping[tuple[int, int], Why | Demand], groups: Sequence[Sequence[int]]) -> list[Fracture]:
-    """A shortest cycle for each of these components of what must come before what, if it has a demand."""
+    """Return a shortest cycle for each of these components of `order`, if that cycle contains a demand."""
     found: list[Fracture] = []
     grouped = group(order, {member for members in groups for member in members})
     for members in groups:

@@ -1,12 +1,14 @@
-"""The exact rules for a large invalid history: compiled code finds what matters, and the rules see only that.
+"""Find the anomalies of a large invalid history: kernels select what matters, and the plain Python rules see only that.
 
-Why it exists  a million transactions with one stale read took the rules minutes: they made an object of each.
-Relies on      edge_kernels.py noting the same edges in the same order as dependencies.py, so that the verdict is the same to the letter;
-               the tests compare both. What no part of the history decides is left to the caller.
+The plain rules create an object for each transaction, which takes minutes for a million transactions with one stale read. Nothing is missed
+here, because:
 
-Right  1. A cycle of dependencies, real time included, lies in one component: only edges inside those become objects.
-       2. A phenomenon of one transaction needs that transaction; one of a key needs the readers of the versions concerned.
-       3. What fractured reads demand is a graph of its own, with its own components.
+1. A cycle of dependencies and real time lies within one component, so only edges inside components become objects.
+2. A phenomenon of one transaction needs only that transaction, and one of a key only the readers of the versions concerned.
+3. The demands of fractured reads form a separate graph with its own components.
+
+edge_kernels.py records the same edges in the same order as dependencies.py, so the verdicts are identical; the tests compare them. Whatever
+needs the whole history is left to the caller.
 """
 
 from __future__ import annotations
@@ -44,19 +46,19 @@ if TYPE_CHECKING:
     Shorts = NDArray[np.int32]
     Flags = NDArray[np.bool_]
 
-MOST_EDGES = 5_000_000  # inside components; more would not fit into memory as Python objects
+MOST_EDGES = 5_000_000  # inside components; more would not fit in memory as Python objects
 _OUTCOMES = ("", OK, FAIL, INFO)
 
 
 class Cast(OnDemand):
-    """The transactions, made from the columns."""
+    """The transactions, built from the columns on demand."""
 
     def __init__(self, columns: TxnColumns) -> None:
         super().__init__(len(columns.call))
         self.columns = columns
 
     def make(self, number: int) -> Txn:
-        """The transaction with this number."""
+        """Build the transaction with this number."""
         columns = self.columns
         call, ret, done = int(columns.call[number]), int(columns.ret[number]), int(columns.done[number])
         outcome, process = _OUTCOMES[columns.outcome[number]], int(columns.process[call])
@@ -72,15 +74,16 @@ class Cast(OnDemand):
 
 
 class Noted(NamedTuple):
-    """What was written and read. Versions are numbers: writes in order of the history, then null of each key.
+    """An index of what was written and read. Versions are numbers: the writes in history order, then null for each key.
 
-    of_key, of_value, of_txn, kept   per write; kept: a committed transaction's last one of the key
-    committed        per transaction
-    shown            per micro-op: the version of another transaction that a committed one read; below 0: none, or one without a write
-    before           per kept write: the version that its transaction had read there first
-    read_by          per version: where its readers begin, and the readers
-    met_at, met      per key, in order of first use: versions by their first reading
-    names            keys in that order
+    of_key, of_value, of_txn  per write: its key, value and transaction
+    final, kept               per write: whether it is its transaction's last to the key; whether that transaction also committed
+    committed                 per transaction
+    shown                     per micro-op: the version that a committed transaction read from another; negative if none or never written
+    before                    per kept write: the version that its transaction first read from that key
+    read_by                   (reader_at, reader): the readers of v are reader[reader_at[v] : reader_at[v + 1]]
+    met_at, met               in the same layout, by key rank: the versions in order of their first read
+    rank, names               each key's position in order of first use; the keys in that order
     """
 
     of_key: Ints
@@ -101,10 +104,10 @@ class Noted(NamedTuple):
 def judge_columns(
     columns: TxnColumns, expected: str, steps: Steps | None = None, ended: tuple[int, int] = (0, 0), few: int = FEW
 ) -> Verdict | None:
-    """The verdict of a history without a serial order; None if it needs all rules, or a search through the whole history.
+    """Return the verdict for a history without a serial order, or None if it needs the plain rules or a complete search.
 
-    steps, ended: where the search for a serial order of these steps ended (serial_order.attempt); few: of up to this many transactions the
-    other models are judged, too, by the caller.
+    `steps` is the input of the failed search for a serial order, and `ended` the positions where it failed. A history of at most `few`
+    transactions is left to the caller, which also decides the other models.
     """
     noted = _note(columns)
     if noted is None or len(columns.call) <= few:
@@ -135,7 +138,7 @@ def judge_columns(
 
 
 def _settled(txns: Cast, expected: str, steps: Steps | None, ended: tuple[int, int]) -> Settled | None:
-    """What decides a model that the rules leave open: an order that nearly keeps real time, or a part of the history without one."""
+    """Decide a model that the rules leave open, by a small part that has no order or by an order that nearly respects real time."""
     from splitbrain.checkers.rw_register.compiled import compiled
     from splitbrain.checkers.rw_register.nearby import contradiction
 
@@ -149,7 +152,7 @@ def _settled(txns: Cast, expected: str, steps: Steps | None, ended: tuple[int, i
 
 
 def _note(columns: TxnColumns) -> Noted | None:
-    """None if a value was written twice, or if these are not registers."""
+    """Index the writes and reads. Return None if a value was written twice or these are not registers."""
     import numpy as np
 
     from splitbrain.checkers.rw_register.edge_kernels import UNREAD, before_writing, commit, readers
@@ -166,7 +169,7 @@ def _note(columns: TxnColumns) -> Noted | None:
     last, stamp = np.empty(keys, np.int64), np.full(keys, -1, np.int64)
     if not note_writes(columns.outcome, *row, columns.value, NULL, table, of_key, of_value, of_txn, final, last, stamp):
         return None
-    numbered = int((table >= 0).sum())  # lines outside transactions have micro-ops too
+    numbered = int((table >= 0).sum())  # the columns also hold micro-ops that no transaction refers to
     of_key, of_value, of_txn, final = of_key[:numbered], of_value[:numbered], of_txn[:numbered], final[:numbered]
     committed, shown, rank = np.zeros(txns, np.bool_), np.full(len(columns.f), UNREAD, np.int64), np.full(keys, -1, np.int64)
     held = (columns.value, columns.length, NULL, table, of_key, of_value, of_txn)
@@ -184,7 +187,7 @@ def _note(columns: TxnColumns) -> Noted | None:
 
 
 def _phenomena(columns: TxnColumns, noted: Noted, txns: Cast) -> list[Finding]:
-    """All of them, as phenomena.py finds them."""
+    """Return the same phenomena as phenomena.py, by building `Key` objects with only the suspicious versions."""
     import numpy as np
 
     from splitbrain.checkers.rw_register.edge_kernels import sift
@@ -204,6 +207,7 @@ def _phenomena(columns: TxnColumns, noted: Noted, txns: Cast) -> list[Finding]:
             known.append(txns[number])
         if (write := int(noted.shown[at])) >= 0:
             keys[int(columns.key[at])].writes[value] = Write(txns[int(noted.of_txn[write])], bool(noted.final[write]))
+    # Lost updates: versions that several transactions read and then overwrote.
     updates = np.flatnonzero(noted.kept & (noted.before >= 0))
     of_version = noted.before[updates]
     several = np.bincount(of_version, minlength=len(noted.read_by[0]))[of_version] > 1
@@ -213,7 +217,7 @@ def _phenomena(columns: TxnColumns, noted: Noted, txns: Cast) -> list[Finding]:
         if value is not None and value not in key.writes:
             key.writes[value] = Write(txns[int(noted.of_txn[version])], True)
         known = key.readers.setdefault(value, [])
-        if value is None or (key.writes[value].final and key.writes[value].txn.outcome != FAIL):  # else all its readers are there
+        if value is None or (key.writes[value].final and key.writes[value].txn.outcome != FAIL):  # else all its readers were added above
             known.append(txns[int(noted.of_txn[write])])
     return findings + [finding for number in sorted(keys, key=lambda one: int(noted.rank[one])) for finding in of_key(keys[number])]
 
@@ -225,7 +229,7 @@ def _key(columns: TxnColumns, keys: dict[int, Key], number: int) -> Key:
 
 
 def _dependencies(columns: TxnColumns, noted: Noted, txns: Cast) -> tuple[Components | None, Dependencies] | None:
-    """The components with a cycle and the edges inside them; None if these are too many."""
+    """Return the components (None without a cycle) and the edges inside them, or None if there are too many edges."""
     import numpy as np
 
     plain = _edges(columns, noted, np.empty(0, np.int32), 3)
@@ -246,7 +250,7 @@ def _dependencies(columns: TxnColumns, noted: Noted, txns: Cast) -> tuple[Compon
 
 
 def _edges(columns: TxnColumns, noted: Noted, component: Shorts, width: int) -> Ints | None:
-    """The rows of the kernel `edges`; None if they are too many."""
+    """Run the edge kernel with rows of `width` columns, growing the array as needed. Return None if there are too many rows."""
     import numpy as np
 
     from splitbrain.checkers.rw_register.edge_kernels import edges
@@ -273,7 +277,7 @@ def _edges(columns: TxnColumns, noted: Noted, component: Shorts, width: int) -> 
 
 
 def _named(columns: TxnColumns, noted: Noted, txns: Cast, rows: Ints) -> Iterator[Edge]:
-    """Edges with what proves them."""
+    """Decode rows of the edge kernel into edges with their evidence."""
     for source, target, kind, graph, by, after, before in rows.tolist():
         key, value = columns.key_name(noted.of_key[after]), columns.element(noted.of_value[after])
         if kind == WR or by == 0:
@@ -286,7 +290,7 @@ def _named(columns: TxnColumns, noted: Noted, txns: Cast, rows: Ints) -> Iterato
 
 
 def _members(component: Shorts, cyclic: Flags) -> list[list[int]]:
-    """Components with a cycle, by their first transactions."""
+    """Return the transactions of each cyclic component, in order of their first transaction."""
     groups: dict[int, list[int]] = {}
     members = cyclic.nonzero()[0]
     for number, one in zip(members.tolist(), component[members].tolist(), strict=True):
@@ -295,11 +299,12 @@ def _members(component: Shorts, cyclic: Flags) -> list[list[int]]:
 
 
 def _fractures(columns: TxnColumns, noted: Noted, txns: Cast) -> list[Fracture] | None:
-    """As fractured.py finds them; None if they are too many."""
+    """Return the same fractured reads as fractured.py, or None if there are too many edges."""
     import numpy as np
 
     reader_at, reader = noted.read_by
     writes = len(noted.of_txn)
+    # Build the graph of wr edges and demands. `writer` is parallel to `reader`, up to the readers of null.
     writer = noted.of_txn[np.repeat(np.arange(writes), np.diff(reader_at[: writes + 1]))]
     known = noted.committed[writer]
     seen = _sights(columns, noted)
@@ -315,6 +320,7 @@ def _fractures(columns: TxnColumns, noted: Noted, txns: Cast) -> list[Fracture] 
         reads: Edges = {}
         add_edges(reads, _named(columns, noted, txns, rows[rows[:, 2] == WR]))
         order.update(reads)
+    # Keep the reads of null and the demands on cycles, and visit them in the order of the plain rules.
     torn = seen[(seen[:, 1] < 0) | (component[seen[:, 0]] == component[seen[:, 1]])]
     over_null: dict[int, Fracture] = {}
     ranks = noted.rank[columns.key[torn[:, 3]]]
@@ -330,7 +336,7 @@ def _fractures(columns: TxnColumns, noted: Noted, txns: Cast) -> list[Fracture] 
 
 
 def _sights(columns: TxnColumns, noted: Noted) -> Ints:
-    """The rows of the kernel `sights`."""
+    """Run the kernel that finds partial views of a transaction, growing the array as needed."""
     import numpy as np
 
     from splitbrain.checkers.rw_register.edge_kernels import sights

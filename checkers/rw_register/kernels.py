@@ -1,7 +1,14 @@
-"""The compiled part of arrays.py: finds the writer of each read's value.
+"""Kernels for arrays.py that number the writes and find the write that each read saw.
 
-Why it exists  serial_order.py needs versions as numbers; finding them takes a hash table of all writes, which numpy does not have.
-Relies on      the same rules as serial_order.steps_of, line by line: an unexplained read means no steps.
+serial_order.py needs versions as numbers, which takes a hash table of all writes, and numpy has none. The rules are the same as in
+`steps_of` there: any unexplained read makes the conversion fail.
+
+outcome, first, size      per transaction: its outcome, the index of its first micro-op, and how many it has
+f, key, value, length     per micro-op; `null` is the code of the value null
+table                     a hash table with linear probing from (key, value) to a write's number; -1 marks a free slot
+of_key, of_value, of_txn  per write: its key, value and transaction
+final                     per write: whether it is its transaction's last write to the key
+stamp                     per key: the last transaction that touched it, so per-key scratch arrays need no clearing
 """
 
 from __future__ import annotations
@@ -12,12 +19,12 @@ from splitbrain.harness.compiled.kernels import njit
 
 READ, WRITE = 0, 2  # kinds of micro-ops
 OK, FAIL, INFO = 1, 2, 3
-NULL_LENGTH, SCALAR = -1, -2  # lengths of a register's read: null; a value
+NULL_LENGTH, SCALAR = -1, -2  # the `length` of a read that returned null, and of one that returned a value
 
 
 @njit(cache=True, nogil=True)
 def slot(table, key, value, of_key, of_value):  # type: ignore[no-untyped-def]
-    """Where (key, value) is, or the free place for it."""
+    """Return the slot of `table` that holds (key, value), or the free slot where it belongs."""
     mask = len(table) - 1
     hashed = (np.uint64(key) * np.uint64(0x9E3779B97F4A7C15)) ^ (np.uint64(value) * np.uint64(0xC2B2AE3D27D4EB4F))
     at = np.int64((hashed >> np.uint64(20)) & np.uint64(mask))
@@ -28,7 +35,7 @@ def slot(table, key, value, of_key, of_value):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def note_writes(outcome, first, size, f, key, value, null, table, of_key, of_value, of_txn, final, last, stamp):  # type: ignore[no-untyped-def]
-    """Number all writes; False if a value is written twice, or null."""
+    """Number all writes and fill `table`. Return False if a value is written twice to a key, or null is written."""
     count = 0
     for txn in range(len(outcome)):
         for at in range(first[txn], first[txn] + size[txn]):
@@ -51,7 +58,11 @@ def note_writes(outcome, first, size, f, key, value, null, table, of_key, of_val
 def note_reads(  # type: ignore[no-untyped-def]
     outcome, first, size, f, key, value, length, null, table, of_key, of_value, of_txn, final, state, stamp, committed, read_at, read,
 ):  # fmt: skip
-    """External reads of acknowledged transactions as versions; False if one has no explanation, or contradicts the transaction itself."""
+    """Fill `read` and `read_at` with the versions that ok transactions read from others, and mark their writers as committed.
+
+    Return False if a read has no valid writer or contradicts its own transaction. `state` is per-key scratch space for the value that the
+    current transaction last saw or wrote.
+    """
     writes, count = len(of_txn), 0
     for txn in range(len(outcome)):
         read_at[txn] = count
@@ -81,6 +92,7 @@ def note_reads(  # type: ignore[no-untyped-def]
             stamp[name], state[name] = txn, held
     read_at[len(outcome)] = count
     for txn in range(len(outcome)):
+        # The reads of a committed transaction with unknown outcome would count too, which this path does not support.
         if committed[txn] and outcome[txn] == INFO:
             for at in range(first[txn], first[txn] + size[txn]):
                 if f[at] != WRITE and length[at] != NULL_LENGTH:
@@ -90,7 +102,7 @@ def note_reads(  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def arrange(call, ret, of_key, of_txn, kept, read_at, read, key, writer, reader_at, reader, write_at, write, first, last, chain, never):  # type: ignore[no-untyped-def]
-    """Fill the rest of the steps, except `rank`."""
+    """Fill the remaining arrays of `Steps` in serial_order.py, except `rank`. Return the number of entries in `write`."""
     writes = len(of_txn)
     for version in range(len(key)):
         key[version] = of_key[version] if version < writes else version - writes
@@ -117,9 +129,11 @@ def arrange(call, ret, of_key, of_txn, kept, read_at, read, key, writer, reader_
             filled[version] += 1
             first[version], last[version] = min(first[version], ret[txn]), max(last[version], call[txn])
             for w in range(write_at[txn], write_at[txn + 1]):
+                # A transaction that reads a version and writes the key continues that version's chain.
                 if key[write[w]] == key[version]:
                     chain[head(chain, write[w])] = head(chain, version)
     for version in range(len(key)):
+        # Gather `first` and `last` at each chain's representative; the next loop copies them to all members.
         one = head(chain, version)
         chain[version] = one
         first[one], last[one] = min(first[one], first[version]), max(last[one], last[version])
@@ -130,7 +144,7 @@ def arrange(call, ret, of_key, of_txn, kept, read_at, read, key, writer, reader_
 
 @njit(cache=True, nogil=True)
 def head(chain, version):  # type: ignore[no-untyped-def]
-    """The version that represents a chain (with path compression)."""
+    """Return the representative of the version's chain (union-find with path compression)."""
     while chain[version] != version:
         chain[version] = chain[chain[version]]
         version = chain[version]

@@ -1,7 +1,7 @@
-"""Judges a large history of registers that was read as columns: by an order that explains it, or by what is wrong with it.
+"""Check a large register history that was read as columns, without creating an object for each transaction.
 
-Why it exists  an object for each transaction would take longer than the verdict.
-Relies on      serial_order.py for valid histories, invalid.py for others. A history that neither decides goes to the exact rules.
+serial_order.py confirms valid histories, and invalid.py finds the anomalies of the others. A history that neither decides goes to the plain
+Python rules.
 """
 
 from __future__ import annotations
@@ -15,8 +15,12 @@ from splitbrain.harness.verdict import Verdict
 
 
 class Tried(NamedTuple):
-    """Facts of a history with a serial order, else None; its steps, None if no order explains all reads; where the search for an order
-    ended, as positions of the history."""
+    """The result of looking for a serial order.
+
+    facts  the verdict's facts if an order was found, else None
+    steps  the input of the search; None if it could not be built
+    ended  the positions in the history between which the search failed
+    """
 
     facts: dict[str, Any] | None = None
     steps: Steps | None = None
@@ -24,7 +28,7 @@ class Tried(NamedTuple):
 
 
 def evident(history: History) -> dict[str, Any] | None:
-    """Facts of a large history, read as columns, that has a serial order; else None."""
+    """Return the facts of a history that was read as columns if it has a serial order, else None."""
     return tried(history).facts
 
 
@@ -52,8 +56,10 @@ def tried(history: History) -> Tried:
 
 
 def refuted(history: History, expected: str, before: Tried) -> Verdict | None:
-    """The verdict on a large history, read as columns, that violates the promised model; None if that needs all rules.
-    before: what the search for an order gave."""
+    """Return the verdict for a history in columns that has no serial order, or None if it needs the plain rules.
+
+    `before` is the result of the failed search for an order.
+    """
     if history.txns is None:
         return None
     try:
@@ -63,7 +69,7 @@ def refuted(history: History, expected: str, before: Tried) -> Verdict | None:
 
 
 def prepare() -> None:
-    """Announce that compiling takes a while, and compile, if numba's cache lacks the code."""
+    """Compile the kernels if they are not cached, after announcing that this takes a while."""
     try:
         from splitbrain.checkers.rw_register.kernels import note_writes
         from splitbrain.harness.compiled.kernels import announce
@@ -74,7 +80,7 @@ def prepare() -> None:
 
 
 def compile_all() -> None:
-    """Compile the loops by judging a small history, first as it is, then with a lost update in it."""
+    """Compile the kernels by checking two small histories, one valid and one with a lost update."""
     from splitbrain.harness.history.txn_columns import read_txn_columns
 
     line = '{"index":%d,"time":0,"process":%d,"type":"%s","f":"txn","value":[["r",1,%s],["w",1,%d]]}\n'

@@ -1,9 +1,10 @@
-"""Proves by a small part of a large history that the whole has no serial order in real time.
+"""Show from a small part of a large history that the whole has no serial order that respects real time.
 
-Why it exists  the complete search takes minutes for 100,000 transactions, and one wrong read concerns only those around it.
-Right      take transactions out of an order, and the reads of those whose writers are gone: every read that is left still returns the last
-           write. So a part without an order proves that the whole has none. The opposite proves nothing, and is not used.
-Relies on  the windows of serial_order.py, which say where to look.
+The complete search takes minutes for 100,000 transactions, but one wrong read concerns only the transactions around it. The failed search
+in serial_order.py says where to look.
+
+If transactions are removed from a valid order, together with the reads of their values, every remaining read still returns the last write.
+So if a part has no order, the whole has none. The converse does not hold and is not used.
 """
 
 from __future__ import annotations
@@ -16,12 +17,12 @@ from splitbrain.checkers.serial.decide import decide
 from splitbrain.checkers.transactions.txns import WRITE, Txn
 from splitbrain.harness.verdict import Anomaly
 
-MARGINS = (100, 1000)  # positions of the history on either side
-BUDGET = 2_000  # conflicts of a search
+MARGINS = (100, 1000)  # how many positions of the history to include on each side
+BUDGET = 2_000  # per search
 
 
 def contradiction(steps: Steps, txns: Sequence[Txn], expected: str, ended: tuple[int, int]) -> tuple[list[Anomaly], dict[str, int]] | None:
-    """Anomalies with their counts from the surroundings of the positions where the search for an order ended; None if they have one."""
+    """Search around the positions `ended` and return (anomalies, counts), or None if no part is refuted."""
     import numpy as np
 
     for margin in MARGINS:
@@ -35,7 +36,7 @@ def contradiction(steps: Steps, txns: Sequence[Txn], expected: str, ended: tuple
 
 
 def _closed(txns: Sequence[Txn]) -> list[Txn]:
-    """The transactions without reads of values that none of them wrote."""
+    """Return the transactions without the reads of values that none of them wrote."""
     written = {(mop.key, mop.value) for txn in txns for mop in txn.mops if mop.kind == WRITE}
     return [
         txn._replace(mops=tuple(mop for mop in txn.mops if mop.kind == WRITE or mop.value is None or (mop.key, mop.value) in written))

@@ -1,18 +1,23 @@
-"""The order of a register's versions: what each source of order says, and whether they contradict each other.
+"""Infer the order of a register's versions from several sources, and detect contradictions among them.
 
-Why it exists  a register shows one version at a time; ww and rw edges need to know what replaced what.
-Relies on      a source's claim being true for every history allowed by the models that the resulting anomaly rules out, or being assumed:
+A register shows one version at a time, but ww and rw edges need to know which version replaced which. Each source yields claims "v precedes
+v'". Invariant: a claim is either assumed by the user, or true in every history allowed by the models that the resulting anomaly rules out.
 
-initial            null came before every version                                                        always true
-read-before-write  a transaction read v and wrote v': v' came after v, else v' -> .. -> v -> v' would be a G1c. Its ww edge is that wr
-                   edge itself; the readers of v are before the writer of v'                              true wherever G1c is forbidden
-process            a process wrote v, later v': true wherever G0-process is forbidden; what follows is called -process
-realtime           v' was written after the write of v had completed: the same with G0-realtime and -realtime
-wfr-keys, sequential-keys, linearizable-keys       Elle's options, assumed: the same by read-before-write; by the order in which a process,
-                   or real time, shows values of the key, read or written, a transaction's own order included; what follows has no suffix
+    initial            Null precedes every version. Always true.
+    read-before-write  A transaction read v and wrote v'. True wherever G1c is forbidden, since v' -> ... -> v -> v' would be one.
+                       Its ww edge is that wr edge itself; the readers of v precede the writer of v'.
+    process            A process wrote v and later v'. True wherever G0-process is forbidden; anomalies get the suffix -process.
+    realtime           The write of v completed before that of v' began. Likewise with G0-realtime and -realtime.
 
-Every model that forbids an X-process forbids G0-process, and every one that forbids an X-realtime forbids G0-realtime: so the first four
-sources need no assumption. The assumed ones may contradict each other: then the versions are cyclic, and the source is dropped.
+Every model that forbids an X-process forbids G0-process, and likewise for -realtime, so these four need no assumption. Elle's options add
+three assumed sources, whose anomalies get no suffix:
+
+    wfr-keys           the same claims as read-before-write
+    sequential-keys    the order in which a process reads or writes values of the key, also within a transaction
+    linearizable-keys  the same by real time
+
+Assumed sources can contradict each other. For example, under sequential-keys a process that reads 1, 2, 1 claims both orders of 1 and 2.
+This is reported as cyclic-versions, and the source is dropped for that key.
 """
 
 from __future__ import annotations
@@ -33,7 +38,7 @@ INITIAL, OWN, PROCESS_ORDER, REAL_TIME = "initial", "read-before-write", "proces
 
 
 class Before(NamedTuple):
-    """The source says that `before` (None: null) came before `after`; the transactions `first` and `second` show it."""
+    """A claim by `source` that version `before` (None for null) precedes `after`, as the transactions `first` and `second` show."""
 
     before: Hashable
     after: Hashable
@@ -43,14 +48,14 @@ class Before(NamedTuple):
 
 
 class CyclicVersions(NamedTuple):
-    """Claims about one key that contradict each other, each beginning where the one before ended."""
+    """A cycle of contradictory claims about one key; each claim begins with the version with which the previous one ends."""
 
     key: Hashable
     claims: list[Before]
 
 
 def assumed_order(versions: Versions, key: Key, assumed: Sequence[str], cyclic: list[CyclicVersions]) -> list[Before]:
-    """The claims of the assumed sources that do not contradict each other; the contradiction of each dropped one is added to `cyclic`."""
+    """Return the claims of the assumed sources. A source that causes a contradiction is dropped, and that is added to `cyclic`."""
     sources: dict[str, Callable[[Versions, Key], Iterable[Before]]] = {
         WFR: _by_read_before_write,
         SEQUENTIAL: _by_process,
@@ -75,7 +80,7 @@ def assumed_order(versions: Versions, key: Key, assumed: Sequence[str], cyclic: 
 
 
 def read_before_write(versions: Versions, key: Key) -> Iterator[Before]:
-    """A version that a committed transaction read, before the one that it wrote next."""
+    """Yield a claim for each committed transaction that read one version of the key and then wrote another."""
     for _, txn in key.finals:
         read, written = external_read(txn, key.name), external_write(txn, key.name)
         if read is not UNSEEN and read is not None and read != written and key.version(read, versions.committed) is not None:
@@ -83,7 +88,7 @@ def read_before_write(versions: Versions, key: Key) -> Iterator[Before]:
 
 
 def of_each_process(key: Key) -> Iterator[Before]:
-    """Versions that one process wrote one after the other."""
+    """Yield claims for the versions that one process wrote in succession."""
     lines: dict[int, list[tuple[Hashable, Txn]]] = {}
     for value, txn in key.finals:
         lines.setdefault(txn.process, []).append((value, txn))
@@ -94,7 +99,7 @@ def of_each_process(key: Key) -> Iterator[Before]:
 
 
 def in_real_time(key: Key) -> Iterator[Before]:
-    """Versions whose writers did not overlap and belong to two processes; without claims that follow from others."""
+    """Yield claims for versions whose writers did not overlap and belong to different processes, omitting implied claims."""
     by_writer = {txn.number: value for value, txn in key.finals}
     for first, second in successive([txn for _, txn in key.finals]):
         if first.process != second.process:
@@ -102,7 +107,10 @@ def in_real_time(key: Key) -> Iterator[Before]:
 
 
 def successive(txns: Iterable[Txn]) -> Iterator[tuple[Txn, Txn]]:
-    """Pairs of which the first completed before the second was invoked, with none between them. Cost: O(n concurrency)."""
+    """Yield the pairs in which the first completed before the second was invoked, with no transaction wholly between them.
+
+    This is the transitive reduction of real-time order, in O(n * concurrency).
+    """
     events = [(txn.call, txn) for txn in txns]
     events += [(txn.ret, txn) for _, txn in list(events) if txn.ret != NEVER]
     events.sort(key=lambda event: event[0])
@@ -112,12 +120,16 @@ def successive(txns: Iterable[Txn]) -> Iterator[tuple[Txn, Txn]]:
             for before in newest:
                 yield before, txn
         else:
+            # Those that completed before this one was invoked now reach later ones through it.
             newest = [before for before in newest if before.ret > txn.call]
             newest.append(txn)
 
 
 def _after_acknowledged(line: Sequence[tuple[Hashable, Txn]]) -> Iterator[tuple[tuple[Hashable, Txn], tuple[Hashable, Txn]]]:
-    """Consecutive transactions of a process; one with unknown outcome may take effect later, so it comes before nothing."""
+    """Pair each version of a process with the last acknowledged one before it.
+
+    A transaction with unknown outcome may take effect later, so it precedes nothing.
+    """
     last: tuple[Hashable, Txn] | None = None
     for version in line:
         if last is not None:
@@ -132,7 +144,7 @@ def _by_read_before_write(versions: Versions, key: Key) -> Iterator[Before]:
 
 
 def _touching(versions: Versions, key: Key) -> list[Txn]:
-    """Committed transactions that read or wrote the key, in order of invocation."""
+    """Return the committed transactions that read or wrote the key, in order of invocation."""
     numbers = {txn.number for _, txn in key.finals} | {txn.number for readers in key.readers.values() for txn in readers}
     return [versions.txns[number] for number in sorted(numbers)]
 
@@ -150,7 +162,7 @@ def _by_real_time(versions: Versions, key: Key) -> Iterator[Before]:
 
 
 class _Shown(NamedTuple):
-    """The first and the last version of a key that a transaction shows; UNSEEN if there is none."""
+    """The first and last version of a key that a transaction read or wrote; UNSEEN if there is none."""
 
     txn: Txn
     first: Hashable
@@ -158,7 +170,7 @@ class _Shown(NamedTuple):
 
 
 def _shown(versions: Versions, key: Key) -> list[_Shown]:
-    """In order of invocation."""
+    """Return the first and last version of the key for each transaction that uses it, in order of invocation."""
 
     def version(value: Hashable) -> Hashable:
         return value if value is None or key.version(value, versions.committed) is not None else UNSEEN
@@ -171,10 +183,10 @@ def _shown(versions: Versions, key: Key) -> list[_Shown]:
 
 
 def _in_turn(shown: Sequence[_Shown], source: str) -> Iterator[Before]:
-    """Within a transaction, and from it to its direct successors; claims that follow from others are left out."""
+    """Yield the claims within each transaction and from it to its direct successors, omitting implied claims."""
 
     def end(txn: Txn) -> int:
-        return NEVER if txn.outcome != OK else txn.call if source == SEQUENTIAL else txn.ret  # one process: calls are in turn
+        return NEVER if txn.outcome != OK else txn.call if source == SEQUENTIAL else txn.ret  # one process's calls never overlap
 
     targets = [one for one in shown if one.first is not UNSEEN]
     calls = [one.txn.call for one in targets]
@@ -183,6 +195,8 @@ def _in_turn(shown: Sequence[_Shown], source: str) -> Iterator[Before]:
             continue
         if one.first is not UNSEEN and one.first is not None and one.first != one.last:
             yield Before(one.first, one.last, source, one.txn, one.txn)
+        # `earliest_end` is the first completion among the successors so far. Anything invoked after it is not a direct
+        # successor.
         least = NEVER
         for at in range(bisect_right(calls, end(one.txn)), len(targets)):
             target = targets[at]
@@ -194,7 +208,7 @@ def _in_turn(shown: Sequence[_Shown], source: str) -> Iterator[Before]:
 
 
 def _contradiction(key: Key, claims: Sequence[Before]) -> list[Before] | None:
-    """A shortest cycle of claims, null being before all; None if there is none."""
+    """Return a shortest cycle of claims, or None. A claim that something precedes null is a contradiction by itself."""
     values: dict[Hashable, int] = {None: 0}
     for claim in claims:
         values.setdefault(claim.before, len(values))
@@ -221,7 +235,7 @@ def _contradiction(key: Key, claims: Sequence[Before]) -> list[Before] | None:
 
 
 def _round(following: Sequence[Sequence[int]], component: Sequence[int], start: int) -> list[int]:
-    """A shortest cycle through a vertex within its component, which has more than one."""
+    """Return a shortest cycle through `start`, whose component must have more than one vertex."""
     parent: dict[int, int] = {}
     frontier = [start]
     while True:

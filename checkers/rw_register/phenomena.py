@@ -1,16 +1,16 @@
-"""Phenomena without a cycle, which one transaction or the reads of one key prove.
+"""Find the register anomalies that need no cycle search.
 
-internal      a transaction's read differs from what it wrote or read in that key before
-future-read   a transaction read a value that it wrote only later
-garbage-read  a read of a value that was never written
-G1a           a read of a value of a failed transaction
-G1b           a read of a value that was not its writer's last one in that key
-dirty-update  a transaction read a failed one's value and wrote the key: it depends on a write that never happened
-lost-update   two transactions read the same version of a key and both wrote it
+    internal      a read differs from what its transaction last wrote or read in that key
+    future-read   a transaction read a value that it wrote only later
+    garbage-read  a read of a value that was never written
+    G1a           a read of a value of a failed transaction
+    G1b           a read of a value that was not its writer's last write to that key
+    dirty-update  a transaction read a failed one's value and wrote the key, so it depends on a write that never happened
+    lost-update   two transactions read the same version of a key and both wrote it
 
-Why it exists  aborted reads, intermediate reads and similar phenomena violate read committed, or weaker models, without any cycle.
-Relies on      versions.py; the rules are those of Elle, future-read and dirty-update carried over from lists. A transaction with unknown
-               outcome whose writes were observed has committed: its reads count like those of an acknowledged one.
+Aborted reads, intermediate reads and the like violate read committed, or weaker models, without any cycle. The rules are Elle's, with
+future-read and dirty-update carried over from lists. A transaction with unknown outcome whose writes were observed has committed
+(versions.py), and its reads count like acknowledged ones.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Finding(NamedTuple):
 
 
 def phenomena(versions: Versions) -> list[Finding]:
-    """All of them, by transaction and key in order of the history."""
+    """Return all anomalies without a cycle, by transaction and by key in history order."""
     found: list[Finding] = []
     for txn in versions.txns:
         if versions.committed[txn.number]:
@@ -45,20 +45,20 @@ def phenomena(versions: Versions) -> list[Finding]:
 
 
 def of_transaction(txn: Txn) -> Iterator[Finding]:
-    """Those that a committed transaction shows by itself."""
+    """Yield the anomalies within one committed transaction."""
     yield from _internal(txn)
     yield from _future_reads(txn)
 
 
 def of_key(key: Key) -> Iterator[Finding]:
-    """Those of a key's versions and their readers."""
+    """Yield the anomalies in one key's versions and their readers."""
     yield from _strange_values(key)
     yield from _dirty_updates(key)
     yield from _lost_updates(key)
 
 
 def _internal(txn: Txn) -> Iterator[Finding]:
-    """Replay the transaction; the first mismatch of each key."""
+    """Replay the transaction and yield the first mismatch for each key."""
     known: dict[Hashable, Hashable] = {}
     told: set[Hashable] = set()
     for mop in txn.mops:
@@ -82,7 +82,7 @@ def _future_reads(txn: Txn) -> Iterator[Finding]:
 
 
 def _strange_values(key: Key) -> Iterator[Finding]:
-    """garbage-read, G1a, G1b: each reading transaction counts once."""
+    """Yield garbage-read, G1a and G1b findings, one for each value and reading transaction."""
     for value, readers in key.readers.items():
         write = key.writes.get(value)
         if value is None or (write is not None and write.txn.outcome != FAIL and write.final):
@@ -97,7 +97,7 @@ def _strange_values(key: Key) -> Iterator[Finding]:
 
 
 def _updates(key: Key, value: Hashable) -> list[Txn]:
-    """Transactions that read this version before they wrote the key."""
+    """Return the transactions that read this version and then wrote the key."""
     return [txn for txn in key.readers[value] if external_read(txn, key.name) == value and external_write(txn, key.name) is not UNSEEN]
 
 

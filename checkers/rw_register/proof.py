@@ -1,8 +1,7 @@
-"""Verifies a witness from the ops that it quotes, by the definitions alone.
+"""Verify an rw-register witness against the history, edge by edge, using only the definitions.
 
-Why it exists  a second, simple implementation must agree with each edge of a witness.
-Relies on      no code that finds anomalies: it reads the history's ops itself, and looks everything up naively. Witnesses of the complete
-               searches (complete.py) are proved by their own verifiers.
+This is a second, simple implementation that shares no search code with the checker: it reads the ops itself and looks everything up
+naively. Witnesses of the complete searches (complete.py) are passed to their own verifiers.
 """
 
 from __future__ import annotations
@@ -30,19 +29,19 @@ class _Txn(NamedTuple):
         return [value for f, k, value in self.mops if f == "w" and same(k, key)]
 
     def reads(self, key: Any) -> list[Any]:
-        """Values read; a null of a transaction with unknown outcome says nothing."""
+        """Return the values read from the key. A null in a transaction with unknown outcome is not a result."""
         found = [value for f, k, value in self.mops if f == "r" and same(k, key)]
         return [value for value in found if self.outcome == "ok" or (self.outcome == "info" and value is not None)]
 
     def first(self, key: Any) -> tuple[str, Any] | None:
-        """The first micro-op on a key."""
+        """Return (f, value) of the first micro-op on the key, or None."""
         return next(((f, value) for f, k, value in self.mops if same(k, key)), None)
 
     def has_read(self, key: Any, value: Any) -> bool:
         return any(same(value, other) for other in self.reads(key))
 
     def made(self, key: Any, value: Any) -> bool:
-        """The value is its version of the key."""
+        """Return whether the value is this transaction's last write to the key."""
         return bool(self.writes(key)) and same(self.writes(key)[-1], value)
 
     def read_first(self, key: Any, value: Any) -> bool:
@@ -50,9 +49,9 @@ class _Txn(NamedTuple):
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted ops are in the history and prove the anomaly. Cost: O(size of the history) an edge.
+    """Return whether the quoted ops are in the history and demonstrate the anomaly. Each edge takes a pass over the history.
 
-    An edge "by" an assumed source (wfr-keys, sequential-keys, linearizable-keys) is proved under that assumption.
+    An edge "by" an assumed source (wfr-keys, sequential-keys, linearizable-keys) is verified under that assumption.
     """
     if "edges" not in anomaly.witness:
         return of_orders(history, anomaly)
@@ -94,7 +93,7 @@ def _txns(history: History) -> Iterator[_Txn]:
 
 
 def _committed(txn: _Txn, everyone: list[_Txn]) -> bool:
-    """Acknowledged; or the outcome is unknown, and a committed transaction read a value of it."""
+    """Return whether the transaction was acknowledged, or has an unknown outcome and a committed transaction read its value."""
     if txn.outcome != "info":
         return txn.outcome == "ok"
     known = [other for other in everyone if other.outcome == "ok"]
@@ -140,7 +139,7 @@ def _ordered(kind: str, first: _Txn, second: _Txn) -> bool:
 
 
 def _claim(by: str, key: Any, before: Any, after: Any, shown: list[int] | None, txns: dict[int, _Txn], everyone: list[_Txn]) -> bool:
-    """The source says that `before` came before `after`."""
+    """Return whether the source `by` shows that `before` precedes `after`, through the two transactions invoked at `shown`."""
     if by == "initial":
         return before is None and after is not None
     if shown is None or shown[0] not in txns or shown[1] not in txns:
@@ -198,6 +197,6 @@ def _phenomenon(anomaly: Anomaly, cast: list[_Txn], everyone: list[_Txn]) -> boo
 
 
 def _contradicts_itself(txn: _Txn, key: Any) -> bool:
-    """Some read differs from the micro-op on the key before it."""
+    """Return whether some read of the key differs from the transaction's previous micro-op on it."""
     mine = [(f, v) for f, k, v in txn.mops if same(k, key) and (f == "w" or v is not None or txn.outcome == "ok")]
     return any(f == "r" and not same(value, before) for (_, before), (f, value) in pairwise(mine))

@@ -1,7 +1,7 @@
-"""Cycles among register transactions, in the three graphs at once.
+"""Search for cycles among register transactions in all three dependency graphs at once.
 
-Why it exists  edges have three sources: reads, the order of processes, and real time; the anomalies of each have their own names.
-Relies on      the last graph having every edge of the others: its components, real time included, hold every cycle.
+Edges come from reads, from process order and from real time, and the anomalies of each graph have their own names. The last graph contains
+every edge of the others, so its components, with real time included, contain every cycle.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from splitbrain.harness.op import OK
 
 
 def find_cycles(txns: Sequence[Txn], committed: Sequence[bool], found: Dependencies) -> list[Cycle]:
-    """All cycles to report, by component."""
+    """Return the cycles to report, component by component."""
     nodes = [txn.number for txn in txns if committed[txn.number]]
     lines = _process_edges(txns, nodes)
     groups = cyclic_components(with_real_time(txns, nodes, [*found.realtime, *lines]), len(txns))
@@ -29,7 +29,7 @@ def find_cycles(txns: Sequence[Txn], committed: Sequence[bool], found: Dependenc
 
 
 def cycles_in(txns: Sequence[Txn], groups: Sequence[Sequence[int]], rank: Sequence[int], found: Dependencies) -> list[Cycle]:
-    """The cycles of these components; rank: the component of each transaction in the graph without rw."""
+    """Return the cycles of these components. `rank` is each transaction's component in the graph without rw edges."""
     inside = {member for members in groups for member in members}
     always = group(found.always, inside)
     process = always if found.process is found.always else group(found.process, inside)
@@ -43,8 +43,10 @@ def cycles_in(txns: Sequence[Txn], groups: Sequence[Sequence[int]], rank: Sequen
 
 
 def _process_edges(txns: Sequence[Txn], nodes: Sequence[int]) -> list[tuple[int, int]]:
-    """From each transaction to the next of its process, for histories whose order is known only within processes; elsewhere real time
-    implies them."""
+    """Return edges from each acknowledged transaction to the next ones of its process.
+
+    They matter only if the order is known within processes alone; otherwise real time implies them.
+    """
     last: dict[int, int] = {}
     pairs: list[tuple[int, int]] = []
     for node in nodes:

@@ -1,12 +1,18 @@
-"""Finds a serial order of register transactions that keeps real time, which proves in linear time that the history is valid.
+"""Look for a serial order of register transactions that respects real time, which shows in near-linear time that a history is valid.
 
-Why it exists  most histories are valid, and an order of all transactions, each at a moment between its invocation and its completion, in
-               which every read returns the last write, proves that all models hold and that there is no anomaly.
-Right          an order is returned only after it was executed step by step. Finding none proves nothing.
-Relies on      laziness: a transaction is executed when it completes, or when one that must come after it is executed. Before it come the
-               writers of what it reads; for each key that it writes, all that read what is there now, and all versions that real time puts
-               first (some transaction that had to do with them completed before one that had to do with the new version was invoked).
-               Only forced choices are made, so there is little backtracking.
+Most histories are valid. If each transaction can be placed between its invocation and its completion so that every read returns the last
+write, then all models hold and there is no anomaly.
+
+Idea: first narrow the time window of each transaction and infer precedence constraints (windows.py). Then execute lazily (executing.py): a
+transaction runs when it completes, or when one that must follow it runs. Before it come the writers of what it reads and, for each key that
+it writes, the readers of the current version and the versions that real time puts first. Real time puts v before v' if a writer or reader
+of v completed before one of v' was invoked. Only forced choices are made, so there is little backtracking.
+
+Invariant: the search is a heuristic, and no verdict depends on its being right. An order counts only after `is_valid_order` has replayed
+it, and finding none refutes nothing.
+
+Example: W writes x = 1 and completes, while the concurrent R reads x = null and completes later. W is due first, but would overwrite the
+version that R reads, so R is executed before it. The order is R, W.
 """
 
 from __future__ import annotations
@@ -18,21 +24,22 @@ from splitbrain.checkers.rw_register import executing, windows
 from splitbrain.checkers.transactions.txns import NEVER, UNSEEN, WRITE, Txn
 from splitbrain.harness.op import FAIL, INFO, OK
 
-ROUNDS, NARROWINGS = 5, 20  # upper limits; both usually end after two or three
-FIRST_NARROWINGS = 3  # before the first attempt, which mostly succeeds
+ROUNDS, NARROWINGS = 5, 20  # both loops usually end after two or three iterations
+FIRST_NARROWINGS = 3  # before the first attempt, which usually succeeds
 
 
 class Steps(NamedTuple):
-    """What is to be put in order. Versions are numbers: that of each last write of a committed transaction, then one for each key's start.
+    """The input of the search, as lists or arrays. Versions are numbers: the writes, then the initial version of each key.
 
-    call, ret            per transaction; NEVER for those with unknown outcome
-    due                  acknowledged transactions in order of completion
-    read_at, read        per transaction, one more entry: where its external reads begin in `read`, versions
-    write_at, write      the same of its last writes
-    reader_at, reader    per version the same of those that read it, transactions
-    key, writer          per version; the start has writer -1
-    rank_at, rank        per key: where its versions begin in `rank`, by their earliest completion
-    first, last          per version: earliest completion, latest invocation of its writer and readers
+    call, ret          per transaction; ret is NEVER unless it was acknowledged
+    due                the acknowledged transactions in order of completion
+    read_at, read      the versions that t read from others: read[read_at[t] : read_at[t + 1]]
+    write_at, write    in the same layout: the final writes of each committed transaction
+    reader_at, reader  in the same layout: the readers of each version
+    key, writer        per version; writer is -1 for initial, intermediate and uncommitted versions
+    chain              per version: the representative of its chain, a run of versions in which each writer read the previous one
+    rank_at, rank      in the same layout: the versions of each key, sorted by `first`
+    first, last        per version: the earliest completion and latest invocation among the writers and readers of its chain
     """
 
     call: Any
@@ -54,7 +61,7 @@ class Steps(NamedTuple):
 
 
 def steps_of(txns: Sequence[Txn]) -> Steps | None:
-    """The steps, or None if a read has no explanation, or several, in a serial order."""
+    """Return the input of the search, or None if a read has no possible writer or a value has several."""
     numbers: dict[tuple[Hashable, Hashable], int] = {}
     keys: dict[Hashable, int] = {}
     writers: list[Txn] = []
@@ -83,6 +90,7 @@ def steps_of(txns: Sequence[Txn]) -> Steps | None:
                 if version < len(writers):
                     committed[writers[version].number] = True
     for txn in txns:
+        # The reads of a committed transaction with unknown outcome would count too, which this path does not support.
         if committed[txn.number] and txn.outcome == INFO and any(m.kind != WRITE and m.value is not UNSEEN for m in txn.mops):
             return None
     return _arranged(txns, numbers, keys, [final[v] and committed[writer.number] for v, writer in enumerate(writers)], writers, reads)
@@ -91,8 +99,10 @@ def steps_of(txns: Sequence[Txn]) -> Steps | None:
 def _external(
     txn: Txn, numbers: dict[tuple[Hashable, Hashable], int], keys: dict[Hashable, int], writers: Sequence[Txn], final: Sequence[bool]
 ) -> list[int] | None:
-    """Versions that an acknowledged transaction reads from others; None if a value is not a version, or if the transaction contradicts
-    itself."""
+    """Return the versions that an acknowledged transaction read from others.
+
+    Return None if a value is not a valid version, or if the transaction contradicts itself.
+    """
     state: dict[Hashable, Hashable] = {}
     found: list[int] = []
     for mop in txn.mops:
@@ -155,7 +165,7 @@ def _arranged(
 
 
 def _chains(reads: Sequence[Sequence[int]], writes: Sequence[Sequence[int]], key: Sequence[int]) -> list[int]:
-    """Version -> the one that represents its chain: a transaction that reads a version and writes the key writes the next one."""
+    """Return the representative of each version's chain. A transaction that reads a version and writes the key writes the next one."""
     chain = list(range(len(key)))
 
     def head(version: int) -> int:
@@ -173,6 +183,7 @@ def _chains(reads: Sequence[Sequence[int]], writes: Sequence[Sequence[int]], key
 
 
 def _packed(lists: Sequence[Sequence[int]]) -> tuple[list[int], list[int]]:
+    """Flatten the lists and return (offsets, items)."""
     at: list[int] = [0]
     flat: list[int] = []
     for one in lists:
@@ -182,8 +193,10 @@ def _packed(lists: Sequence[Sequence[int]]) -> tuple[list[int], list[int]]:
 
 
 class Loops(NamedTuple):
-    """The loops of windows.py and executing.py, plain or compiled, and their containers: filled(count, value) makes a list or an array;
-    sort(due, high) gives acknowledged transactions by `high`."""
+    """The functions of windows.py and executing.py, either plain or compiled, and two helpers for their containers.
+
+    filled(count, value) makes a list or an array. sort(due, high) sorts the acknowledged transactions by `high`.
+    """
 
     tighten: Callable[..., Any]
     crossed: Callable[..., Any]
@@ -210,14 +223,15 @@ PLAIN = Loops(
 
 
 def serial_order(steps: Steps, loops: Loops = PLAIN) -> Any:
-    """Transactions in the order found, or None. Cost: near linear."""
+    """Return the transactions in a serial order, or None if none was found. The cost is nearly linear."""
     return attempt(steps, loops)[0]
 
 
 def attempt(steps: Steps, loops: Loops = PLAIN) -> tuple[Any, tuple[int, int]]:
-    """(the order or None, the positions of the history between which none was found)."""
+    """Return (a serial order or None, the positions in the history between which the search failed)."""
     txns, versions, keys = len(steps.call), len(steps.key), len(steps.rank_at) - 1
     starts, most, filled = versions - keys, 8 * txns + 100, loops.filled
+    # The windows start as the call intervals. Each round narrows them and infers more constraints.
     low, high = steps.call.copy(), steps.ret.copy()
     of_reads, of_writes, of_readers = (steps.read_at, steps.read), (steps.write_at, steps.write), (steps.reader_at, steps.reader)
     ranked = (steps.chain, steps.rank_at, steps.rank, steps.first, steps.last, starts)
@@ -232,7 +246,7 @@ def attempt(steps: Steps, loops: Loops = PLAIN) -> tuple[Any, tuple[int, int]]:
             low, high, *of_reads, *of_writes, *of_readers, steps.key, steps.writer, *ranked, note, noted, of, following, notes
         )
         settled = notes == known
-        if settled or not number:  # mostly the first windows are narrow enough
+        if settled or not number:  # the first windows are usually narrow enough
             found = _executed(steps, high, [one.copy() for one in (note, noted, of, following)], notes, loops)
             if found[0] is not None or settled:
                 return found
@@ -241,8 +255,10 @@ def attempt(steps: Steps, loops: Loops = PLAIN) -> tuple[Any, tuple[int, int]]:
 
 
 def _executed(steps: Steps, high: Any, known: Sequence[Any], notes: int, loops: Loops) -> tuple[Any, tuple[int, int]]:
-    """The order in which transactions are executed within these windows, or None, and where that ended. known: which must come before which
-    (windows.must)."""
+    """Execute the transactions within these windows. Return (the order or None, where the search failed).
+
+    `known` holds the four constraint arrays that windows.py describes.
+    """
     txns, versions, keys, filled = len(steps.call), len(steps.key), len(steps.rank_at) - 1, loops.filled
     starts = versions - keys
     loops.by_first(steps.rank, steps.rank_at, steps.first)
@@ -261,11 +277,10 @@ def _executed(steps: Steps, high: Any, known: Sequence[Any], notes: int, loops: 
 
 
 def explains(steps: Steps, order: Any, loops: Loops = PLAIN) -> bool:
-    """Whether the order has every transaction that must have committed once, each within its interval, and every read returns the last
-    write. Cost: O(n), whatever finding the order cost."""
+    """Return whether the order has each acknowledged transaction once, within its interval, and every read sees the last write. O(n)."""
     keys = len(steps.rank_at) - 1
     starts = len(steps.key) - keys
     now, done = loops.filled(keys, 0), loops.filled(len(steps.call), 0)
-    loops.places(steps.due[:0], steps.rank[:0], starts, now, now, now)
+    loops.places(steps.due[:0], steps.rank[:0], starts, now, now, now)  # only sets `now` to the initial versions
     of_txns = (steps.call, steps.ret, steps.due, steps.read_at, steps.read, steps.write_at, steps.write)
     return bool(loops.replay(order, *of_txns, steps.key, now, done))

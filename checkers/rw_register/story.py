@@ -1,8 +1,4 @@
-"""Explains anomalies: the transactions by name, a sentence for each edge, and the contradiction at the end.
-
-Why it exists  a verdict convinces only readers who can follow it.
-Relies on      edges that carry the claim about versions that proves them.
-"""
+"""Explain register anomalies: name the transactions, give a sentence for each edge, and end with the contradiction."""
 
 from __future__ import annotations
 
@@ -19,11 +15,11 @@ from splitbrain.checkers.transactions.quote import anomaly, ordered, quoted
 from splitbrain.checkers.transactions.txns import UNSEEN, Mop, Txn, plain, show
 from splitbrain.harness.verdict import Anomaly
 
-QUOTED = 8  # transactions that a message quotes
+QUOTED = 8  # the most transactions that one message quotes
 
 
 def said(mop: Mop) -> str:
-    """A micro-op as text."""
+    """Format a micro-op."""
     return f"{mop.kind} {show(mop.key)} {_shown(mop.value)}"
 
 
@@ -44,7 +40,7 @@ def _cast(txns: Sequence[Txn]) -> dict[int, str]:
 
 
 def tell_cycle(cycle: Cycle, txns: Sequence[Txn], edges: Edges) -> Anomaly:
-    """A cycle as an anomaly; `edges` are those that its type may use."""
+    """Return the anomaly for a cycle. `edges` is the dependency graph that belongs to the cycle's type."""
     steps: list[tuple[Txn, int, Why | Demand | None, Txn]] = []
     for source, kind, target in cycle.steps:
         why = edges.get((source, target)) if kind < PROCESS else None
@@ -54,7 +50,7 @@ def tell_cycle(cycle: Cycle, txns: Sequence[Txn], edges: Edges) -> Anomaly:
 
 
 def tell_fracture(fracture: Fracture) -> Anomaly:
-    """A fractured read as an anomaly."""
+    """Return the anomaly for a fractured read."""
     return _tell_steps("fractured-read", [(first, why.kind, why, second) for first, why, second in fracture.steps])
 
 
@@ -100,7 +96,7 @@ def _replaced(why: Why, name: str, other: str) -> str:
 
 
 def _reason(claim: Before) -> str:
-    """The source's reason; a transaction's own order, if both versions are from one."""
+    """Return the reason for a claim: the transaction's own order if both versions come from one, else the source's reason."""
     return _SOURCES[OWN if claim.first is claim.second else claim.source](claim)
 
 
@@ -121,7 +117,7 @@ _SOURCES: dict[str, Callable[[Before], str]] = {
 
 
 def tell_cyclic(found: CyclicVersions) -> Anomaly:
-    """Claims about versions that contradict each other."""
+    """Return the anomaly for contradictory claims about a version order."""
     cast = [txn for claim in found.claims for txn in (claim.first, claim.second)]
     names = _cast(cast)
     by_name = {names[txn.number]: txn for txn in cast}
@@ -144,7 +140,7 @@ def tell_cyclic(found: CyclicVersions) -> Anomaly:
 
 
 def tell_finding(finding: Finding) -> Anomaly:
-    """A phenomenon without a cycle as an anomaly."""
+    """Return the anomaly for a phenomenon without a cycle."""
     names = _cast(finding.txns)
     by_name = {names[txn.number]: txn for txn in finding.txns}
     told = _SAID[finding.type](finding, list(by_name))

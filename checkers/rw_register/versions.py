@@ -1,12 +1,11 @@
-"""Versions of registers: which transaction wrote, committed and read what.
+"""Index which transaction wrote and read each register value, and infer which transactions committed.
 
-Why it exists  dependencies and phenomena both need these facts. A read of a register shows only one version: their order must be inferred
-               (orders.py).
-Relies on      no value being written twice to a key, null counting as written at the start (`repeated` names one that is; then a read does
-               not say which write it saw).
+A read shows only one version, so the version order is inferred separately (orders.py). No value may be written twice to a key, and null
+counts as written at the start. Otherwise a read does not identify its write, and `repeated` names the value.
 
-A transaction committed if it is ok, or if its outcome is unknown and a committed transaction read a value of it. Only what committed
-transactions read counts: an aborted one may have seen anything. The versions of a key are the last writes of committed transactions.
+A transaction committed if it is ok, or if its outcome is unknown and a committed transaction read one of its values. Only reads of
+committed transactions count, because an aborted one may have seen anything. The versions of a key are the last writes of committed
+transactions.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ class Write(NamedTuple):
 
 
 class Reading(NamedTuple):
-    """A value of another transaction, or null, that a committed transaction read; `at` is the micro-op's position."""
+    """A committed transaction's read of null or of another transaction's value. `at` is the micro-op's position."""
 
     txn: Txn
     at: int
@@ -34,7 +33,7 @@ class Reading(NamedTuple):
 
 
 class Repeat(NamedTuple):
-    """A value written twice to a key: by the transactions invoked at these ops (first None: null, the value at the start)."""
+    """A value written twice to a key, by the transactions invoked at `first` and `second`. `first` is None for the initial null."""
 
     key: Hashable
     value: Hashable
@@ -43,10 +42,10 @@ class Repeat(NamedTuple):
 
 
 class Key:
-    """What happened to one key.
+    """The writes and reads of one key.
 
-    finals   committed versions in order of their writers' invocations: (value, writer)
-    readers  value (None: null) -> committed transactions that read it from another one, each once, in order of invocation
+    finals   the committed versions as (value, writer), in order of invocation
+    readers  value (None for null) -> the committed transactions other than its writer that read it, each once, in order of invocation
     """
 
     def __init__(self, name: Hashable) -> None:
@@ -57,7 +56,7 @@ class Key:
         self.readers: dict[Hashable, list[Txn]] = {}
 
     def settle(self, committed: Sequence[bool]) -> None:
-        """Sort the readers, after all reads have been added."""
+        """Fill `readers` and `finals`, after all reads have been added."""
         self.readings.sort(key=lambda reading: (reading.txn.number, reading.at))
         for reading in self.readings:
             known = self.readers.setdefault(reading.value, [])
@@ -66,13 +65,13 @@ class Key:
         self.finals = [(value, write.txn) for value, write in self.writes.items() if write.final and committed[write.txn.number]]
 
     def version(self, value: Hashable, committed: Sequence[bool]) -> Txn | None:
-        """The committed transaction whose last write of the key this value is."""
+        """Return the committed transaction whose last write to the key is this value, or None."""
         write = self.writes.get(value)
         return write.txn if write is not None and write.final and committed[write.txn.number] else None
 
 
 class Versions:
-    """All keys of a history, in order of first mention.
+    """The writes and reads of all keys of a history, in order of first use.
 
     committed  per transaction
     repeated   the first value that was written twice, or None
@@ -106,7 +105,7 @@ class Versions:
             key.writes[mop.value] = Write(txn, True)
 
     def _note_readings(self, txns: Iterable[Txn]) -> None:
-        """Add these transactions' reads; a writer with unknown outcome that they prove committed adds its own."""
+        """Record these transactions' reads. If a read shows that a writer with unknown outcome committed, record its reads too."""
         waiting = list(txns)
         while waiting:
             found: list[Txn] = []
@@ -126,7 +125,7 @@ class Versions:
 
 
 def external_read(txn: Txn, key: Hashable) -> Hashable:
-    """What a transaction read in a key before it wrote there itself; UNSEEN if it did not read, or the value is unknown."""
+    """Return what a transaction read from a key before writing it, or UNSEEN if it read nothing first or the value is unknown."""
     for mop in txn.mops:
         if mop.key == key:
             return UNSEEN if mop.kind == WRITE else mop.value
@@ -134,7 +133,7 @@ def external_read(txn: Txn, key: Hashable) -> Hashable:
 
 
 def external_write(txn: Txn, key: Hashable) -> Hashable:
-    """The last value that a transaction wrote to a key; UNSEEN if it wrote none."""
+    """Return the last value that a transaction wrote to a key, or UNSEEN if it wrote none."""
     written: Hashable = UNSEEN
     for mop in txn.mops:
         if mop.kind == WRITE and mop.key == key:

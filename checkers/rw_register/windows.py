@@ -1,23 +1,35 @@
-"""The time window in which each transaction took effect, narrowed by reads and by the order of versions.
+"""Narrow the time window in which each transaction can have taken effect, and infer precedence constraints.
 
-Why it exists  a serial order is easy to guess if the windows are narrow: a long transaction often has only one possible moment.
-Relies on      only what every serial order with real time obeys: a reader acts after the writer; a version is written after all
-               transactions that read or wrote an earlier version. Nothing is claimed about histories that have no such order.
+A serial order is easy to guess if the windows are narrow, and even a long transaction often has only one possible moment.
+
+Invariant: only facts are used that hold in every serial order that respects real time. A reader takes effect after its writer, and a
+version is written after all transactions that read or wrote an earlier one. Nothing is claimed for histories without such an order.
+
+Example: W runs from position 0 to 100, and R, from 10 to 20, reads its value. W's window shrinks to 0..20.
+
+`Steps` in serial_order.py describes the input arrays. In addition:
+
+low, high        per transaction: the bounds of its window
+starts           the first initial version; lower numbers are writes
+noted, of        per constraint i: transaction noted[i] precedes transaction of[i]
+notes            the number of constraints
+note, following  a linked list of each transaction's predecessors: its first constraint, and each constraint's next; -1 ends it
 """
 
 from __future__ import annotations
 
 # mypy: disable-error-code="no-untyped-def, no-untyped-call"
 
-NEAR = 12  # how many earlier chains of a key are compared with one; the rest follows from those
+NEAR = 12  # how many earlier versions of a key each one is compared with; the rest follows from those
 
 
 def tighten(
     low, high, read_at, read, reader_at, reader, writer, chain, rank_at, rank, first, last, starts, noted, of, notes, rounds,
 ):  # fmt: skip
-    """Narrow the windows: raise `low`, lower `high` (per transaction), until nothing changes or the rounds are used up.
+    """Raise `low` and lower `high` until nothing changes or `rounds` are used up.
 
-    first, last per version: the earliest `high`, the latest `low` of its chain; `rank` per key: versions by the middles of their chains.
+    `first` and `last` become the earliest `high` and the latest `low` in each version's chain, and each key's `rank` is sorted by their
+    midpoint.
     """
     for _ in range(rounds):
         changed = from_notes(low, high, noted, of, notes)
@@ -33,7 +45,7 @@ def tighten(
 
 
 def crossed(low, high):
-    """A transaction whose window is empty, so that there is no order; -1: there is none."""
+    """Return a transaction whose window is empty, which means that there is no order, or -1."""
     for txn in range(len(low)):
         if low[txn] >= high[txn]:
             return txn
@@ -41,7 +53,7 @@ def crossed(low, high):
 
 
 def from_reads(low, high, read_at, read, writer, starts):
-    """A reader acts after the writer."""
+    """Narrow the windows so that each reader follows its writer. Return whether anything changed."""
     changed = False
     for txn in range(len(low)):
         for at in range(read_at[txn], read_at[txn + 1]):
@@ -58,7 +70,7 @@ def from_reads(low, high, read_at, read, writer, starts):
 
 
 def zones(low, high, reader_at, reader, writer, chain, first, last, starts):
-    """Recompute first and last."""
+    """Recompute `first` and `last` for each chain from the current windows of its writers and readers."""
     for version in range(len(first)):
         first[version] = 1 << 62
         last[version] = -1
@@ -78,7 +90,7 @@ def zones(low, high, reader_at, reader, writer, chain, first, last, starts):
 
 
 def arrange(rank, begin, end, first, last):
-    """Sort a key's versions by the middle of their chains, by insertion: they are nearly sorted."""
+    """Sort rank[begin:end] by the midpoints of the chains. The versions are nearly sorted, so insertion sort is fast."""
     for at in range(begin + 1, end):
         version = rank[at]
         middle = first[version] + last[version]
@@ -90,7 +102,7 @@ def arrange(rank, begin, end, first, last):
 
 
 def by_first(rank, rank_at, first):
-    """Sort each key's versions by the earliest completion of their chains."""
+    """Sort each key's versions by the earliest completion in their chains."""
     for name in range(len(rank_at) - 1):
         for at in range(rank_at[name] + 1, rank_at[name + 1]):
             version = rank[at]
@@ -102,13 +114,14 @@ def by_first(rank, rank_at, first):
 
 
 def from_order(rank, begin, end, low, high, reader_at, reader, writer, chain, first, last):
-    """Chains that must come before others."""
+    """Narrow the windows by the order of one key's chains. Return whether anything changed."""
     changed = False
     for at in range(begin + 1, end):
         later = rank[at]
         after = writer[later]
         for place in range(at - 1, max(begin - 1, at - 1 - NEAR), -1):
             earlier = rank[place]
+            # Chains cannot interleave. If part of one ends before part of another begins, all of it comes first.
             if chain[earlier] == chain[later] or first[earlier] >= last[later]:
                 continue
             if last[earlier] > low[after]:
@@ -130,8 +143,7 @@ def infer(
     low, high, read_at, read, write_at, write, reader_at, reader, key, writer, chain, rank_at, rank, first, last, starts, note, noted, of,
     following, notes,
 ):  # fmt: skip
-    """Note which transactions must come before which: from reads, from the order of versions by real time, and from what those imply for
-    other keys."""
+    """Add constraints from the real-time order of versions, and whatever they and the reads imply for other keys. Return the total."""
     at = notes
     for name in range(len(rank_at) - 1):
         begin, end = rank_at[name], rank_at[name + 1]
@@ -147,6 +159,7 @@ def infer(
                 notes = must(writer[earlier], after, low, high, note, noted, of, following, notes)
                 for one in range(reader_at[earlier], reader_at[earlier + 1]):
                     notes = must(reader[one], after, low, high, note, noted, of, following, notes)
+                # The three nearest predecessors are enough for a good guess.
                 if near == 3:
                     break
     for txn in range(len(low)):
@@ -156,6 +169,7 @@ def infer(
                     writer[read[place]], txn, low, high, read_at, read, write_at, write, reader_at, reader, key, writer, starts, note,
                     noted, of, following, notes,
                 )  # fmt: skip
+    # Propagate each new constraint; those that it adds join the same queue.
     while at < notes:
         notes = imply(
             noted[at], of[at], low, high, read_at, read, write_at, write, reader_at, reader, key, writer, starts, note, noted, of,
@@ -166,7 +180,7 @@ def infer(
 
 
 def must(early, late, low, high, note, noted, of, following, notes):
-    """Add a note, unless real time or an earlier note implies it."""
+    """Add the constraint that `early` precedes `late`, unless it is known, follows from the windows or does not fit. Return the total."""
     if early == late or high[early] <= low[late] or notes >= len(noted):
         return notes
     one = note[late]
@@ -184,8 +198,9 @@ def must(early, late, low, high, note, noted, of, following, notes):
 def imply(
     early, late, low, high, read_at, read, write_at, write, reader_at, reader, key, writer, starts, note, noted, of, following, notes,
 ):  # fmt: skip
-    """If one comes before the other, it also comes before the writer of what the other reads in a key that it writes; and readers of its
-    version of a key that both write come before the other."""
+    """Add the constraints that follow from `early` preceding `late`, and return the total."""
+    # For a key that `early` writes: another version that `late` reads is newer, and if `late` writes the key too, it
+    # follows the readers of `early`'s version.
     for w in range(write_at[early], write_at[early + 1]):
         mine = write[w]
         for place in range(read_at[late], read_at[late + 1]):
@@ -196,6 +211,7 @@ def imply(
             if key[write[place]] == key[mine]:
                 for one in range(reader_at[mine], reader_at[mine + 1]):
                     notes = must(reader[one], late, low, high, note, noted, of, following, notes)
+    # If `late` writes a key that `early` read, it follows the writer and all readers of that version.
     for place in range(read_at[early], read_at[early + 1]):
         version = read[place]
         for w in range(write_at[late], write_at[late + 1]):
@@ -207,7 +223,7 @@ def imply(
 
 
 def from_notes(low, high, noted, of, notes):
-    """Narrow the windows by the notes."""
+    """Narrow the windows by the constraints. Return whether anything changed."""
     changed = False
     for one in range(notes):
         early, late = noted[one], of[one]

@@ -1,1 +1,1 @@
-"""What all checkers of transactions share: transactions read from a history, and the search for cycles among them."""
+"""Code shared by the transaction checkers: parsing transactions from a history, and searching for dependency cycles among them."""

@@ -1,9 +1,16 @@
-"""Strongly connected components of the whole graph: dependencies and real time.
+"""Strongly connected components of the graph of dependencies and real-time order.
 
-Why it exists  a cycle lies within one component; a history with none is acyclic under every model at once.
-Relies on      real time needs no edge for each pair: a chain of helper nodes, one for each batch of completions with no invocation
-               between them, is entered at a completion and left at the next invocations. a reaches b along it exactly if a completed
-               before b was invoked: O(n) edges.
+Every cycle lies within one component, so a history without a component of two or more transactions is acyclic under every model.
+
+Real-time order would need an edge for each pair of transactions. It is encoded in O(n) edges instead, as a chain of helper vertices with
+one helper for each run of completions that no invocation interrupts. A completion enters the chain at its helper, and the invocations that
+follow leave it there. Invariant: a reaches b through the chain if and only if a completed before b was invoked.
+
+Example: A and B complete, C is invoked, C completes, D is invoked.
+
+    A -> h1, B -> h1, h1 -> C, h1 -> h2, C -> h2, h2 -> D
+
+Source: Tarjan 1972, for the components.
 """
 
 from __future__ import annotations
@@ -14,8 +21,13 @@ from splitbrain.checkers.transactions.txns import NEVER, Txn
 
 
 def strong_components(following: Sequence[Sequence[int]]) -> list[int]:
-    """Component of each vertex, numbered so that an edge between two components goes to the smaller number. Tarjan 1972, O(V + E)."""
+    """Return the strongly connected component of each vertex, by an iterative form of Tarjan's algorithm in O(V + E).
+
+    Components are numbered in reverse topological order: an edge between two components goes to the smaller number.
+    """
     count = len(following)
+    # order: discovery time, 0 if unvisited. low: the earliest discovery time on the stack that the vertex is known to
+    # reach.
     order, low, component = [0] * count, [0] * count, [-1] * count
     stack: list[int] = []
     clock = found = 0
@@ -35,12 +47,15 @@ def strong_components(following: Sequence[Sequence[int]]) -> list[int]:
                     stack.append(target)
                     path.append((target, iter(following[target])))
                     break
+                # A visited vertex that has no component yet is still on the stack.
                 if component[target] < 0 and order[target] < low[vertex]:
                     low[vertex] = order[target]
             else:
+                # All edges of this vertex are done: return to its parent.
                 path.pop()
                 if path and low[vertex] < low[path[-1][0]]:
                     low[path[-1][0]] = low[vertex]
+                # The vertex reaches nothing older on the stack, so it and everything above it form a component.
                 if low[vertex] == order[vertex]:
                     while True:
                         member = stack.pop()
@@ -52,14 +67,15 @@ def strong_components(following: Sequence[Sequence[int]]) -> list[int]:
 
 
 def with_real_time(txns: Sequence[Txn], nodes: Iterable[int], edges: Iterable[tuple[int, int]]) -> list[list[int]]:
-    """The graph of dependencies and real time over transactions by number, followed by the chain's helper nodes."""
+    """Return adjacency lists of `edges` and the real-time order of `nodes`. Vertices are transaction numbers, then helpers."""
     following: list[list[int]] = [[] for _ in txns]
     for source, target in edges:
         following[source].append(target)
+    # An event is (position in the history, node) for an invocation, and (position, ~node) for a completion.
     events = [(txns[node].call, node) for node in nodes]
     events += [(txns[node].ret, ~node) for _, node in list(events) if txns[node].ret != NEVER]
     events.sort()
-    newest, sealed = -1, True  # sealed: an invocation left the newest helper, so the next completion needs another
+    newest, sealed = -1, True  # sealed: an invocation follows the newest helper, so the next completion needs a new one
     for _, node in events:
         if node >= 0:
             if newest >= 0:
@@ -76,7 +92,10 @@ def with_real_time(txns: Sequence[Txn], nodes: Iterable[int], edges: Iterable[tu
 
 
 def cyclic_components(following: Sequence[Sequence[int]], count: int) -> list[list[int]]:
-    """Components with more than one transaction (the first `count` vertices), each in order, by their first."""
+    """Return the components with more than one transaction, each sorted, in order of their first member.
+
+    The first `count` vertices are the transactions; helper vertices are left out.
+    """
     component = strong_components(following)
     members: dict[int, list[int]] = {}
     for vertex in range(count):

@@ -1,8 +1,7 @@
-"""Turns anomalies into a verdict: which models are ruled out, which certainly hold, and whether the promised one does.
+"""Turn anomalies into a verdict: which models are ruled out, which certainly hold, and whether the promised one does.
 
-Why it exists  lists and registers find anomalies in different ways; what an anomaly means for a model does not depend on how it was found.
-Relies on      checkers/data/models.tsv. A model that no anomaly rules out holds only if the caller decided it: without anomalies, a model
-               that the rules do not decide is still not proved.
+The list and register checkers find anomalies in different ways, but what an anomaly means for a model is the same, and is listed in
+checkers/data/models.tsv. A model that no anomaly rules out holds only if the caller says that its rules decide that model.
 """
 
 from __future__ import annotations
@@ -25,14 +24,14 @@ SEVERITY = {
         "internal", "lost-update", "fractured-read", *CYCLE_TYPES,
     ))
 }  # fmt: skip
-# Models that the cycles and phenomena of a known version order decide, each separately.
+# The models that cycles and phenomena decide when the version order is known.
 DECIDED = frozenset({
     "read-uncommitted", "read-committed", "consistent-view", "repeatable-read", "snapshot-isolation", "serializable", "strict-serializable",
     "read-atomic", "strong-read-uncommitted", "strong-read-committed", "strong-session-read-uncommitted", "strong-session-read-committed",
     "strong-session-serializable", "strong-session-snapshot-isolation", "strong-snapshot-isolation",
 })  # fmt: skip
 
-# Those of them that no rw edge violates: they are decided even if some rw edges are unknown.
+# Those that no rw edge can violate, so they are decided even if some rw edges are unknown.
 BY_READS = frozenset({
     "read-uncommitted", "read-committed", "strong-session-read-uncommitted", "strong-session-read-committed", "strong-read-uncommitted",
     "strong-read-committed", "read-atomic",
@@ -42,11 +41,11 @@ BY_READS = frozenset({
 def compose(
     counts: Counter[str], anomalies: Iterable[Anomaly], expected: str, facts: dict[str, Any], decided: frozenset[str], undecided: str = ""
 ) -> Verdict:
-    """The verdict for the promised model.
+    """Return the verdict for the promised model, `expected`.
 
-    Args:    decided: models that hold unless an anomaly rules them out, and all that they imply; undecided: why the promised one may not be
-    among them.
-    Returns: `facts` with "also_not" added: models ruled out besides the weakest ones in `not`.
+    `decided` are the models that hold, with all that they imply, unless an anomaly rules them out. `undecided` is the reason to report if
+    the promised model is not among them. If any model is violated, the verdict's facts gain "also_not": the violated models other than the
+    weakest ones, which are listed in `not`.
     """
     anomalies = list(anomalies)
     banned = prohibited(expected)
@@ -77,16 +76,16 @@ def compose(
 
 
 class Found(Protocol):
-    """An anomaly without a cycle: its type, and the transactions that show it."""
+    """An anomaly without a cycle: its type and the transactions that show it."""
 
     @property
     def type(self) -> str:
-        """The anomaly's name."""
+        """The name of the anomaly."""
         ...
 
     @property
     def txns(self) -> tuple[Txn, ...]:
-        """In the order in which the message names them."""
+        """The transactions, in the order in which the message names them."""
         ...
 
 
@@ -94,7 +93,7 @@ F = TypeVar("F", bound=Found)
 
 
 def first_of_each(findings: Sequence[F], limit: int) -> list[F]:
-    """At most `limit` of each type, those with the fewest transactions first, then in order of the history."""
+    """Return at most `limit` findings of each type, preferring those with the fewest transactions, then the earliest."""
     by_type: dict[str, list[F]] = {}
     for finding in findings:
         by_type.setdefault(finding.type, []).append(finding)
@@ -105,7 +104,7 @@ def first_of_each(findings: Sequence[F], limit: int) -> list[F]:
 
 
 def shown(found: Sequence[Cycle]) -> list[Cycle]:
-    """The shortest cycles of each type, a few."""
+    """Return the cycles to report: the MAX_SHOWN shortest of each type."""
     by_type: dict[str, list[Cycle]] = {}
     for cycle in found:
         by_type.setdefault(cycle.type, []).append(cycle)

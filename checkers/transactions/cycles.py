@@ -1,13 +1,27 @@
-"""Types of cycles in a component: which exist, and the shortest of each.
+"""Find which types of cycle a strongly connected component contains, and a shortest cycle of each type.
 
-Types  G0 ww only; G1c ww, wr with a wr; G-single-item one rw; G-nonadjacent-item two or more rw, never next to each other;
-       G2-item two rw next to each other. With -process: at least one process edge more; with -realtime: one real-time edge more.
+The type of a cycle determines which consistency models it rules out:
 
-Why it exists  the type says which consistency models a cycle rules out.
-Relies on      each type is searched for only if none that implies it was found in the component. So every walk that obeys its rule has
-               exactly that type, and existence is reachability: G-single-item is an rw edge u -> v with a path v => u free of rw;
-               G-nonadjacent-item lives where ww, wr, and rw after those, have a cycle; then any rw edge in a cycle is a G2-item.
-               A process variant does not hide the real-time variant: it would hide every one of them.
+    G0                  only ww edges
+    G1c                 ww and wr edges, at least one wr
+    G-single-item       exactly one rw edge
+    G-nonadjacent-item  two or more rw edges, no two of them adjacent
+    G2-item             two adjacent rw edges
+
+The suffix -process means that the cycle also needs process order, and -realtime that it also needs real-time order.
+
+Idea: each type is a rule about the sequence of edge kinds, written as a small automaton, and `Region.shortest` finds the shortest path that
+the automaton accepts. Cycles are never enumerated.
+
+Invariant: a type is searched for only if no type that implies it was found in the component. Every walk that obeys its rule therefore has
+exactly that type, and existence is a question of reachability. G-single-item is an rw edge u -> v plus a path from v to u without rw.
+G-nonadjacent-item lies on a cycle in which every rw edge follows a ww or wr edge. Without either of those, any cycle through an rw edge is
+G2-item. As an exception, a -process cycle does not suppress the -realtime variant, which would then never be reported.
+
+Example (write skew): T1 reads x and writes y, T2 reads y and writes x, and neither sees the other. The edges are T1 -rw-> T2 and T2 -rw->
+T1. Neither has a way back without rw, and the two are adjacent, so the first four searches fail and the last finds G2-item.
+
+Source: Adya, Weak Consistency, 1999; Kingsbury & Alvaro, Elle, PVLDB 2020.
 """
 
 from __future__ import annotations
@@ -22,27 +36,28 @@ from splitbrain.checkers.transactions.region import ANY, APPENDS, READS, Automat
 
 FAR = 1 << 30
 FIRST = frozenset({0})
-# States of an rw-counting path whose cycle starts or ends outside it: 0 none; 1, 2 one rw, just now or before; 3, 4 more, none adjacent.
+# States: 0 no rw edge yet; 1, 2 one rw edge; 3, 4 several, none adjacent. In 1 and 3 the last edge was rw, so another may not follow.
 APART: Table = ((0, 0, 1, -1), (2, 2, -1, -1), (2, 2, 3, -1), (4, 4, -1, -1), (4, 4, 3, -1))
-ONE: Table = ((0, 0, 1, -1), (1, 1, -1, -1))
-TOUCHING: Table = ((0, 0, 1, -1), (0, 0, 2, -1), (2, 2, 2, -1))  # 1: just now an rw; 2: two were adjacent
+ONE: Table = ((0, 0, 1, -1), (1, 1, -1, -1))  # the state is the number of rw edges
+TOUCHING: Table = ((0, 0, 1, -1), (0, 0, 2, -1), (2, 2, 2, -1))  # 1: the last edge was rw; 2: two rw edges were adjacent
 BASES = ("G0", "G1c", "G-single-item", "G-nonadjacent-item", "G2-item")
+# Type -> the types that make a search for it unnecessary.
 FAMILY = {"G0": ("G0",), "G1c": ("G0", "G1c"), "G-single-item": BASES[2:3], "G-nonadjacent-item": BASES[2:4], "G2-item": BASES[2:5]}
 CYCLE_TYPES = tuple(base + suffix for suffix in ("", "-process", "-realtime") for base in BASES)
 
 
 class Cycle(NamedTuple):
-    """A cycle by its type; steps (from, kind, to) in numbers of transactions, from the smallest."""
+    """A cycle and its type. `steps` are (from, kind, to) with transaction numbers, starting at the smallest number."""
 
     type: str
     steps: Path
 
 
 def cycles(plain: Region, process: Region | None = None, realtime: Region | None = None) -> Iterator[Cycle]:
-    """One shortest cycle for each type that exists in the component and is not implied by another.
+    """Yield one shortest cycle of each type that the component contains and that no other type found there implies.
 
-    Args: process, realtime: the same component with the additional edges that are only known if the -process, or -realtime, anomalies are
-    forbidden; by default the same as `plain`. A cycle that is known only by real time needs no real-time step.
+    `process` and `realtime` are the same component with the extra dependencies that can be inferred only by assuming process order or
+    real-time order. They default to `plain`. A cycle with such an inferred edge needs no real-time step of its own.
     """
     process = process or plain
     realtime = realtime or process
@@ -52,6 +67,7 @@ def cycles(plain: Region, process: Region | None = None, realtime: Region | None
             if any(other + hidden in found for other in FAMILY[base] for hidden in ("", suffix)):
                 continue
             path = _FINDERS[suffix][base](region)
+            # Real time may have contributed only inferred dependencies, so also look for a cycle without a real-time step.
             if suffix == "-realtime" and realtime is not process and not any(other + "-process" in found for other in FAMILY[base]):
                 known = _FINDERS["-process"][base](region)
                 path = known if path is None or (known is not None and len(known) < len(path)) else path
@@ -64,7 +80,7 @@ def cycles(plain: Region, process: Region | None = None, realtime: Region | None
 
 
 def _loop(table: Table) -> Callable[[Region], Path | None]:
-    """The shortest cycle over the kinds that a one-state rule allows."""
+    """Return a function that finds the shortest cycle over the edge kinds that a one-state table allows."""
     kinds = frozenset(kind for kind in (WW, WR, RW, PROCESS) if table[0][kind] == 0)
     automaton = Automaton(table, 0, FIRST)
 
@@ -77,6 +93,8 @@ def _loop(table: Table) -> Callable[[Region], Path | None]:
         for start in range(len(region)):
             if sizes[component[start]] > 1:
                 limit = FAR if best is None else len(best) - 1
+                # Each cycle is found from its smallest vertex (floor). Components with a lower number cannot lead back to
+                # start.
                 path = region.shortest(automaton, start, start.__eq__, limit, floor=start, rank=component, low=component[start])
                 best = path or best
                 if best is not None and len(best) == 2:
@@ -87,12 +105,15 @@ def _loop(table: Table) -> Callable[[Region], Path | None]:
 
 
 def shortest_loop(region: Region) -> Path | None:
-    """The shortest cycle of ww and wr edges."""
+    """Return the shortest cycle of ww and wr edges, or None."""
     return _loop(READS)(region)
 
 
 def _through_rw(automaton: Automaton, windowed: bool, where: Callable[[Region], Iterable[int] | None]) -> Callable[[Region], Path | None]:
-    """The shortest cycle of an rw edge u -> v and a path v => u that obeys the rule."""
+    """Return a function that finds the shortest cycle made of an rw edge u -> v and an accepted path from v to u.
+
+    `candidates` gives the vertices that can be on such a cycle, or None for all. `prune_by_rank` is valid only for paths without rw edges.
+    """
 
     def find(region: Region) -> Path | None:
         allowed = where(region)
@@ -106,10 +127,12 @@ def _through_rw(automaton: Automaton, windowed: bool, where: Callable[[Region], 
         for target, sources in region.rw_into().items():
             if allowed is not None and not inside[target]:
                 continue
+            # Rank never increases along a path without rw, so a vertex ranked below every source cannot reach one.
             rank, low = (region.rank, min(region.rank[source] for source in sources)) if windowed else (None, 0)
             if allowed is not None:
+                # Reuse the rank filter to stay among the candidates.
                 rank, low = inside, 1
-            limit = FAR if best is None else len(best) - 2
+            limit = FAR if best is None else len(best) - 2  # with the closing edge, it must be shorter than the best
             path = region.shortest(automaton, target, frozenset(sources).__contains__, limit, rank=rank, low=low)
             if path is not None:
                 best = [*path, (path[-1][2], RW, target)]
@@ -121,10 +144,11 @@ def _through_rw(automaton: Automaton, windowed: bool, where: Callable[[Region], 
 
 
 def _apart(process: bool) -> Callable[[Region], Iterable[int]]:
-    """Vertices on closed walks without adjacent rw that have an rw: cyclic components of (vertex, came by rw) with an rw edge inside."""
+    """Return a function that lists the vertices on closed walks that have an rw edge but no two adjacent ones."""
     kinds = frozenset({WW, WR, PROCESS} if process else {WW, WR})
 
     def where(region: Region) -> Iterable[int]:
+        # Split each vertex v in two: 2v + 1 is entered by rw and may not be left by rw; 2v is entered by any other edge.
         product: list[list[int]] = []
         calm = region.adjacency(kinds)
         for vertex, edges in enumerate(region.following):
@@ -144,7 +168,7 @@ def _apart(process: bool) -> Callable[[Region], Iterable[int]]:
 
 
 def _cyclic(process: bool) -> Callable[[Region], Iterable[int]]:
-    """Vertices on cycles of dependencies (and process edges)."""
+    """Return a function that lists the vertices on cycles of dependencies, including process edges if `process` is set."""
     kinds = frozenset({WW, WR, RW, PROCESS} if process else {WW, WR, RW})
 
     def where(region: Region) -> Iterable[int]:
@@ -158,9 +182,10 @@ def _cyclic(process: bool) -> Callable[[Region], Iterable[int]]:
 
 
 def _closed_by_time(automaton: Automaton) -> Callable[[Region], Path | None]:
-    """The shortest cycle of one real-time step a -> b and a path b => a that obeys the rule."""
+    """Return a function that finds the shortest cycle made of one real-time step a -> b and an accepted path from b to a."""
 
     def find(region: Region) -> Path | None:
+        # One linear pass decides whether such a cycle exists. Its start is tried first, to bound the other searches.
         seed = _latest_start(region, automaton)
         if seed is None:
             return None
@@ -178,12 +203,13 @@ def _closed_by_time(automaton: Automaton) -> Callable[[Region], Path | None]:
 
 
 def _latest_start(region: Region, automaton: Automaton) -> int | None:
-    """A vertex from which a path that obeys the rule leads to one that completed before it was invoked; None if there is none.
+    """Return a vertex with an accepted path to a transaction that completed before the vertex was invoked, or None.
 
-    Walks from the latest invocations first. A vertex only needs the latest invocation that reaches it, and the latest of another process
-    (the process's own order is not a real-time step): each vertex and state is visited at most twice.
+    Starts are tried from the latest invocation to the earliest. A vertex only needs the latest invocation that reaches it, and the latest
+    one from another process, because order within a process is not a real-time step. So each (vertex, state) is visited at most twice.
     """
     table, states = automaton.table, len(automaton.table)
+    # Per (vertex, state): the first start that reached it, and whether a start of another process has reached it too.
     met: list[int] = [-1] * (len(region) * states)
     full = bytearray(len(region) * states)
     for start in sorted(range(len(region)), key=region.call.__getitem__, reverse=True):
@@ -210,11 +236,13 @@ def _everywhere(region: Region) -> None:
 
 
 def _finders(process: bool) -> dict[str, Callable[[Region], Path | None]]:
+    """Return the search function for each cycle type, with or without process edges."""
     widen = with_process if process else tuple
     return {
         "G0": _loop(widen(APPENDS)),
         "G1c": _loop(widen(READS)),
         "G-single-item": _through_rw(Automaton(widen(READS), 0, FIRST), True, _everywhere),
+        # Start in state 1, just after the closing rw edge, and accept only state 4, in which that edge may follow.
         "G-nonadjacent-item": _through_rw(Automaton(widen(APART), 1, frozenset({4})), False, _apart(process)),
         "G2-item": _through_rw(Automaton(widen(ANY), 0, FIRST), False, _cyclic(process)),
     }

@@ -1,7 +1,7 @@
-"""Kinds of edges between transactions, and the shape of a graph of them.
+"""The kinds of edges between transactions, and the type of a dependency graph.
 
-Why it exists  lists and registers prove their edges in different ways; the search for cycles sees only kinds.
-Relies on      the order of kinds: between two transactions the first of ww, wr, rw names the step.
+The list and register checkers infer edges in different ways; the cycle search sees only their kinds. The order of the kinds matters: if
+several dependencies join two transactions, the first of ww, wr, rw is used.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ KINDS = ("ww", "wr", "rw", "process", "realtime")
 
 
 class Proof(Protocol):
-    """What proves an edge; the search asks for its kind alone."""
+    """The evidence for an edge. The cycle search uses only its kind."""
 
     @property
     def kind(self) -> int:
@@ -22,11 +22,11 @@ class Proof(Protocol):
         ...
 
 
-Graph = Mapping[tuple[int, int], Proof]  # (from, to), numbers of transactions -> what proves it
+Graph = Mapping[tuple[int, int], Proof]  # (from, to) as transaction numbers -> the evidence for that edge
 
 
 def group(edges: Graph, inside: Collection[int] | None = None) -> dict[int, list[tuple[int, int]]]:
-    """Edges by source as (target, kind), targets ascending; only those between transactions `inside`, if given."""
+    """Return the edges by source as sorted (target, kind) pairs. If `inside` is given, keep only edges between those transactions."""
     pairs = edges if inside is None else [pair for pair in edges if pair[0] in inside and pair[1] in inside]
     following: dict[int, list[tuple[int, int]]] = {}
     for source, target in sorted(pairs):

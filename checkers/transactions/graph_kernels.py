@@ -1,9 +1,13 @@
-"""Graphs of transactions, compiled: real time as a chain, a proof that there is no cycle, strongly connected components.
+"""Compiled graph algorithms for transactions: the real-time chain, a cycle test, and strongly connected components.
 
-Why it exists  most histories are valid, which one pass over their edges shows; for the others only the components matter.
-Relies on      numba's cache. An edge whose source returned before its target was called is implied by real time: callers leave it out. So a
-               graph has no cycle with real time exactly if it has none itself and no transaction comes after one that was called after it
-               returned.
+Most histories are valid, which one pass over the edges shows. For the others, only the components need a closer look.
+
+Callers leave out every edge whose source returned before its target was called, since real time implies it. The graph combined with real
+time is then acyclic if and only if the graph itself is, and no transaction is reachable from one that was called after it returned. For
+example, if A returns at position 3 and B is called at position 5, a path from B to A closes a cycle.
+
+Arrays: edge e leads from source[e] to target[e]. `offset` and `following` hold the same edges in compressed sparse row form. call[t] and
+ret[t] are the positions in the history of transaction t's invocation and completion.
 """
 
 from __future__ import annotations
@@ -15,7 +19,10 @@ from splitbrain.harness.compiled.kernels import njit
 
 @njit(cache=True, nogil=True)
 def adjacency(count, source, target, offset, following):  # type: ignore[no-untyped-def]
-    """Edges by source: those of vertex v are following[offset[v] : offset[v + 1]], in the order given. O(V + E)."""
+    """Fill the zeroed `offset` and `following` so that the successors of v are following[offset[v] : offset[v + 1]]. O(V + E).
+
+    This is a counting sort by source, which keeps the given order of each vertex's edges.
+    """
     for e in range(len(source)):
         offset[source[e] + 1] += 1
     for v in range(count):
@@ -28,7 +35,11 @@ def adjacency(count, source, target, offset, following):  # type: ignore[no-unty
 
 @njit(cache=True, nogil=True)
 def forward(count, offset, following, call, ret):  # type: ignore[no-untyped-def]
-    """True if edges and real time have no cycle together. The first len(call) vertices are transactions. Kahn 1962, O(V + E)."""
+    """Return True if the edges and real time together have no cycle. The first len(call) vertices are transactions.
+
+    Uses Kahn's topological sort (1962), O(V + E).
+    """
+    # latest[v]: the latest invocation of any transaction that reaches v, including v. It is final once v is dequeued.
     latest = np.full(count, -1, np.int64)
     for t in range(len(call)):
         latest[t] = call[t]
@@ -46,7 +57,7 @@ def forward(count, offset, following, call, ret):  # type: ignore[no-untyped-def
         v = ready[at]
         at += 1
         if v < len(call) and latest[v] >= ret[v]:
-            return False  # it comes after one that was called after it returned
+            return False  # v depends on a transaction that was called after v returned
         for e in range(offset[v], offset[v + 1]):
             w = following[e]
             latest[w] = max(latest[w], latest[v])
@@ -54,12 +65,16 @@ def forward(count, offset, following, call, ret):  # type: ignore[no-untyped-def
             if before[w] == 0:
                 ready[end] = w
                 end += 1
-    return end == count
+    return end == count  # vertices on a cycle never become ready
 
 
 @njit(cache=True, nogil=True)
 def chain(lines, call, ret, committed, never, first_helper, source, target):  # type: ignore[no-untyped-def]
-    """Real time as a chain of helpers from vertex `first_helper` on (components.py says how). (edges, helpers)."""
+    """Write the edges of the real-time chain (see components.py) to `source` and `target`, and return (edges, helpers) as counts.
+
+    Helpers are numbered from `first_helper`. `lines` is the number of ops, and `never` the value of `ret` for an unknown outcome.
+    """
+    # Per position in the history: t + 1 for the invocation of a committed transaction t, -(t + 1) for its completion.
     event = np.zeros(lines, np.int32)
     for t in range(len(call)):
         if committed[t]:
@@ -89,10 +104,15 @@ def chain(lines, call, ret, committed, never, first_helper, source, target):  # 
 
 @njit(cache=True, nogil=True)
 def components(count, offset, following, component):  # type: ignore[no-untyped-def]
-    """Strongly connected component of each vertex, numbered so that an edge goes to the smaller number. Tarjan 1972, O(V + E)."""
+    """Fill `component` with the strongly connected component of each vertex, and return the number of components.
+
+    An edge between components goes to the smaller number. This is Tarjan's algorithm (1972), O(V + E), as in components.py.
+    """
+    # order: discovery time, 0 if unvisited. low: the earliest discovery time on the stack that the vertex is known to
+    # reach.
     order, low = np.zeros(count, np.int32), np.zeros(count, np.int32)
-    at = offset[:-1].copy()
-    stack, path = np.empty(count, np.int32), np.empty(count, np.int32)
+    at = offset[:-1].copy()  # the next edge to follow from each vertex
+    stack, path = np.empty(count, np.int32), np.empty(count, np.int32)  # visited vertices without a component; the depth-first path
     component[:] = -1
     clock = found = stacked = deep = 0
     for root in range(count):
@@ -118,6 +138,7 @@ def components(count, offset, following, component):  # type: ignore[no-untyped-
             deep -= 1
             if deep and low[v] < low[path[deep - 1]]:
                 low[path[deep - 1]] = low[v]
+            # v reaches nothing older on the stack, so it and everything above it form a component.
             if low[v] == order[v]:
                 while True:
                     stacked -= 1

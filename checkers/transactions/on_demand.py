@@ -1,6 +1,6 @@
-"""Transactions as a sequence whose members are created from arrays when they are asked for.
+"""A sequence of transactions that are built from arrays on first access.
 
-Why it exists  of a million transactions a verdict needs a few as objects.
+A history may have a million transactions, but a verdict needs only a few of them as objects.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from splitbrain.checkers.transactions.txns import Txn
 
 
 class OnDemand(Sequence[Txn]):
-    """`made`: those that were asked for, by number."""
+    """A sequence that builds each transaction when it is first accessed, and caches it by number."""
 
     def __init__(self, length: int) -> None:
         self.length = length
@@ -21,7 +21,7 @@ class OnDemand(Sequence[Txn]):
 
     @abstractmethod
     def make(self, number: int) -> Txn:
-        """The transaction with this number."""
+        """Build the transaction with this number."""
 
     def __len__(self) -> int:
         return self.length

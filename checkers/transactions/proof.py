@@ -1,7 +1,6 @@
-"""Verifies cycles: the edges of a witness form one cycle, which has the named type.
+"""Helpers for verifying that the edges of a witness form one cycle of the named type.
 
-Why it exists  the verifiers of lists and of registers check edges by their own definitions and share these parts.
-Relies on      no code that finds cycles.
+The list and register verifiers check each edge by their own definitions and share these parts. No cycle search code is used here.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ import msgspec
 
 
 def same(a: Any, b: Any) -> bool:
-    """Equal by type and value, as JSON."""
+    """Return whether two JSON values have the same type and value."""
     if type(a) is not type(b):
         return False
     if type(a) is int or type(a) is str:
@@ -23,19 +22,19 @@ def same(a: Any, b: Any) -> bool:
 
 
 def has(elements: Sequence[Any], element: Any) -> bool:
-    """Whether one of them is the same."""
+    """Return whether `elements` contains a value with the same type and value as `element`."""
     return element in elements and any(same(element, other) for other in elements if other == element)
 
 
 def one_cycle(edges: Sequence[dict[str, Any]]) -> bool:
-    """Each edge begins where the one before ended, and no transaction occurs twice."""
+    """Return whether the edges form one simple cycle: each begins where the previous one ends, and no transaction occurs twice."""
     joined = all(edge["to"] == after["from"] for edge, after in zip(edges, [*edges[1:], edges[0]], strict=True))
     visited = [edge["from"] for edge in edges]
     return joined and len(set(visited)) == len(visited)
 
 
 def cycle_type(edges: Sequence[dict[str, Any]]) -> str:
-    """The name of a cycle with these kinds of edges; an edge that holds "by" an order of time or process counts as one of that kind too."""
+    """Return the anomaly type of a cycle. An edge inferred "by" real-time or process order also counts as an edge of that kind."""
     kinds = [edge["kind"] for edge in edges]
     rw = kinds.count("rw")
     if rw == 0:

@@ -1,7 +1,6 @@
-"""Transactions as text: quoted by name, process, ops and micro-ops; and the anomaly that they form.
+"""Format transactions for messages, and build anomalies whose witnesses quote them.
 
-Why it exists  all findings about transactions quote them in the same way.
-Relies on      the caller knowing how a read is shown and stored: a list differs from a register's value.
+All transaction checkers quote transactions in the same way. The caller formats the micro-ops, which differ for lists and registers.
 """
 
 from __future__ import annotations
@@ -16,14 +15,14 @@ from splitbrain.harness.verdict import Anomaly
 
 
 def quoted(name: str, txn: Txn, say: Callable[[Mop], str]) -> str:
-    """A transaction: its name, micro-ops, process, ops."""
+    """Format a transaction with its name, micro-ops, process and op indices. `say` formats one micro-op."""
     ops = "–".join(f"#{index}" for index in txn.ops)
     unsure = "" if txn.outcome == "ok" else f", {txn.outcome}"
     return f"{name} = ({'; '.join(map(say, txn.mops))}) by process {txn.process}, {ops}{unsure}"
 
 
 def ordered(kind: int, first: Txn, second: Txn, name: str, other: str) -> str:
-    """An edge from the process's order or from real time."""
+    """Return the sentence that explains a process-order or real-time edge."""
     if kind == PROCESS:
         return f"process {first.process} executed {name} (#{first.call}) before {other} (#{second.call})"
     assert kind == REALTIME
@@ -31,7 +30,7 @@ def ordered(kind: int, first: Txn, second: Txn, name: str, other: str) -> str:
 
 
 def rules_out(type_: str) -> list[str]:
-    """Models that a type rules out, the weakest first."""
+    """Return the models that an anomaly type rules out, the weakest first."""
     models = ruled_out([type_])
     first = weakest(models)
     return first + sorted(models - set(first))
@@ -40,7 +39,7 @@ def rules_out(type_: str) -> list[str]:
 def anomaly(
     type_: str, message: str, txns: dict[str, Txn], value: Callable[[Mop], Any], witness: dict[str, Any], key: Any = None
 ) -> Anomaly:
-    """An anomaly whose witness quotes these transactions by name; `value` gives what a micro-op wrote or read as JSON."""
+    """Build an anomaly whose witness quotes these transactions by name. `value` returns what a micro-op wrote or read, as JSON."""
     ops = sorted({index for txn in txns.values() for index in txn.ops})
     cast = [
         {

@@ -1,14 +1,18 @@
-"""A strongly connected component as a small graph, and the search for shortest paths through it under an automaton.
+"""One strongly connected component as a small graph, with a shortest-path search constrained by an automaton.
 
-Why it exists  each type of cycle is a rule on the kinds of its edges in order; a rule is a small automaton, and the shortest cycle that
-               obeys it is a shortest path in the product of graph and automaton: O(V + E) for each start, without enumeration or a time
-               limit.
-Relies on      breadth first in fixed order (vertices by number): the same history gives the same witness.
+Idea: each cycle type is a rule about the sequence of edge kinds, and each rule is a small automaton. The shortest path that obeys it is a
+shortest path in the product of graph and automaton. Breadth-first search finds it in O(V + E) per start, without enumeration or a time
+limit. Vertices are visited in a fixed order, so the same history always gives the same witness.
 
-Process edges join an acknowledged transaction with all later ones of its process; they are followed by position, so that the cost is linear
-in a process's transactions. Real-time edges are never followed: in a cycle with several real-time steps, two of them, a -> b and
-c -> d, give a -> d or c -> b as well (the interval order of calls), hence a shorter cycle with one of them less. One real-time step closes
-each.
+Invariant: the search reaches the product node (v, s) only if some path from the start to v takes the automaton to state s.
+
+Example: the table ((0, 0, 1, -1), (1, 1, -1, -1)) with accepting state 1 means "exactly one rw". The path wr, rw, ww passes through the
+states 0, 1, 1 and is accepted; a second rw would meet -1 and is not followed.
+
+Process edges lead from an acknowledged transaction to all later ones of its process. They are not stored but followed by position, so the
+cost is linear in the process's transactions. Real-time edges are never followed. Real time is an interval order, so two real-time steps a
+-> b and c -> d imply a -> d or c -> b, which gives a shorter cycle with one such step fewer. One closing real-time step is therefore
+enough.
 """
 
 from __future__ import annotations
@@ -29,12 +33,12 @@ ANY: Table = ((0, 0, 0, -1),)
 
 
 def with_process(table: Table) -> Table:
-    """The same rule, with process edges allowed wherever ww is."""
+    """Return the same table with process edges allowed wherever ww edges are."""
     return tuple((ww, wr, rw, ww) for ww, wr, rw, _ in table)
 
 
 class Automaton(NamedTuple):
-    """A rule on the kinds of edges along a path: transitions, first state, and the states in which the path obeys it."""
+    """A rule about the edge kinds along a path: the transition table, the start state and the accepting states (`good`)."""
 
     table: Table
     start: int
@@ -42,7 +46,12 @@ class Automaton(NamedTuple):
 
 
 class Region:
-    """A component's transactions by position in `members`, with their dependencies to each other."""
+    """The transactions of one component and the dependencies among them. A vertex is an index into `members`.
+
+    following  per vertex: its edges as (target, kind)
+    rank       per vertex: its component in the graph without rw edges; never increases along an edge other than rw
+    sessions   process -> its vertices in order of invocation; `session_index` is each vertex's position there
+    """
 
     def __init__(
         self, txns: Sequence[Txn], members: Sequence[int], following: Mapping[int, Sequence[tuple[int, int]]], rank: Sequence[int]
@@ -66,8 +75,11 @@ class Region:
         return len(self.members)
 
     def adjacency(self, kinds: frozenset[int]) -> list[list[int]]:
-        """Plain lists of followers over these kinds; a process's transactions one after the other, but nothing after one whose outcome is
-        unknown: it may act later."""
+        """Return successor lists over these edge kinds.
+
+        Process order chains the transactions of a process. No process edge leaves a transaction with unknown outcome, which may take effect
+        later.
+        """
         lists = [[target for target, kind in edges if kind in kinds] for edges in self.following]
         if PROCESS in kinds:
             for line in self.lines.values():
@@ -80,7 +92,7 @@ class Region:
         return lists
 
     def rw_into(self) -> dict[int, list[int]]:
-        """Vertex -> those from which an rw edge leads to it, both ascending."""
+        """Return the sources of the rw edges into each vertex. Keys and lists are sorted."""
         into: dict[int, list[int]] = {}
         for vertex, edges in enumerate(self.following):
             for target, kind in edges:
@@ -89,7 +101,7 @@ class Region:
         return dict(sorted(into.items()))
 
     def closes(self, first: int, last: int) -> bool:
-        """Whether real time, and not only the process's order, leads from `last` to `first`."""
+        """Return whether `last` completed before `first` was invoked, in a different process."""
         return self.ret[last] < self.call[first] and self.process[last] != self.process[first]
 
     def shortest(
@@ -102,13 +114,14 @@ class Region:
         rank: Sequence[int] | None = None,
         low: int = 0,
     ) -> Path | None:
-        """A shortest simple path from `start` that obeys the rule and ends where `accept` says, of at most `limit` edges.
+        """Return a shortest accepted simple path from `start` to a vertex for which `accept` is true, or None.
 
-        Args: floor: only vertices from this number on; rank, low: only vertices whose rank is at least low.
-        A shortest path that visits a vertex twice is skipped; the search continues with longer ones.
+        The path has at most `limit` edges. It uses only vertices numbered `floor` or higher and, if `rank` is given, only those whose rank
+        is at least `low`. A path that visits a vertex twice is skipped, and the search continues with longer ones.
         """
         table, states = automaton.table, len(automaton.table)
         good, lines, place, process = automaton.good, self.lines, self.place, self.process
+        # A product node is vertex * states + state. `parent` maps each node reached to (previous node, edge kind).
         parent: dict[int, tuple[int, int]] = {start * states + automaton.start: (-1, 0)}
         walked: set[tuple[int, int]] = set()
         frontier = [start * states + automaton.start]
@@ -127,6 +140,7 @@ class Region:
                     if to < 0 or target < floor or (rank is not None and rank[target] < low):
                         continue
                     following = target * states + to
+                    # Test this before the visited check: a cycle ends at the start, which is already visited.
                     if to in good and accept(target):
                         path = self._path(parent, node, states)
                         path.append((vertex, kind, target))
@@ -139,7 +153,10 @@ class Region:
         return None
 
     def _later(self, line: list[int], at: int, state: int, walked: set[tuple[int, int]]) -> list[tuple[int, int]]:
-        """Process edges from a transaction, up to the first one whose own successors were all visited in this state."""
+        """Return the process edges from session[at], stopping at the first successor already reached by a process edge in this state.
+
+        Everything after that successor was reached together with it.
+        """
         later = []
         for vertex in line[at + 1 :]:
             if (vertex, state) in walked:
@@ -159,7 +176,7 @@ class Region:
 
 
 def _simple(path: Path) -> bool:
-    """No vertex twice, except that the last may be the first."""
+    """Return whether the path visits no vertex twice, except that it may end where it began."""
     return len({source for source, _, _ in path}) == len(path) and path[-1][2] not in {source for source, _, _ in path[1:]}
 
 

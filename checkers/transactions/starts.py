@@ -1,8 +1,8 @@
-"""Handles registers of transactions that do not start as null: their initial value is replaced by null, which the rules expect.
+"""Support transactional registers whose initial value is not null, by replacing that value with null.
 
-Why it exists  a table whose rows were created with 0 is read as 0 before the first write; the rules know one initial value.
-Relies on      values only being compared, so the initial value does not change a verdict. A missing key may still be read as null, which
-               then means the same.
+A table whose rows were created with 0 reads as 0 before the first write, but the rules know only null as the initial value. Values are only
+compared with each other, so the replacement does not change a verdict. A missing key may still be read as null, which then also means the
+initial value.
 """
 
 from __future__ import annotations
@@ -20,29 +20,29 @@ from splitbrain.harness.verdict import Verdict
 
 
 class StartsAs:
-    """The option `initial` of a checker of transactions of registers."""
+    """A mixin that gives a checker of register transactions the option `initial`."""
 
     starting: ClassVar[dict[str, str]] = {"initial": "what every key holds at the start (null)"}
     initial: Any = None
 
     @property
     def starts(self) -> Any:
-        """The value of a read before any write."""
+        """The value that a read returns before any write."""
         return self.initial
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
-        """The initial value of every key."""
+        """Yield alternative values of the option `initial` to try on this history."""
         return of_registers(history, verdict, self.initial, "unknown", "every key")
 
     def from_null(self, txns: Sequence[Txn]) -> list[Txn]:
-        """The transactions with null instead of the initial value."""
+        """Return the transactions with the initial value replaced by null."""
         if self.initial is None:
             return list(txns)
         start = ident(self.initial)
         return [txn._replace(mops=tuple(m._replace(value=None) if m.value == start else m for m in txn.mops)) for txn in txns]
 
     def explained(self, verdict: Verdict) -> Verdict:
-        """The verdict, whose messages explain null."""
+        """Add a note to each anomaly's message that null also stands for the initial value, and return the verdict."""
         if self.initial is not None:
             for anomaly in verdict.anomalies:
                 anomaly.message += f" (Here null also stands for {self.initial!r}, the initial value of every key.)"
@@ -50,7 +50,7 @@ class StartsAs:
 
 
 def columns_from_null(columns: TxnColumns, initial: int) -> TxnColumns:
-    """The same for columns."""
+    """Return the columns with the initial value replaced by null."""
     import numpy as np
 
     return columns._replace(value=np.where(columns.value == initial, NULL, columns.value))

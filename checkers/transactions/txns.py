@@ -1,7 +1,7 @@
-"""Transactions: micro-ops of lists or registers, read from a history, with values that are compared by type and value.
+"""Parse the transactions of a history into micro-ops on lists or registers.
 
-Why it exists  every rule of the checkers needs transactions, their writes and their reads; only this file reads them from ops.
-Relies on      in Python 1 == True == 1.0; here these are three elements. `null` and `[]` are the same list.
+Keys and values are compared by type and value: in Python 1 == True == 1.0, but here they are three different elements. A list read as
+`null` is the same as `[]`.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from splitbrain.harness.errors import HistoryError
 from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.op import FAIL, INFO, OK, Op
 
-NEVER = 1 << 62  # the return of an op that has no known end
+NEVER = 1 << 62  # the completion position of an op that has no known end
 APPEND, READ, WRITE = "append", "r", "w"
 _ANOTHER = re.compile(r"-?\d[\d.eE+-]*|null|true|false|[\[{].*|\s*", re.S)
 
@@ -28,20 +28,23 @@ class Unseen(Enum):
     UNSEEN = "?"
 
 
-UNSEEN: Final = Unseen.UNSEEN  # instead of a register's value: the result of the read is unknown
+UNSEEN: Final = Unseen.UNSEEN  # in place of a register's value: the result of the read is unknown
 Micro = Callable[[int, list[Any], str], Iterable["Mop"]]
 
 
 class Odd(NamedTuple):
-    """A key or element that is neither a string nor a plain integer, by its type and its JSON."""
+    """A key or element that is neither a string nor a plain integer, represented by its type name and its JSON text."""
 
     type: str
     json: str
 
 
 class Mop(NamedTuple):
-    """A micro-op. For lists, `value` is the element of an append, the elements of a read, or None for a read with unknown result; for
-    registers the value written or read (None is null), or UNSEEN for a read with unknown result."""
+    """A micro-op: one read, write or append within a transaction.
+
+    For lists, `value` is the appended element, the elements read, or None for a read with unknown result. For registers it is the value
+    written or read (None is null), or UNSEEN for a read with unknown result.
+    """
 
     kind: str
     key: Hashable
@@ -49,7 +52,11 @@ class Mop(NamedTuple):
 
 
 class Txn(NamedTuple):
-    """A transaction: positions of its invocation and completion in the history (NEVER if its end is unknown)."""
+    """A transaction, numbered in order of invocation.
+
+    `call` and `ret` are the positions of its invocation and completion in the history; `ret` is NEVER if the outcome is unknown. `done` is
+    the position of the completion op, even an `info` one, or None if there is none.
+    """
 
     number: int
     process: int
@@ -61,44 +68,44 @@ class Txn(NamedTuple):
 
     @property
     def ops(self) -> list[int]:
-        """Op indices: invocation, completion."""
+        """The op indices of the invocation and, if there is one, the completion."""
         return [self.call] if self.done is None else [self.call, self.done]
 
 
 def ident(value: Any) -> Hashable:
-    """A key or element in a form that equals only the same type and value."""
+    """Return a hashable form of a key or element that equals only values of the same type and value."""
     if type(value) is int or type(value) is str:
         return value
     return Odd(type(value).__name__, msgspec.json.encode(value, enc_hook=str, order="deterministic").decode())
 
 
 def plain(value: Hashable) -> Any:
-    """The JSON value of an `ident`."""
+    """Convert a result of `to_hashable` back to its JSON value."""
     return msgspec.json.decode(value.json) if isinstance(value, Odd) else value
 
 
 def show(value: Hashable) -> str:
-    """A key or element as text: a string that looks like another value is quoted."""
+    """Format a key or element. A string that could be mistaken for another type of value is quoted."""
     if isinstance(value, str) and _ANOTHER.fullmatch(value):
         return f'"{value}"'
     return value.json if isinstance(value, Odd) else str(value)
 
 
 def read_txns(history: History) -> list[Txn]:
-    """The client transactions of lists in order of invocation. Raises: HistoryError naming an op that is not one."""
+    """Return the clients' list transactions in order of invocation. Raise HistoryError for an op that is not one."""
     return [_txn(number, call, _mops) for number, call in enumerate(history.calls())]
 
 
 def read_register_txns(history: History) -> list[Txn]:
-    """The client transactions of registers in order of invocation. Raises: HistoryError naming an op that is not one."""
+    """Return the clients' register transactions in order of invocation. Raise HistoryError for an op that is not one."""
     return [_txn(number, call, _register_mops) for number, call in enumerate(history.calls())]
 
 
 def told(call: Call) -> tuple[Op, bool]:
-    """The op that has a transaction's micro-ops, and whether it also has the values read.
+    """Return the op that lists a transaction's micro-ops, and whether that op also has the results of its reads.
 
-    If the outcome is unknown, some clients report how far they got; the remaining micro-ops may have happened too. Other clients choose
-    their micro-ops while they run: then the completion counts for a failure too.
+    If the outcome is unknown, some clients report only how far they got. The remaining micro-ops may have happened too, so the invocation
+    is used. Other clients choose their micro-ops as they run, so their completion is used even for a failure.
     """
     done = call.completion
     if done is None or (call.outcome == INFO and not isinstance(done.value, list)):
@@ -111,7 +118,7 @@ def told(call: Call) -> tuple[Op, bool]:
 
 
 def left_out(asked: Any, done: list[Any]) -> list[Any] | None:
-    """A write of the invocation that is missing from the completion; None if there is none."""
+    """Return a write of the invocation (`asked`) that is missing from the completion, or None."""
     for at, mop in enumerate(asked if isinstance(asked, list) else ()):
         if type(mop) is not list or len(mop) != 3 or mop[0] == READ or mop[2] is None:  # null: the value is known only afterwards
             continue
@@ -161,7 +168,7 @@ def _mops(index: int, value: list[Any], outcome: str) -> Iterable[Mop]:
 
 
 def _register_mops(index: int, value: list[Any], outcome: str) -> Iterable[Mop]:
-    """A failed transaction has no reads; one with unknown outcome has those that it reports, but a null says nothing."""
+    """Parse register micro-ops. A read is UNSEEN if its transaction failed, or if the outcome is unknown and it reports null."""
     for mop in value:
         if not isinstance(mop, list | tuple) or len(mop) != 3 or mop[0] not in (WRITE, READ):
             raise HistoryError(

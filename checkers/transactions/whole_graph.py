@@ -1,7 +1,7 @@
-"""The graph of all transactions as arrays: whether it has a cycle together with real time, and its components.
+"""The dependency graph of all transactions as arrays: test it for cycles together with real time, and find its components.
 
-Why it exists  checkers of lists and of registers find their edges in different ways, and ask the same questions about them.
-Relies on      graph_kernels.py. Edges that real time implies may be left out. Vertices beyond the transactions are helpers.
+The list and register checkers infer their edges in different ways and then ask these same questions, which graph_kernels.py answers. Edges
+that real time implies may be left out. Vertices numbered after the transactions are helpers.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class Graph(NamedTuple):
-    """Edges that real time does not imply, and the number of vertices: transactions, then helpers."""
+    """The edges that real time does not imply, as parallel arrays. `vertices` counts the transactions and the helpers after them."""
 
     vertices: int
     source: Shorts
@@ -29,8 +29,12 @@ class Graph(NamedTuple):
 
 
 class Components(NamedTuple):
-    """component, rank: numbers per transaction, in the whole graph and in the one without rw; cyclic: whether its component has other
-    transactions."""
+    """Arrays with one entry per transaction.
+
+    component  its strongly connected component in the whole graph
+    rank       its component in the graph without rw edges
+    cyclic     whether its component contains other transactions
+    """
 
     component: Shorts
     rank: Shorts
@@ -38,14 +42,14 @@ class Components(NamedTuple):
 
 
 def is_forward(graph: Graph, call: Ints, ret: Ints) -> bool:
-    """True if dependencies and real time have no cycle together."""
+    """Return whether dependencies and real time together have no cycle."""
     from splitbrain.checkers.transactions.graph_kernels import forward
 
     return bool(forward(graph.vertices, *_adjacency(graph.vertices, graph.source, graph.target), call, ret))
 
 
 def components_of(graph: Graph, lines: int, call: Ints, ret: Ints, committed: Flags) -> Components:
-    """Components of dependencies and real time, with and without rw. lines: the number of ops."""
+    """Return the components of dependencies and real time, with and without rw edges. `lines` is the number of ops."""
     import numpy as np
 
     from splitbrain.checkers.transactions.graph_kernels import chain
@@ -54,14 +58,14 @@ def components_of(graph: Graph, lines: int, call: Ints, ret: Ints, committed: Fl
     source, target = np.empty(3 * txns + 3, np.int32), np.empty(3 * txns + 3, np.int32)
     edges, helpers = chain(lines, call, ret, committed, NEVER, graph.vertices, source, target)
     found = []
-    for keep in (slice(None), graph.kind != 2):
+    for keep in (slice(None), graph.kind != 2):  # all edges, then all but rw
         sources, targets = np.concatenate((graph.source[keep], source[:edges])), np.concatenate((graph.target[keep], target[:edges]))
         found.append(strong(graph.vertices + helpers, sources, targets)[:txns])
     return Components(found[0], found[1], np.bincount(found[0])[found[0]] > 1)
 
 
 def strong(count: int, source: Any, target: Any) -> Shorts:
-    """The strongly connected component of each vertex."""
+    """Return the strongly connected component of each vertex."""
     import numpy as np
 
     from splitbrain.checkers.transactions.graph_kernels import components

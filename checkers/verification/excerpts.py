@@ -1,7 +1,7 @@
-"""Makes a small history from some calls of a large one, without decoding the others.
+"""Build a small history from some calls of a large one, without decoding the others.
 
-Why it exists  a history that was read as arrays has no Python objects, and creating them all takes ten times as long as its check.
-Relies on      an op's index being its position. The ops of an excerpt keep their indices, so witnesses refer to them as they are.
+A history that was read as arrays has no Python objects, and creating them all takes ten times as long as checking it. An op's index must
+equal its position. Ops keep their indices in an excerpt, so witnesses can refer to them unchanged.
 """
 
 from __future__ import annotations
@@ -16,28 +16,28 @@ from splitbrain.harness.history.session_columns import session_columns
 from splitbrain.harness.op import INFO, INVOKE, Op
 from splitbrain.harness.verdict import Anomaly
 
-WINDOW = 64  # lines in which the other half of a call is looked for first
+WINDOW = 64  # how many ops are searched first for the other half of a call
 
 
 def is_decoded(history: History) -> bool:
-    """Whether all its ops are objects already."""
+    """Return whether all ops of the history already exist as Python objects."""
     return not isinstance(history.ops, LazyOps) or history.ops.all is not None
 
 
 class Excerpts:
-    """Excerpts of one history."""
+    """Builds excerpts of one history."""
 
     def __init__(self, history: History) -> None:
         self.history = history
         self._calls: dict[int, list[Op]] = {}
 
     def of_calls(self, positions: Iterable[int]) -> History:
-        """The calls that have an op at one of these positions, whole."""
+        """Return a history of the complete calls that have an op at one of these positions."""
         ops = {op.index: op for at in positions for op in self.call(at)}
         return History([ops[index] for index in sorted(ops)], self.history.header)
 
     def call(self, at: int) -> list[Op]:
-        """The invocation and, if there is one, the completion of the call with an op at this position."""
+        """Return the invocation and, if there is one, the completion of the call that has an op at this position."""
         if at not in self._calls:
             op = self.history.ops[at]
             other = self._find_other(op) if op.is_client else None
@@ -46,8 +46,11 @@ class Excerpts:
         return self._calls[at]
 
     def of_values(self, anomaly: Anomaly) -> History:
-        """For an object that was read as columns: the quoted calls, all calls on their key with one of their values, and the earlier
-        calls of unknown outcome that name no value, since these may have removed any."""
+        """Return the excerpt for a witness about one object, in a history that was read as columns.
+
+        It contains the quoted calls, all calls on their key with one of their values, and the earlier calls with unknown outcome and no
+        value, since those may have removed any value.
+        """
         import numpy as np
 
         columns, partner = self.history.columns, self._partner
@@ -71,7 +74,7 @@ class Excerpts:
 
     @cached_property
     def _unknown(self) -> Any:
-        """The rows of invocations without a value that crashed or are still pending; not of reads, which change nothing."""
+        """The rows of crashed or pending invocations that have no value. Reads are left out, since they change nothing."""
         import numpy as np
 
         columns = self.history.columns
@@ -81,7 +84,7 @@ class Excerpts:
         return rows[columns.null[rows] & changes[columns.f[rows]]]
 
     def _find_other(self, op: Op) -> int | None:
-        """The position of the other half of a call: its process's next op after an invocation, else its previous one."""
+        """Return the position of the other half of a call: the process's next op for an invocation, else its previous op."""
         history, step = self.history, 1 if op.type == INVOKE else -1
         if session_columns(history) is not None:
             return op.index + step

@@ -1,7 +1,7 @@
-"""The part of a set's history that a witness concerns: its reads, all adds and removes of its elements, and the set's last reads.
+"""Excerpts of a set history: a witness's reads, all adds and removes of its elements, and the set's last reads.
 
-Why it exists  a set's reads together may have hundreds of millions of elements, of which a witness names one or two.
-Relies on      the rules for one element not depending on others, so that reads can be reduced to the elements that witnesses name.
+The reads of a set may total hundreds of millions of elements, of which a witness names one or two. The rules for one element do not depend
+on other elements, so reads can be reduced to the elements that the witnesses name.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from splitbrain.harness.verdict import Anomaly
 
 
 class SetExcerpts:
-    """Excerpts for the witnesses of one verdict."""
+    """Builds the excerpts for the witnesses of one verdict."""
 
     def __init__(self, excerpts: Excerpts, anomalies: Sequence[Anomaly]) -> None:
         self.excerpts, self.history, self.anomalies = excerpts, excerpts.history, anomalies
@@ -30,7 +30,7 @@ class SetExcerpts:
         self._reduced: dict[int, Op] = {}
 
     def of_elements(self, anomaly: Anomaly, reads: int) -> History:
-        """The excerpt for one witness, with so many of the last reads."""
+        """Return the excerpt for one witness, including the set's last `reads` reads."""
         changes = [at for element in _elements(anomaly) for at in self._changes.get(key_of(element), ())]
         last = (op.index for op in self._reads_backwards() if not self.keyed or _key(op.value) == anomaly.key)
         ops = self.excerpts.of_calls([*anomaly.ops, *changes, *islice(last, reads)]).ops
@@ -66,19 +66,19 @@ class SetExcerpts:
         return (self.history.outline.of_clients(OK) & self.history.outline.named("read")).nonzero()[0]
 
     def _reduce(self, op: Op) -> Op:
-        """A read of a set without keys, with only the wanted elements, if these are integers and strings; any other op as it is."""
+        """Return a read with only the wanted elements, if the set has no keys and holds integers or strings; else the op itself."""
         if self.keyed or op.f != "read" or not isinstance(op.value, list) or any(isinstance(one, bytes) for one in self._wanted):
             return op
         if op.index not in self._reduced:
             try:
                 self._reduced[op.index] = msgspec.structs.replace(op, value=list(filter(self._wanted.__contains__, op.value)))
-            except TypeError:  # it has lists or maps too
+            except TypeError:  # the read also contains lists or maps
                 self._reduced[op.index] = op
         return self._reduced[op.index]
 
 
 def keep_last_reads(history: History, keyed: bool) -> History:
-    """The history as the mode `set` sees it: of each set and node only the successful read that began last."""
+    """Return the history as the mode `set` sees it: for each set and node, only the successful read that began last is kept."""
     last = {}
     for invoke, done in history.calls():
         if invoke.f == "read" and done is not None and done.type == OK:

@@ -1,8 +1,8 @@
-"""Chooses the verifier of a witness, and the histories on which it is tried.
+"""Choose the verifier for a built-in checker's witness, and the histories on which to try it.
 
-Why it exists  verifiers are naive on purpose, and a history may have millions of ops. So a witness is first verified on an excerpt: its
-               own ops, and those that could refute it. The whole history is read only if the excerpts do not confirm it.
-Relies on      excerpts being chosen from the history by the witness's keys and values, never taken from the checker.
+Verifiers are deliberately naive, and a history may have millions of ops. So a witness is first verified on an excerpt: its own ops and
+those that could refute it. The whole history is read only if no excerpt confirms the witness. Excerpts are selected from the history by the
+witness's keys and values, never supplied by the checker.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ if TYPE_CHECKING:
 PACKAGE = "splitbrain.checkers."
 OF_REGISTERS = frozenset({"linearizable", "sequential", "sessions", "staleness"})  # these report each other's findings
 OF_TRANSACTIONS = frozenset({"list_append", "rw_register", "serial", "weak_isolation", "long_fork"})
-BY_QUOTED_OPS = frozenset({"bank", "echo", "monotonic", "predicate_g2", "replicas", "unique_ids"})  # no other op matters to them
+BY_QUOTED_OPS = frozenset({"bank", "echo", "monotonic", "predicate_g2", "replicas", "unique_ids"})  # need only the quoted ops
 
 
 class Witnesses:
-    """The witnesses of one verdict; the history is searched once for all of them."""
+    """Verifies the witnesses of one verdict, searching the history once for all of them. `family` is the checker's package name."""
 
     def __init__(self, checker: Any, history: History, anomalies: Sequence[Anomaly]) -> None:
         module = next(cls.__module__ for cls in type(checker).__mro__ if cls.__module__.startswith(PACKAGE))
@@ -39,7 +39,10 @@ class Witnesses:
         self.excerpts = Excerpts(history)
 
     def attempts(self, anomaly: Anomaly) -> Iterator[Callable[[], bool]]:
-        """Verifications on ever larger parts of the history, the whole last; none for a finding that comes from events or figures."""
+        """Yield functions that verify the anomaly on ever larger excerpts, and finally on the whole history.
+
+        Nothing is yielded if the checker has no verifier, as for findings that come from events or metrics.
+        """
         family = _family_of(anomaly) if self.family in OF_REGISTERS else self.family
         verify = getattr(import_module(PACKAGE + family), "verify_witness", None)
         if verify is not None:
@@ -78,7 +81,7 @@ class Witnesses:
         return self._as_checked(self.history)
 
     def _as_checked(self, history: History) -> History:
-        """The history as the checker's options `mode`, `initial` and `nil` interpret it."""
+        """Return the history as the checker's options `mode`, `initial` and `nil` interpret it."""
         if self.family == "set_full" and self.checker.mode == "set":
             from splitbrain.checkers.verification.sets import keep_last_reads
 
@@ -93,7 +96,7 @@ class Witnesses:
 
 
 def _family_of(anomaly: Anomaly) -> str:
-    """Of a finding about registers, by the form of its witness."""
+    """Return the package whose verifier handles this register anomaly, as recognised from the form of its witness."""
     if "circle" in anomaly.witness:
         return "sessions"
     if "operations" in anomaly.witness:
@@ -102,7 +105,7 @@ def _family_of(anomaly: Anomaly) -> str:
 
 
 def _from_null(op: Op, initial: Any) -> Op:
-    """A transaction with null in place of the initial value, as its witness quotes it."""
+    """Return the transaction with the initial value replaced by null, as its witness quotes it."""
     from splitbrain.checkers.transactions.proof import same
 
     if not op.is_client or not isinstance(op.value, list):

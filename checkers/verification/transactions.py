@@ -1,10 +1,10 @@
-"""The part of a history of transactions that a witness concerns.
+"""Excerpts of a transaction history that are enough to verify a witness.
 
-Why it exists  the verifiers of transactions look everything up naively, in time that grows with the square of the history.
-Relies on      an edge depending only on its key: on who wrote the values in question, and for a list on its longest read.
+The transaction verifiers look everything up naively, in time quadratic in the history. But an edge depends only on its key: on who wrote
+the values in question and, for a list, on the longest read.
 
-The first excerpt has the quoted transactions, every writer of a value that they read or wrote, a reader of each value whose writer's
-outcome is unknown, and the longest read of each of their lists. The second has every transaction that uses one of their keys.
+The small excerpt has the quoted transactions, every writer of a value that they read or wrote, a reader of each value whose writer's
+outcome is unknown, and the longest read of each of their lists. The large excerpt has every transaction that uses one of their keys.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from splitbrain.harness.history.session_columns import session_columns
 from splitbrain.harness.op import OK
 from splitbrain.harness.verdict import Anomaly
 
-Pair = tuple[Hashable, Hashable]  # key and value; of columns, their numbers
+Pair = tuple[Hashable, Hashable]  # (key, value); in columns, their numeric codes
 
 
 class Found(NamedTuple):
-    """Positions of invocations: of those that wrote a pair, of an ok one that read it, and of the ok one with a key's longest list."""
+    """Positions of invocations: all writers of a pair, one ok reader of it, and the ok transaction that read a key's longest list."""
 
     writers: dict[Pair, list[int]]
     reader: dict[Pair, int]
@@ -33,7 +33,7 @@ class Found(NamedTuple):
 
 
 class TxnExcerpts:
-    """Excerpts for the witnesses of one verdict."""
+    """Builds the excerpts for the witnesses of one verdict."""
 
     def __init__(self, excerpts: Excerpts, anomalies: Sequence[Anomaly]) -> None:
         self.excerpts, self.anomalies, history = excerpts, anomalies, excerpts.history
@@ -41,7 +41,7 @@ class TxnExcerpts:
         self.first = [next(op.index for op in history.ops[:1000] if op.is_client)] if history.header.get("first_txn") else []
 
     def of_values(self, anomaly: Anomaly) -> History:
-        """The first excerpt."""
+        """Return the small excerpt, selected by the values of the quoted transactions."""
         found, positions = self._found, [*self.first, *self._quoted(anomaly)]
         for at in self._quoted(anomaly):
             unsure = self.excerpts.call(at)[-1].type != OK
@@ -52,7 +52,7 @@ class TxnExcerpts:
         return self.excerpts.of_calls(positions)
 
     def of_keys(self, anomaly: Anomaly) -> History:
-        """The second excerpt."""
+        """Return the large excerpt, selected by the keys of the quoted transactions."""
         keys = {key for at in self._quoted(anomaly) for key, _ in self.table.pairs(at, False)}
         return self.excerpts.of_calls([*self.first, *self._quoted(anomaly), *self.table.using(keys)])
 
@@ -66,7 +66,7 @@ class TxnExcerpts:
         return self.table.find({pair for at, elements in quoted for pair in self.table.pairs(at, elements)})
 
     def _quoted(self, anomaly: Anomaly) -> set[int]:
-        """The invocations of the witness's transactions, and of those that show an order of versions."""
+        """Return the invocation positions of the witness's transactions, and of those that it cites for a version order."""
         steps = [*anomaly.witness.get("edges", ()), *anomaly.witness.get("claims", ())]
         shown = [at for step in steps if step.get("by") and isinstance(step.get("shown"), list) for at in step["shown"]]
         return {self.excerpts.call(at)[0].index for at in (*anomaly.ops, *shown)}
@@ -83,7 +83,7 @@ class _Objects:
         return {call.invoke.index: call for call in self.history.calls()}
 
     def pairs(self, at: int, elements: bool) -> Iterator[Pair]:
-        """What a transaction read or wrote; with `elements`, also each element of the lists that it read."""
+        """Yield the (key, value) pairs that a transaction read or wrote; with `elements`, also each element of the lists it read."""
         for _, key, value in told(self._calls[at])[0].value:
             yield ident(key), ident(value)
             if elements and isinstance(value, list):
@@ -102,7 +102,7 @@ class _Objects:
         return found
 
     def using(self, keys: set[Hashable]) -> list[int]:
-        """The transactions with one of these keys."""
+        """Return the invocation positions of the transactions that use one of these keys."""
         return [at for key in keys for at in self._by_key.get(key, ())]
 
     @cached_property
@@ -115,7 +115,7 @@ class _Objects:
 
 
 class _Columns:
-    """The same in columns of transactions or of sessions, whose keys and values are numbers."""
+    """Looks up transactions in transaction or session columns, where keys and values are numeric codes."""
 
     def __init__(self, history: History) -> None:
         import numpy as np
@@ -160,7 +160,7 @@ class _Columns:
         return list(set(self.call[self._with_keys(keys)[1]].tolist()))
 
     def _with_keys(self, keys: set[Hashable]) -> tuple[Any, Any]:
-        """The micro-ops on these keys, and the transaction of each. Micro-ops of lines whose value does not count are left out."""
+        """Return the micro-ops on these keys and the transaction of each. Micro-ops that no transaction refers to are left out."""
         import numpy as np
 
         mops = np.flatnonzero(_is_among(self.key, keys))
@@ -171,14 +171,14 @@ class _Columns:
 
     @cached_property
     def _by_first(self) -> tuple[Any, Any]:
-        """The transactions that have micro-ops, ordered by the first of these; and that micro-op."""
+        """The non-empty transactions sorted by the index of their first micro-op, and those indices."""
         txns = self.size.nonzero()[0]
         txns = txns[self.first[txns].argsort(kind="stable")]
         return txns, self.first[txns]
 
 
 def _is_among(numbers: Any, wanted: set[Hashable]) -> Any:
-    """Like numpy's isin, in linear time: a table of the lowest 16 bits leaves few numbers to look up."""
+    """Return a mask like numpy's isin, in linear time: a table of the lowest 16 bits leaves few numbers to look up."""
     import numpy as np
 
     ordered, table = np.sort(np.array(list(wanted), np.int64)), np.zeros(1 << 16, np.bool_)
