@@ -1,1 +1,1 @@
-"""The store in a browser, for `splitbrain serve`: all runs as a table, two beside each other, one that still runs."""
+"""The web interface of `splitbrain serve`: lists stored runs, compares two of them, and shows a run in progress."""

@@ -1,8 +1,7 @@
-"""The pages of `splitbrain serve`, as an ASGI application.
+"""The ASGI application behind `splitbrain serve`, built on Starlette.
 
-Why it exists  whoever has hundreds of runs wants to search, sort and compare them, and to watch the one that runs.
-Relies on      Starlette; Jinja, which escapes all texts. Only stored runs are served, by their exact names; other hosts' names are refused,
-               so that no page of somebody else can read the store through the user's browser.
+It lets users search, sort and compare stored runs, and watch a run in progress. Jinja escapes all text. Only stored runs are served, by
+exact name. Requests with an unknown Host header are rejected, so that another website cannot read the store through the user's browser.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ HEADERS = {"X-Content-Type-Options": "nosniff", "X-Frame-Options": "SAMEORIGIN",
 
 
 def application(store: Path, hosts: Collection[str]) -> Starlette:
-    """The application for one store. hosts: the names by which a browser may ask for it."""
+    """Create the application for a store. `hosts` lists the accepted values of the Host header."""
     listing = Listing(store)
     templates = jinja2.Environment(loader=jinja2.PackageLoader("splitbrain.harness.browse", "."), autoescape=True)
 
@@ -67,7 +66,7 @@ def application(store: Path, hosts: Collection[str]) -> Starlette:
             made = await run_in_threadpool(made_page, folder)
             return FileResponse(made, headers=HEADERS, background=None if made.parent == folder else BackgroundTask(made.unlink))
         except SplitbrainError as error:
-            if isinstance(error, NeedsCode):  # a click never allows it
+            if isinstance(error, NeedsCode):  # opening a page must never authorize running a stored run's code
                 error.way_out = f"read that code; if you trust it: splitbrain show {shlex.quote(str(folder))} {ALLOW_CODE}"
             return html("running.html.jinja", run=folder.name, error=str(error))
 
@@ -108,16 +107,16 @@ def application(store: Path, hosts: Collection[str]) -> Starlette:
 
 
 def _refuse_links(folder: Path) -> None:
-    """UsageError if a page, or its error message, could show another file of this machine to whoever asks."""
+    """Raise UsageError if a run file is a symlink out of the run folder: a page or error message could leak the linked file."""
     for name in ("plan.toml", "history.jsonl", "events.jsonl"):
         if not Path(os.path.realpath(folder / name)).is_relative_to(folder.resolve()):
             raise UsageError(f"{name} of this run is a link to a file outside its folder", way_out="replace the link by a copy")
 
 
 def _zip(folder: Path) -> Path:
-    """The run's folder as a temporary file; links are left out, since they may lead elsewhere.
+    """Write the run folder to a temporary zip file and return its path. Symlinks are skipped, since they may point elsewhere.
 
-    Runs of earlier releases have passwords in URLs. They are masked, except in the operations' values, which the verdict depends on.
+    Runs from earlier releases have passwords in URLs. These are masked, except in operation values, which the verdict depends on.
     """
     with tempfile.NamedTemporaryFile(suffix=".zip", delete=False) as made, zipfile.ZipFile(made, "w", zipfile.ZIP_DEFLATED) as packed:
         for path in plain_files(folder):

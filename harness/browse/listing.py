@@ -1,7 +1,7 @@
-"""What the table shows of each stored run, and what happens in one that still runs.
+"""Reads the data that `splitbrain serve` shows: a table row for each stored run, and the live state of a run in progress.
 
-Why it exists  a store grows to hundreds of runs, of which results.json alone is 20 KB: each is read once, and again only if it has changed.
-Relies on      plain files; a run that has not ended, and whose files changed a moment ago, still runs.
+A store grows to hundreds of runs, each with a results.json of 20 KB, so rows are cached until that file changes. A run counts as running if
+it has not ended and its files changed recently.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import runs
 from splitbrain.harness.words import printable
 
-FORMULA = ("=", "+", "-", "@")  # how formulas begin
-SILENT_NS = 2_000_000_000  # without an ok operation for so long a node is called silent
-TAIL = 400_000  # bytes of a running history that are looked at
+FORMULA = ("=", "+", "-", "@")  # first characters of a spreadsheet formula
+SILENT_NS = 2_000_000_000  # a node with no ok operation for this long is shown as unresponsive
+TAIL = 400_000  # how much of the end of a live history is read
 
 
 class Row(NamedTuple):
-    """A run in the table. verdict: valid, invalid, unknown, running, or "not judged"; says: its first sentence."""
+    """One run in the table. `verdict` is valid, invalid, unknown, running or "not judged"; `says` is the verdict's first sentence."""
 
     name: str
     when: str
@@ -51,7 +51,7 @@ class Row(NamedTuple):
 
 
 def as_csv(rows: Iterable[Row]) -> str:
-    """The table for a spreadsheet. A text that it would take for a formula begins with an apostrophe."""
+    """Format the rows as CSV. Cells that a spreadsheet would evaluate as formulas get a leading apostrophe."""
     written = io.StringIO()
     table = csv.writer(written)
     table.writerow(Row._fields)
@@ -62,18 +62,18 @@ def as_csv(rows: Iterable[Row]) -> str:
 
 
 class Listing:
-    """The rows of a store, kept by each file's time of change."""
+    """The table rows of a store, cached by the modification time of each results.json."""
 
     def __init__(self, store: Path) -> None:
         self.store = store
         self._kept: dict[str, tuple[float, Row]] = {}
 
     def rows(self) -> list[Row]:
-        """All runs, the newest first."""
+        """Return a row for each run, newest first."""
         return [self._row(folder) for folder in reversed(runs(self.store))]
 
     def folder(self, name: str) -> Path | None:
-        """The folder of a stored run by its exact name; None for anything else."""
+        """Return the folder of the run with exactly this name, or None."""
         return next((folder for folder in runs(self.store) if folder.name == name), None)
 
     def _row(self, folder: Path) -> Row:
@@ -106,7 +106,7 @@ def _read(folder: Path) -> Row:
 
 
 def settings(folder: Path) -> list[str]:
-    """A run's plan, a setting each: `time_limit = 30.0`, `target_options.reads = "serializable"`."""
+    """Return a run's plan as one line per setting, such as `time_limit = 30.0` or `target_options.reads = "serializable"`."""
     try:
         plan: dict[str, Any] = mask_option(msgspec.to_builtins(read_plan(folder / "plan.toml", locate=False)))
     except (SplitbrainError, OSError):
@@ -117,28 +117,28 @@ def settings(folder: Path) -> list[str]:
 
 
 def stored(folder: Path) -> Results | None:
-    """A run's results, if it has been judged."""
+    """Return a run's results, or None if it has not been checked."""
     return read_results(folder)
 
 
 def is_running(folder: Path) -> bool:
-    """Whether it has not ended, and something was written a moment ago."""
+    """Return whether the run has not ended and has written to its files in the last 30 seconds."""
     events = read_events(folder / "events.jsonl")
     if not events or any(event.get("phase") == "end" for event in events):
         return False
     newest = max((folder / name).stat().st_mtime for name in ("events.jsonl", "history.jsonl") if (folder / name).is_file())
-    return time.time() - newest < 30  # operations are written as they happen; its pid may be of another namespace
+    return time.time() - newest < 30  # the pid is no help: it may belong to another namespace
 
 
 def state(folder: Path) -> dict[str, Any]:
-    """A running run: phase, its seconds so far, outcomes of the latest operations, faults that are active."""
+    """Return the live state of a run: phase, elapsed seconds, recent outcomes, responsive nodes and active faults."""
     events = read_events(folder / "events.jsonl")
     phases = [event for event in events if event["event"] == "phase"]
     names = names_of(events)
     counts: Counter[str] = Counter()
-    begun: dict[Any, int] = {}  # a nemesis's process -> where it invoked its latest injection
-    active: dict[Any, str] = {}  # by that position, which its heal names
-    last, answered = 0, dict[str, int]()  # node -> when an operation on it succeeded last
+    begun: dict[Any, int] = {}  # nemesis process -> history index of its latest invocation
+    active: dict[Any, str] = {}  # active faults by that index, which the heal operation refers to
+    last, answered = 0, dict[str, int]()  # node -> time of its last successful operation
     for op in _latest(folder / "history.jsonl"):
         last = max(last, op.get("time", 0))
         if isinstance(op.get("process"), int):
@@ -166,7 +166,7 @@ def state(folder: Path) -> dict[str, Any]:
 
 
 def _latest(path: Path) -> Iterator[dict[str, Any]]:
-    """The last operations of a history that is being written."""
+    """Yield the last operations of a history that is still being written."""
     if not is_plain_file(path):
         return
     try:

@@ -1,7 +1,7 @@
-"""The commands and their options, as `--help` shows them; each body is in a separate module, imported when it is called.
+"""Declares the commands and their options, as `--help` shows them.
 
-Why it exists  option names are stable: scripts rely on them, and they are the keys of plan.toml.
-Relies on      typer for parsing; nothing heavy at import, so that `splitbrain check` on a small file answers at once.
+Option names are stable: scripts rely on them, and they are the keys of plan.toml. Each command's body is in a separate module that is
+imported on use, so that `splitbrain check` on a small file starts quickly.
 """
 
 from __future__ import annotations
@@ -439,7 +439,7 @@ def _ssh(hosts: list[str], user: str, key: str, jump: str, password: str, accept
 
 
 def _explicit(context: typer.Context, given: dict[str, Any]) -> set[str]:
-    """Names of the parameters given on the command line (a plan file decides the others)."""
+    """Return the names of the parameters given on the command line. A plan file supplies the others."""
     sources = {name: context.get_parameter_source(name) for name in given}
     return {name for name, source in sources.items() if source is not None and source.name == "COMMANDLINE"}
 
@@ -451,7 +451,7 @@ def main(arguments: list[str]) -> int:
         code = _app_for(arguments)(args=arguments, prog_name="splitbrain", standalone_mode=False)
         return code if isinstance(code, int) else 0
     except SplitbrainError as error:
-        print(printable_lines(str(error)), file=sys.stderr)  # it may quote what a service said
+        print(printable_lines(str(error)), file=sys.stderr)  # the message may quote untrusted output of a service
         return error.exit_code
     except MemoryError:
         from splitbrain.harness.history import memory
@@ -469,7 +469,7 @@ def main(arguments: list[str]) -> int:
 
 
 def _app_for(arguments: list[str]) -> typer.Typer:
-    """The app with the command that is called alone: typer needs longer to build all of them than a small check takes."""
+    """Return a copy of the app with only the invoked command: building all commands takes typer longer than a small check takes."""
     every = [*app.registered_commands, *series_app.registered_commands, *store_app.registered_commands]
     called = [one for one in every if one.callback and arguments[:1] == [one.name or one.callback.__name__.replace("_", "-")]]
     if not called:
@@ -480,6 +480,7 @@ def _app_for(arguments: list[str]) -> typer.Typer:
 
 
 def _wrong_use(error: Any) -> int:
+    """Print a command-line parsing error with a hint, and return the exit code."""
     if type(error).__name__ == "NoArgsIsHelpError":
         return 0
     command = error.ctx.command_path if getattr(error, "ctx", None) is not None else "splitbrain"

@@ -1,7 +1,6 @@
-"""`splitbrain check`: judges paths one after the other and prints the verdicts as text or JSON.
+"""`splitbrain check`: checks runs or history files in order and prints the verdicts as text or JSON.
 
-Why it exists  history files of other tools get the same verdicts as our runs.
-Relies on      harness.judge.judging for the verdict; only the order of exit codes is decided here.
+Histories from other tools are checked by the same code as our runs (`judging.py`). This module only ranks the exit codes.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ _WORST = [0, 2, 1, 254]  # valid, unknown, invalid, error: from best to worst
 
 
 def check_command(paths: Sequence[Path], question: Question, as_json: bool, details: bool = False, junit: Path | None = None) -> int:
-    """Judge all paths; returns the worst exit code. An invalid question is reported once, in JSON for each path."""
+    """Check all paths and return the worst exit code. Invalid options are reported once, or once per path with --json."""
     check_junit_path(junit)
     refused = ""
     try:
@@ -66,7 +65,7 @@ def check_command(paths: Sequence[Path], question: Question, as_json: bool, deta
 
 
 def for_ci(judged: Sequence[tuple[Results, float]], junit: Path | None, as_json: bool, plan: Plan | None = None) -> None:
-    """Tell CI servers; with --json nothing but JSON goes to stdout. plan: of a run, which is named by it."""
+    """Write the JUnit file and the GitHub annotations. With --json only JSON goes to stdout. `plan`, if given, names the test case."""
     from splitbrain.harness.report.failures import isolated
 
     if junit is not None:
@@ -82,7 +81,7 @@ def for_ci(judged: Sequence[tuple[Results, float]], junit: Path | None, as_json:
 
 
 def check_junit_path(junit: Path | None) -> None:
-    """UsageError for a --junit that cannot become a file."""
+    """Raise UsageError if the --junit path cannot be created as a file."""
     if junit is not None and (junit.is_dir() or not junit.absolute().parent.is_dir()):
         why = "it is a folder" if junit.is_dir() else "its folder is missing"
         raise UsageError(f"{junit} cannot be written: {why}", way_out="make the folder, or give another path")

@@ -1,7 +1,6 @@
-"""`splitbrain client-check`: tries a client program, line by line, at a running node.
+"""`splitbrain client-check`: tests a client program against a running node, one protocol line at a time.
 
-Why it exists  see targets/program/contract.py.
-Relies on      exit code 0: it keeps the contract; 1: it does not.
+The contract is defined in `contract.py` of the `program` target. The exit code is 0 if the program follows it, otherwise 1.
 """
 
 from __future__ import annotations
@@ -15,11 +14,11 @@ from splitbrain.harness.registry import find
 
 
 def client_check_command(program: str, address: str) -> int:
-    """Print each step and what is wrong with it."""
+    """Run the contract's steps, print the outcome of each, and return the exit code."""
     host, _, port = address.rpartition(":")
     if not host or not port.isdigit():
         raise UsageError(f"{address!r} is no address of a node", way_out="give host:port")
-    at_addresses([address], {})  # refuses other mistakes
+    at_addresses([address], {})  # called only to validate the address
     return asyncio.run(_try(os.path.abspath(program), address))
 
 

@@ -1,7 +1,6 @@
-"""Shows what a client needs for a workload: the capability, and the signature of each method.
+"""Describes the client interface that a workload requires, so that authors of clients need not read our code.
 
-Why it exists  authors of clients should not have to look for the methods in our code.
-Relies on      the workload's `needs` for given options; the options that change it are found by trying them.
+The workload's `needs` returns a capability for given options. Options that change the capability are found by trying their values.
 """
 
 from __future__ import annotations
@@ -15,11 +14,11 @@ from splitbrain.harness.options import Option
 
 
 def told_needs(cls: Any) -> list[str]:
-    """Lines: the capability with its methods, and what some options need in addition."""
+    """Return lines that list the required capability, its methods, and the extra methods that some options require."""
     defaults = {name: option.default for name, option in cls.options.items()}
     try:
         needs = cls.needs(defaults)
-    except LookupError:  # the base class's: it is not written yet
+    except LookupError:  # raised by the base class: the workload does not define `needs` yet
         return ["it does not say what a client needs: its `needs` is missing"]
     lines = [f"a client needs {needs.__name__}: {_first(needs)}", *_signatures(needs, ())]
     for name, value in _others(cls.options):
@@ -31,12 +30,12 @@ def told_needs(cls: Any) -> list[str]:
 
 
 def _first(capability: type) -> str:
-    """The capability as text, on one line."""
+    """Return the capability's docstring on one line."""
     return " ".join((inspect.getdoc(capability) or "").split())
 
 
 def _signatures(capability: type, known: Any) -> Iterator[str]:
-    """`  add(name, element, ext=None)`; with its result, if it has one."""
+    """Yield a line such as `  add(name, element, ext=None)` for each method not in `known`, with its return type if it has one."""
     for name in methods(capability):
         if name not in known:
             signature = inspect.signature(getattr(capability, name))
@@ -46,7 +45,7 @@ def _signatures(capability: type, known: Any) -> Iterator[str]:
 
 
 def _others(options: Mapping[str, Option]) -> Iterator[tuple[str, Any]]:
-    """Options with a value that is not their default."""
+    """Yield (option name, value) pairs with non-default values to try."""
     for name, option in options.items():
         for value in option.choices or ((not option.default,) if isinstance(option.default, bool) else ()):
             if value != option.default:

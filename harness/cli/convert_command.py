@@ -1,7 +1,6 @@
-"""`splitbrain convert IN OUT`: a history of any format as our JSON lines, as Jepsen's EDN or as elle-cli's JSON.
+"""`splitbrain convert IN OUT`: converts a history of any format to our JSON lines, Jepsen's EDN or elle-cli's JSON.
 
-Why it exists  a second tool can check a history only if it can read it.
-Relies on      write.py for what a format can hold.
+This lets other tools check the same history. `write.py` decides what each format can represent.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from splitbrain.harness.words import printable
 
 
 def convert_command(source: Path, to: Path, format: str, to_format: str) -> int:
-    """Read, write, print how many operations there were."""
+    """Convert the history and print the number of operations."""
     history = read_history(run_or_file(source), format, every_op=True)
     written = write_history(history, to, to_format)
     for note in history.notes:

@@ -1,7 +1,7 @@
-"""`splitbrain demo`: the five-minute tour. The same store under the same faults, without and with a quorum protocol.
+"""`splitbrain demo`: runs `quorum_store` twice under the same faults, first without and then with a quorum protocol.
 
-Why it exists  a newcomer should see a real anomaly on real processes, and its absence, before reading anything.
-Relies on      quorum_store on the embedded local cluster; one seed, so both runs get the same schedule.
+A newcomer sees a real anomaly on real processes, and then its absence. Both runs use the local cluster and the same seed, so they get the
+same schedule.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ TIME_LIMIT_S = 20.0
 
 
 class Scene(NamedTuple):
-    """One run of the tour: its expected verdict, and its introduction."""
+    """One run of the demo: its introduction, its target options and its expected verdict."""
 
     title: str
     options: dict[str, Any]
-    promised: bool  # the verdict that must come out
+    promised: bool  # the expected verdict
 
 
 SCENES = (
@@ -37,7 +37,7 @@ SCENES = (
 
 
 def demo_command(store: str, quiet: bool, seed: int) -> int:
-    """Run both scenes; 0 if both verdicts are as promised, 1 if one is not, 2 if one could not be judged."""
+    """Run both scenes. Return 0 if both verdicts are as expected, 1 if one is not, and 2 if one is unknown."""
     from splitbrain.harness.report.text import run_text
     from splitbrain.harness.run.life import run_plan
 

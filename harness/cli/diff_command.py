@@ -1,7 +1,7 @@
 """`splitbrain diff TARGET`: shows the keys that differ between the live replicas of a cluster.
 
-Why it exists  it needs no run, only nodes whose data can be read one by one.
-Relies on      harness.replicas.compare for the comparison; this module finds the nodes: a run's, containers, or addresses.
+No run is needed, only nodes whose data can be read individually. This module locates the nodes (those of a run, containers, or addresses),
+and `compare.py` compares them.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ WHERE = "HOST,HOST,..., --run RUN, --compose PROJECT, --label key=value or --con
 
 
 class Asked(NamedTuple):
-    """The options that a plan does not have."""
+    """The options of `diff` that are not part of a plan. `lasts` is the value of --for."""
 
     addresses: str
     run: str
@@ -46,7 +46,7 @@ class Asked(NamedTuple):
 
 
 def diff_command(plan: Plan, asked: Asked) -> int:
-    """Compare; returns 0 if all are equal, 1 if something differs, 2 if a node did not answer."""
+    """Compare the replicas. Return 0 if all are equal, 1 if something differs, and 2 if a node did not answer."""
 
     check_attach(plan)
     given = [text for text in (asked.addresses, asked.run, "containers" if plan.attach else "") if text]
@@ -55,7 +55,7 @@ def diff_command(plan: Plan, asked: Asked) -> int:
     if asked.lasts and asked.watch:
         raise UsageError("--for and --watch exclude each other", way_out="give one of them")
     lasts_s = seconds(asked.lasts, "to look for") if asked.lasts else math.inf if asked.watch else 0.0
-    folder = run_folder(Path(plan.store), asked.run).resolve() if asked.run else None  # `latest` is a link to its name
+    folder = run_folder(Path(plan.store), asked.run).resolve() if asked.run else None  # resolved because `latest` is a symlink
     if folder is not None:
         plan = _of_run(folder, plan)
     plan.target_options |= key_values(list(asked.options), "-o")
@@ -83,7 +83,7 @@ async def _compare(site: Site, target: Target, asked: Asked, lasts_s: float) -> 
             last.append(count)
 
     async with site as reached:
-        # otherwise it is a compose service's name
+        # A role other than "node" is the name of a compose service and is kept.
         roles = [target.role(node.index) if node.role == "node" else node.role for node in reached.nodes]
         reached.nodes = [msgspec.structs.replace(node, role=role) for node, role in zip(reached.nodes, roles, strict=True)]
         if len(reached.nodes) < 2:
@@ -92,10 +92,10 @@ async def _compare(site: Site, target: Target, asked: Asked, lasts_s: float) -> 
 
 
 def _of_run(folder: Path, plan: Plan) -> Plan:
-    """The run's plan, which has the target's options. UsageError if the run had another target."""
+    """Return the run's stored plan, which holds the target's options. Raise UsageError if the run used another target."""
     stored = read_plan(folder / "plan.toml", of_run=True)
     locate_files(stored, folder)
-    if isinstance(stored.target, Untrusted):  # the target that the user named stands for it
+    if isinstance(stored.target, Untrusted):  # use the target that the user named instead of untrusted code
         stored.target = plan.target
     if target_class(stored.target).name != target_class(plan.target).name:
         raise UsageError(
@@ -106,7 +106,7 @@ def _of_run(folder: Path, plan: Plan) -> Plan:
 
 
 def _site(plan: Plan, target: Target, asked: Asked, folder: Path | None) -> Site:
-    """The nodes' location. SplitbrainError if there can be none."""
+    """Return a context manager that provides access to the nodes. Raise SplitbrainError if they cannot be located."""
     if asked.addresses:
         return nullcontext(at_addresses([part.strip() for part in asked.addresses.split(",")], target.opt))
     if folder is not None and plan.cluster == "local":
@@ -128,7 +128,7 @@ def _site(plan: Plan, target: Target, asked: Asked, folder: Path | None) -> Site
 
 
 def _inside(folder: Path, target: Target) -> Reached:
-    """The nodes of a local run that is still running: this process enters their network."""
+    """Join the network namespace of a local run that is still running, and return its nodes."""
     from splitbrain.harness.clusters.local.join import join
     from splitbrain.harness.store.events import read_events
 

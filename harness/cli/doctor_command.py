@@ -1,7 +1,7 @@
-"""`splitbrain doctor`: what this machine can and cannot do, and how to fix it.
+"""`splitbrain doctor`: reports what this machine can and cannot do, and how to fix it.
 
-Why it exists  most first runs fail because of missing permissions or tools, which one command can fix.
-Relies on      every cluster's own diagnosis; exit 0 if at least one cluster works, else 2.
+Most first runs fail because of missing permissions or tools. Each cluster diagnoses itself. The exit code is 0 if at least one cluster
+works, otherwise 2.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from splitbrain.harness.registry import find, names
 
 
 def doctor_command(ssh: Ssh, cluster: str = "") -> int:
-    """Print a table for each cluster (or only one), and the faults that it can make; 0 if one of them works.
+    """Print a diagnosis of each cluster (or of the given one) and the faults it supports. Return 0 if one cluster works.
 
-    With ssh hosts only these are checked: 0 if all of them can be used.
+    If ssh hosts are given, check only those, and return 0 if all of them are usable.
     """
     from rich.console import Console
     from rich.table import Table

@@ -1,7 +1,6 @@
-"""Doctor's table of faults: the mechanism for each fault on each cluster, or why it is impossible and how to fix it.
+"""The fault table of `splitbrain doctor`: each fault's mechanism on each cluster, or why it is unavailable and how to fix that.
 
-Why it exists  a run proves less if a fault is impossible, so users should know before.
-Relies on      harness.by_hand.probing, which tries each fault.
+A run shows less when a fault is unavailable, so users should know in advance. `probing.py` tries each fault.
 """
 
 from __future__ import annotations
@@ -11,7 +10,7 @@ from typing import Any
 
 
 def print_faults(console: Any, clusters: Sequence[str]) -> None:
-    """Probe these clusters and print the table, with each reason once below it."""
+    """Probe the clusters and print the table, with each reason as a numbered footnote."""
     from rich.markup import escape
     from rich.table import Table
 

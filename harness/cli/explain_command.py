@@ -1,7 +1,6 @@
-"""`splitbrain explain PATH`: shows every anomaly of an invalid history in full; --minimize writes the smallest history with the anomaly.
+"""`splitbrain explain PATH`: shows the witness of each anomaly in an invalid history.
 
-Why it exists  the verdict is one line; this shows the proof.
-Relies on      the same case and checkers as `check`; the exit code is the verdict's.
+With --minimize it writes the smallest history that still has the anomaly. It uses the same checkers and exit codes as `check`.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ from splitbrain.harness.words import printable_lines, times
 
 
 class OutputOptions(NamedTuple):
-    """The options of `explain` about the output."""
+    """The output options of `explain`. `most` limits the anomalies shown; `patience` limits --minimize, in seconds."""
 
     minimize: bool = False
     out: Path | None = None
@@ -42,7 +41,7 @@ class OutputOptions(NamedTuple):
 
 
 def explain_command(path: Path, question: Question, telling: OutputOptions) -> int:
-    """Judge, explain, and shrink with --minimize."""
+    """Check the history and explain its anomalies, shrinking it first with --minimize. Return the verdict's exit code."""
     check_question(question)
     _check_telling(telling)
     path = run_or_file(path)
@@ -62,7 +61,10 @@ def explain_command(path: Path, question: Question, telling: OutputOptions) -> i
 
 
 def _judge(path: Path, question: Question, telling: OutputOptions) -> tuple[Case, Results]:
-    """A foreign run that needs code is explained from its stored witnesses; shrinking needs the checkers."""
+    """Read and check the history.
+
+    If that needs untrusted code from someone else's run, use the stored witnesses instead. Shrinking cannot: it needs the checkers.
+    """
     try:
         case = read_case(path, question)
     except NeedsCode as refusal:
@@ -74,7 +76,7 @@ def _judge(path: Path, question: Question, telling: OutputOptions) -> tuple[Case
 
 
 def _check_telling(telling: OutputOptions) -> None:
-    """UsageError for invalid output options."""
+    """Raise UsageError if the output options are invalid."""
     out, patience = telling.out, telling.patience
     if telling.most < 1:
         raise UsageError(f"--most is {telling.most}", way_out="give how many anomalies to explain, 1 or more")
@@ -124,7 +126,7 @@ def _told(case: Case, results: Results, most: int, type_: str) -> str:
 
 
 def _choose_output(path: Path) -> Path:
-    """The file that --minimize writes without --out: inside a run folder; for a history file, in the current folder."""
+    """Return the default output file of --minimize: in the run folder, or in the current folder for a history file."""
     if not path.is_dir():
         return Path(f"{path.name.partition('.')[0] or 'history'}.minimal.jsonl")
     if not os.access(path, os.W_OK):
@@ -138,14 +140,14 @@ def _minimize(path: Path, case: Case, results: Results, question: Question, tell
     shrunk = shrink(case, whole, question, lambda line: print(line, file=sys.stderr), telling.patience)
     name = question.as_model or infer_model(case.history)
     if name and ".py" not in name:
-        shrunk.history.header["model"] = name  # with fewer operations it may not be recognized any more
+        shrunk.history.header["model"] = name  # the model may not be inferable from fewer operations
     write_history(shrunk.history, target)
     before, after = case.history.operations, shrunk.history.operations
     left = f"{target}: {after} of {before} operations, still {type_}"
     end = "Nothing more can be left out" if shrunk.smallest else "It may shrink further with a higher --patience"
     print(left + f". {end} (asked {times(shrunk.asked)}).\n", flush=True)
     small = case._replace(history=shrunk.history)
-    again = judge_case(small.clients_only() if case.context.is_run else small, question)  # a run's plan and logs are in its folder
+    again = judge_case(small.clients_only() if case.context.is_run else small, question)  # the small file lacks the run's plan and logs
     again.path = str(target)
     print(_told(small, again, telling.most, type_))
     _draw(again, telling, type_)

@@ -1,7 +1,7 @@
-"""`splitbrain fault KIND`: injects one fault into a running cluster for a while; heals at the end and on Ctrl-C.
+"""`splitbrain fault KIND`: injects one fault into a running cluster for a given time, and heals it at the end or on Ctrl-C.
 
-Why it exists  the same faults with the same proofs, without writing a target.
-Relies on      harness.by_hand.breaking; parameters are those of `splitbrain list faults`, checked as in a schedule.
+It offers the faults of a run, with the same proofs that they took effect, but needs no target. The parameters are those of `splitbrain list
+faults`, validated as in a schedule. `breaking.py` does the work.
 """
 
 from __future__ import annotations
@@ -19,7 +19,8 @@ from splitbrain.harness.plane import LINKS
 from splitbrain.harness.registry import find, is_registered, names
 from splitbrain.harness.store.plan import Plan, check_attach
 
-_IN_T = re.compile(r"\d\s*T\b")
+_IN_T = re.compile(r"\d\s*T\b")  # a duration in multiples of the failover time, such as "3T"
+# Placeholder arguments for a schedule driver that is built only to validate a line.
 ANY_CLUSTER: Mapping[str, Any] = {
     "nemesis": [],
     "schedule": "",
@@ -34,7 +35,10 @@ ANY_CLUSTER: Mapping[str, Any] = {
 def fault_command(
     kind: str, plan: Plan, lasts: str, nodes: Sequence[str], target: str, given: Sequence[str], quiet: bool, as_json: bool
 ) -> int:
-    """Inject the fault; returns 0 if it was in place and healed, else 2."""
+    """Inject the fault. Return 0 if it was verified and then healed, otherwise 2.
+
+    `lasts` is the value of --for, `target` a node selector, and `given` the -p parameters.
+    """
     from splitbrain.harness.by_hand.breaking import break_by_hand
     from splitbrain.harness.by_hand.view import FaultView
 
@@ -58,7 +62,7 @@ def fault_command(
 
 
 def _choose_cluster(plan: Plan, line: Mapping[str, Any]) -> None:
-    """The cluster for the fault. UsageError if none is given, or it does not support the fault."""
+    """Set the plan's cluster type. Raise UsageError if no cluster is given or it does not support the fault."""
     check_attach(plan)
     if plan.attach:
         plan.cluster = "docker"
@@ -79,7 +83,7 @@ def _choose_cluster(plan: Plan, line: Mapping[str, Any]) -> None:
 
 
 def _line(kind: str, target: str, params: Mapping[str, Any]) -> dict[str, Any]:
-    """The fault as a line of a schedule. UsageError for an unknown kind or parameter."""
+    """Return the fault as a schedule line. Raise UsageError for an unknown kind or an invalid parameter."""
     if not is_registered("faults", kind) and not kind.partition(":")[0].endswith(".py"):
         raise UsageError(f"there is no fault {kind!r}", way_out=f"there are: {', '.join(names('faults'))}; splitbrain list faults")
     fault = find("faults", kind)
@@ -90,7 +94,7 @@ def _line(kind: str, target: str, params: Mapping[str, Any]) -> dict[str, Any]:
         if isinstance(value, str) and _IN_T.search(value):
             raise UsageError(f"-p {key}={value}: T is unknown without a target", way_out="give it in seconds: 5s")
     line = {"fault": fault.name, **({"target": target} if target else {}), **params}
-    driver = find("schedules", "driver")(lines=[{**line, "at": 0}], **ANY_CLUSTER)  # refuses invalid values before anything is changed
+    driver = find("schedules", "driver")(lines=[{**line, "at": 0}], **ANY_CLUSTER)  # rejects invalid values before any change
     if driver.cuts_clients:
         seen = "only a run's own clients can be cut off, and a fault by hand has none"
         raise UsageError(seen, way_out=f"splitbrain run TARGET --nemesis {fault.name}, or a schedule")

@@ -1,7 +1,7 @@
-"""`splitbrain heal`: remove what killed runs left behind.
+"""`splitbrain heal`: removes what killed runs left behind.
 
-Why it exists  leases and watchdogs undo faults automatically; containers, networks and stopped services need a command.
-Relies on      every cluster finding its leftovers by label; runs that are still running are skipped without --all.
+Leases and watchdogs undo faults automatically, but containers, networks and stopped services need this command. Each cluster finds its
+leftovers by label. Runs that are still running are skipped unless --all is given.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from splitbrain.harness.words import counted
 
 
 def heal_command(everyone: bool, ssh: Ssh) -> int:
-    """Heal every cluster and the given ssh hosts; 0 if nothing is left, 1 if something could not be removed."""
+    """Heal every cluster and the given ssh hosts. Return 0 if nothing is left, and 1 if something could not be removed."""
     removed = failed = 0
     where = ""
     said: list[str] = []

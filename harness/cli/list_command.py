@@ -1,7 +1,6 @@
-"""`splitbrain list`: shows registered names and stored runs as tables.
+"""`splitbrain list`: prints tables of registered names and stored runs.
 
-Why it exists  users select everything by name; each line describes one.
-Relies on      the registry; titles come from the classes themselves.
+Users select everything by name. Names come from the registry, and descriptions from the classes themselves.
 """
 
 from __future__ import annotations
@@ -15,6 +14,7 @@ from splitbrain.harness.registry import find, names
 from splitbrain.harness.store.runs import runs
 from splitbrain.harness.words import printable
 
+# Argument of `list` -> kind in the registry; "" for lists that come from elsewhere.
 KINDS = {
     "targets": "targets",
     "workloads": "workloads",
@@ -30,7 +30,7 @@ KINDS = {
 
 
 def list_command(what: str, store: str) -> int:
-    """Print one table; without a kind the names of everything."""
+    """Print the table for one kind, or an overview of all names if no kind is given."""
     if what and what not in KINDS:
         raise UsageError(f"there is no list of {what!r}", way_out=f"choose one of: {', '.join(KINDS)}")
     from rich.console import Console
@@ -45,7 +45,7 @@ def list_command(what: str, store: str) -> int:
 
 
 def _overview(store: Path) -> Any:
-    """All names, a paragraph for each kind."""
+    """Return a table with one row of names for each kind."""
     from rich.markup import escape
 
     from splitbrain.harness.checker import known_models
@@ -90,7 +90,7 @@ def _registered(kind: str) -> Any:
             try:
                 format_ = format_named(name)
                 table.add_row(name, escape(getattr(format_, "title", "") or (format_.__doc__ or name).splitlines()[0]))
-            except UsageError as error:  # from another package
+            except UsageError as error:  # a plugin from another package failed to load
                 table.add_row(name, escape(str(error)))
         return table
     if kind == "schedules":
@@ -100,7 +100,7 @@ def _registered(kind: str) -> Any:
     for name in names(KINDS[kind]):
         try:
             cls = find(KINDS[kind], name)
-        except UsageError as error:  # from another package
+        except UsageError as error:  # a plugin from another package failed to load
             table.add_row(name, escape(str(error)))
             continue
         options = "".join(f"\n  -o {option}: {told}" for option, told in getattr(cls, "options", {}).items()) if kind == "checkers" else ""
@@ -109,7 +109,7 @@ def _registered(kind: str) -> Any:
 
 
 def _title(cls: Any) -> str:
-    """Its title; else the first line of its module's or package's docstring."""
+    """Return the class's title, or else the first line of its package's or module's docstring."""
     if title := getattr(cls, "title", ""):
         return str(title)
     module = sys.modules[cls.__module__]

@@ -1,7 +1,7 @@
-"""`splitbrain look`: shows what runs in a project, and the run that would test it; also completes the plan of a run without a target.
+"""`splitbrain look`: detects the systems in a compose project or on ssh hosts, and prints the command that would test them.
 
-Why it exists  a user with a compose project knows the project, not the target; this finds the command.
-Relies on      harness.by_hand.look for what there is; a command that is printed doing the same as the run that printed it.
+It also completes the plan of a `splitbrain run` that names no target. Detection is done by `look.py`. A printed command must do the same as
+the run that printed it.
 """
 
 from __future__ import annotations
@@ -30,7 +30,10 @@ NO_PROJECT = "--compose PROJECT, --label key=value or --containers a,b,c"
 
 
 def look_command(plan: Plan, as_json: bool, draft_to: str = "") -> int:
-    """Print the systems; 0 if one can be tested, else 254. draft_to: begin a target in this file."""
+    """Print the detected systems. Return 0 if one of them can be tested, otherwise 254.
+
+    With `draft_to`, write a target template to that file instead.
+    """
     if plan.target and draft_to:
         raise UsageError("--write begins a new target, but one is given already", way_out="leave one of them out")
     looked = _looked(plan)
@@ -56,7 +59,7 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "") -> int:
 
 
 def choose_target(plan: Plan) -> None:
-    """Complete the plan of a run without a target: with the project's system, and suitable faults and workload."""
+    """Complete a plan that has no target with the system detected in its project, and a suitable workload and faults."""
     if not plan.attach:
         way_out = f"splitbrain run TARGET (splitbrain list targets), or {NO_PROJECT}"
         raise UsageError("neither a target nor a project is given", way_out=way_out)
@@ -72,6 +75,7 @@ def choose_target(plan: Plan) -> None:
 
 
 def _say_what_is_spared(plan: Plan, found: Found) -> None:
+    """Print the faults that are excluded because they could destroy existing data, and the command that includes them."""
     spared = {kind: why for kind, why in found.losing.items() if kind not in plan.nemesis}
     if spared and plan.schedule in ("", found.schedule):
         words = f"{_name_data(found)} are not drawn: {in_short(spared.items())}"
@@ -83,20 +87,21 @@ def _name_data(found: Found) -> str:
 
 
 def _say_what_is_avoided(plan: Plan, found: Found) -> None:
+    """Print why containers are not killed, if so, and the command that kills them anyway."""
     if found.avoided and "kill" not in plan.nemesis and not plan.schedule:
         _say(f"containers are not killed: {found.avoided['kill']}")
         _say(f"to kill them anyway: {risky(plan, found, ['kill'])}")
 
 
 def _warn_about_data(plan: Plan, found: Found) -> None:
-    """Warn about faults that were named although they could cost data, and pass on the survey's own warnings."""
+    """Warn about requested faults that could destroy existing data, and print the warnings of the target's `survey`."""
     named = [f"{kind} could cost existing data: {found.losing[kind]}" for kind in plan.nemesis if kind in found.losing]
     for text in [*named, *([] if _has_preflight(plan) else found.warnings)]:
         _say(f"warning: {text}")
 
 
 def _has_preflight(plan: Plan) -> bool:
-    """True if the target itself warns and refuses at the start of the run."""
+    """Return whether the target defines `preflight`, which warns or aborts at the start of the run."""
     return target_class(plan.target).preflight is not Target.preflight
 
 
@@ -105,15 +110,16 @@ def _say(line: str) -> None:
 
 
 def take_settings(plan: Plan) -> None:
-    """Apply the survey of a named target, a user's file too: T, warnings, and a mix of all faults without those that could do harm.
+    """Apply the result of a named target's `survey` (its inspection of the running system) to the plan.
 
-    If the survey fails, the system is still tested. SetupError if it says that the run's writes would destroy data.
+    This sets the failover time T, prints warnings, and removes harmful faults from a mix of all faults. It also works for targets in users'
+    files. If the inspection fails, the system is still tested. Raise SetupError if the run's writes would destroy data.
     """
     if target_class(plan.target).survey is Target.survey:
         return
     try:
         found = next(iter(_looked(plan).systems), None)
-    except SplitbrainError:  # the run meets the same problem, and reports it
+    except SplitbrainError:  # the run will hit the same error and report it
         return
     if found is None:
         return
@@ -142,7 +148,7 @@ def _looked(plan: Plan) -> Looked:
 
 
 def _complete(plan: Plan, found: Found) -> None:
-    """Use the result of the survey for everything that the command line leaves open."""
+    """Fill in the settings that the command line leaves open from the detected system."""
     plan.target = found.target
     plan.workload = plan.workload or found.workload
     if found.failover_s is not None:
@@ -154,15 +160,19 @@ def _complete(plan: Plan, found: Found) -> None:
 
 
 def _spare(plan: Plan, found: Found) -> bool:
-    """Faults that could cost data or a container must be named: if a mix of all may draw some, the harmless ones replace it."""
-    spares = bool(found.losing.keys() - ALWAYS_LOSING or found.avoided) and not MIXES.isdisjoint(plan.nemesis)  # those are in no mix
+    """Replace a mix of all faults by the harmless ones if it could destroy data or a container. Return whether it was replaced.
+
+    Harmful faults are only injected when requested by name.
+    """
+    # ALWAYS_LOSING faults are never part of a mix, so they need no replacement.
+    spares = bool(found.losing.keys() - ALWAYS_LOSING or found.avoided) and not MIXES.isdisjoint(plan.nemesis)
     if spares:
         plan.nemesis = list(dict.fromkeys([*(kind for kind in plan.nemesis if kind not in MIXES), *found.faults]))
     return spares
 
 
 def command(plan: Plan, found: Found) -> str:
-    """The command that tests this system, with the options that it has, and no secret."""
+    """Return the `splitbrain run` command that tests this system, with only the options it declares and no secrets."""
     own = msgspec.structs.replace(plan, target_options=dict(plan.target_options), nemesis=list(plan.nemesis))
     _complete(own, found)
     words = ["splitbrain", "run", found.target]
@@ -174,19 +184,19 @@ def command(plan: Plan, found: Found) -> str:
         words += ["--service", ",".join(own.service)]
     declared = declared_options(target_class(found.target))
     for name, value in own.target_options.items():
-        if name in declared:  # others are for another system of the project
+        if name in declared:  # other options belong to another system in the project
             shown = f"{value:g}" if isinstance(value, float) else str(mask_option(value))
             words += ["-o", f"{name}=env:NAME" if declared[name].secret and not shown.startswith("env:") else f"{name}={shown}"]
     return shlex.join([*words, "--time-limit", f"{own.time_limit:g}"])
 
 
 def risky(plan: Plan, found: Found, kinds: Sequence[str]) -> str:
-    """The command that makes these faults, though they could cost existing data."""
+    """Return the command that injects these faults even though they could destroy existing data."""
     return command(msgspec.structs.replace(plan, nemesis=list(kinds), schedule=""), found)
 
 
 def by_hand(plan: Plan) -> str:
-    """The command that breaks links between ssh hosts, as they were given; "" for one alone, which has none."""
+    """Return the `splitbrain fault` command that partitions the ssh hosts, or "" if there is only one host."""
     if len(parse_hosts(plan.ssh_hosts)) == 1:
         return ""
     named = {"--ssh-user": plan.ssh_user, "--ssh-key": plan.ssh_key, "--ssh-jump": plan.ssh_jump, "--ssh-password": plan.ssh_password}
@@ -195,7 +205,7 @@ def by_hand(plan: Plan) -> str:
 
 
 def _headline(found: Found) -> str:
-    """Redis 7.0.15: shop_redis_1 (primary), shop_sentinel_1 (sentinel)."""
+    """Return a summary such as "Redis 7.0.15: shop_redis_1 (primary), shop_sentinel_1 (sentinel)" """
     versions = sorted({row.version for row in found.nodes if row.version})
     who = ", ".join(f"{row.name} ({row.role or 'node'})" for row in found.nodes)
     return f"{' '.join([found.system, ' and '.join(versions)]).strip()}: {who}"

@@ -1,7 +1,6 @@
-"""`splitbrain maelstrom test` with its options, which are those of Maelstrom's own command and a few more.
+"""Declares `splitbrain maelstrom test`, which accepts the options of Maelstrom's own command and a few more.
 
-Why it exists  who has nodes for Maelstrom types what they always type.
-Relies on      harness/cli/maelstrom_command.py, imported when the command is called.
+Users with nodes written for Maelstrom can keep their command lines. The body is in `maelstrom_command.py`, imported on use.
 """
 
 from __future__ import annotations

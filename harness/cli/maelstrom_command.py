@@ -1,7 +1,7 @@
-"""`splitbrain maelstrom test`: makes an ordinary run's plan from Maelstrom's options, and runs it.
+"""`splitbrain maelstrom test`: translates Maelstrom's options into an ordinary plan and runs it.
 
-Why it exists  the run, its folder and its verdict are like all others; only the words of the command differ.
-Relies on      the target `maelstrom`; each of Maelstrom's workloads is one of ours with certain options.
+The run, its folder and its verdict are like those of any other run. It uses the target `maelstrom`, and each Maelstrom workload maps to one
+of our workloads with certain options.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ EVENTUAL = ("broadcast", "g-set", "g-counter", "pn-counter")
 COUNTERS = ("g-counter", "pn-counter")
 SETS, TRANSACTIONS = ("broadcast", "g-set"), ("txn-list-append", "txn-rw-register")
 NODES = 5
-MOST_SEEN = 4e6  # elements in all reads of a test
-KEYS = 10  # at a time, as in Maelstrom
+MOST_SEEN = 4e6  # total number of elements that all reads of a test may return
+KEYS = 10  # keys in use at a time, as in Maelstrom
 RANGES: Mapping[str, tuple[float, float]] = {
     "node_count": (0, MOST_NODES),
     "test_count": (1, 1_000_000),
@@ -78,7 +78,7 @@ TYPOGRAPHIC = re.compile("[\u2013\u2014]-?([a-z][a-z-]*)")  # an option that beg
 
 
 def test_command(given: Mapping[str, Any]) -> int:
-    """Run the test --test-count times; the exit code is that of the first run that is not valid."""
+    """Run the test up to --test-count times. Return the exit code of the first run that is not valid, or 0."""
     plan = plan_of(given)
     for line in list_notices(given):
         print(printable(line), file=sys.stderr)
@@ -95,7 +95,7 @@ def test_command(given: Mapping[str, Any]) -> int:
 
 
 def list_notices(given: Mapping[str, Any]) -> list[str]:
-    """One line for each option that was given and has no effect, or that may not do what it seems to."""
+    """Return a warning for each given option that has no effect or may not do what the user expects."""
     api, fixed = given["workload"], _fix_dashes(given)
     unused = {name: f"with -w {api}" for name, (default, apis) in OF_SOME_WORKLOADS.items() if given[name] != default and api not in apis}
     if given["explore"]:
@@ -117,9 +117,10 @@ def list_notices(given: Mapping[str, Any]) -> list[str]:
 
 
 def _fix_dashes(given: Mapping[str, Any]) -> Mapping[str, Any]:
-    """The options, with a --nemesis that arrived as an argument because of its dash, as in the command of Gossip Glomers 6c.
+    """Return the options, recovering a --nemesis that was parsed as an argument because it starts with a typographic dash.
 
-    UsageError for any other option that begins with a typographic dash: it would be passed to the nodes, and ignored.
+    The command in Gossip Glomers 6c has such a dash. Raise UsageError for any other option with one: it would be passed to the nodes and
+    ignored.
     """
     arguments, nemesis = [], list(given["nemesis"])
     words = iter(given["arguments"])
@@ -135,7 +136,7 @@ def _fix_dashes(given: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _read_names(given: Mapping[str, Any]) -> list[str]:
-    """The nodes of --nodes-file and --nodes; none if --node-count overrides them."""
+    """Return the node names from --nodes-file and --nodes, or [] if --node-count overrides them."""
     if given["node_count"]:
         return []
     try:
@@ -149,7 +150,7 @@ def _read_names(given: Mapping[str, Any]) -> list[str]:
 
 
 def plan_of(given: Mapping[str, Any]) -> Plan:
-    """The plan. UsageError for a value that means nothing."""
+    """Build the plan from Maelstrom's options. Raise UsageError for an invalid value."""
     given = _fix_dashes(given)
     api, names = given["workload"], _read_names(given)
     nodes = given["node_count"] or len(names) or NODES
@@ -168,7 +169,7 @@ def plan_of(given: Mapping[str, Any]) -> Plan:
         concurrency=given["concurrency"] or _choose_concurrency(given, nodes),
         time_limit=given["time_limit"],
         healthy=0.0,
-        final_wait=0.0,  # --settle is all the time that nodes get: repeating a stale final read would hide it
+        final_wait=0.0,  # nodes get only --settle to converge; retrying final reads would hide stale ones
         seed=given["seed"] or random.randint(1, 2**31),
         op_timeout=_timeout(api, given["latency"]),
         store=given["store"],
@@ -196,7 +197,7 @@ def plan_of(given: Mapping[str, Any]) -> Plan:
 
 
 def _check_numbers(given: Mapping[str, Any]) -> None:
-    """UsageError for a number out of its range, by the name that it has here."""
+    """Raise UsageError, using Maelstrom's option name, if a number is out of range."""
     for name, (least, most) in RANGES.items():
         if not least <= given[name] <= most:  # also refuses NaN
             raise UsageError(f"--{name.replace('_', '-')} is {given[name]:g}", way_out=f"give a number from {least:g} to {most:,.10g}")
@@ -205,18 +206,18 @@ def _check_numbers(given: Mapping[str, Any]) -> None:
 
 
 def _choose_concurrency(given: Mapping[str, Any], nodes: int) -> str:
-    """Maelstrom's default is 1n. Its lin-kv refuses less than 2n, and the transactions of a single client could never conflict."""
+    """Return Maelstrom's default of 1n, or 2n where needed: its lin-kv rejects less, and a single client's transactions never conflict."""
     api = given["workload"]
     return "2n" if api == "lin-kv" or given["explore"] or (api in TRANSACTIONS and nodes == 1) else "1n"
 
 
 def _timeout(api: str, latency_ms: float) -> float:
-    """As long as Maelstrom's clients wait."""
+    """Return the timeout that Maelstrom's clients use, in seconds."""
     return max(LIN_KV_TIMEOUT_S, latency_ms / 100) if api == "lin-kv" else LEAST_TIMEOUT_S
 
 
 def _options(given: Mapping[str, Any]) -> dict[str, Any]:
-    """The options of our workload."""
+    """Return the options of our workload that corresponds to the Maelstrom workload."""
     api, operations = given["workload"], max(1.0, given["rate"] * given["time_limit"])
     if api in SETS:  # half of the requests are reads, unless the sets grow too large for that
         return {"reads": round(min(0.5, max(0.002, MOST_SEEN / operations**2)), 4)}
@@ -231,7 +232,7 @@ def _options(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _consistency(given: Mapping[str, Any]) -> str:
-    """What is promised: the strongest of the given models."""
+    """Return the consistency model to check, or "" for the workload's default. Raise UsageError if several are given."""
     api, models = given["workload"], listed(given["consistency_models"])
     for model in models:
         check_consistency(model)
@@ -243,7 +244,7 @@ def _consistency(given: Mapping[str, Any]) -> str:
 
 
 def _limits(given: Mapping[str, Any]) -> str:
-    """The limits that are judged, as the target's option."""
+    """Return the availability, latency and message limits in the format of the target's `limits` option."""
     found: dict[str, float] = {}
     if asked := given["availability"]:
         try:

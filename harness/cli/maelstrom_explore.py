@@ -1,8 +1,7 @@
-"""`splitbrain maelstrom test --explore N`: many orders of messages, and the smallest that shows an anomaly as a stored run.
+"""`splitbrain maelstrom test --explore N`: tries N message orders, and stores the smallest one with an anomaly as a run.
 
-Why it exists  the search has its own progress and its own end: no anomaly in N orders.
-Relies on      a search inside the local cluster's namespaces, so that no node outlives it; the order that it found is then run again and
-               judged like any other run.
+The search runs inside the local cluster's namespaces, so that no node outlives it. An order that it finds is then replayed and checked like
+any other run. If it finds none, this module prints the verdict itself.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ SAY_EVERY_S = 1.0
 
 
 class Found(msgspec.Struct):
-    """The result of a search: an order with an anomaly, or none."""
+    """The result of an exploration: its totals and, if there was an anomaly, the shrunk order, its execution and a summary (`says`)."""
 
     orders: int
     messages: int
@@ -43,9 +42,9 @@ class Found(msgspec.Struct):
 
 
 def explore_command(plan: Plan, given: Mapping[str, Any]) -> int:
-    """Search; then run the order that was found. Exit codes as for any run."""
+    """Explore message orders and replay the one found, if any. Return the same exit codes as a run."""
     setup = set_up(plan)
-    setup.target.recipe()  # the program must be there
+    setup.target.recipe()  # raises if the node program is missing
     loss = LOSS if given["loss"] < 0 else given["loss"]
     quiet = given["quiet"] or given["json"]
     with tempfile.TemporaryDirectory() as folder:
@@ -65,6 +64,7 @@ def explore_command(plan: Plan, given: Mapping[str, Any]) -> int:
 
 
 def _told_none(found: Found, plan: Plan, as_json: bool) -> int:
+    """Print the verdict of an exploration that found no anomaly, and return the exit code."""
     valid = found.succeeded > 0
     if as_json:
         print(msgspec.json.encode({"valid": valid or "unknown", **msgspec.to_builtins(found)}).decode(), flush=True)
@@ -79,6 +79,7 @@ def _told_none(found: Found, plan: Plan, as_json: bool) -> int:
 
 
 def _search(setup: Setup, orders: int, base: Order, result: Path, quiet: bool) -> int:
+    """Explore and shrink inside the namespaces. Write the result to the file `result` and return an exit code."""
     from splitbrain.harness.messages.explore.search import Player, on_one_core, search
     from splitbrain.harness.messages.explore.shrink import shrink
 
@@ -113,7 +114,7 @@ def _search(setup: Setup, orders: int, base: Order, result: Path, quiet: bool) -
         return error.exit_code
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
-    except Exception as error:  # nothing would report it outside the namespaces
+    except Exception as error:  # an exception would not be reported outside the namespaces
         bug = SplitbrainError(f"Splitbrain itself failed: {short(error)}", "this is a bug in Splitbrain", "run the test without --explore")
         print(bug, file=sys.stderr, flush=True)
         return EXIT_INTERNAL

@@ -1,8 +1,7 @@
-"""`splitbrain matrix TARGET`: runs a target without and with each pattern, under the same schedule, and shows a table.
+"""`splitbrain matrix TARGET`: runs a target without and with each pattern under the same schedule, and prints a table.
 
-Why it exists  it shows what the patterns are good for: the anomaly, the valid run with the pattern, and its cost.
-Relies on      stored figures, to which `--seeds` adds. Each finished run is on disk before the next begins, so that an interrupted matrix
-               can continue.
+The table shows the anomaly that each pattern prevents and what the pattern costs. Each result is stored as soon as its run ends, so an
+interrupted matrix can be resumed and `--seeds` adds to earlier results.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from splitbrain.harness.store.runs import written
 
 
 class Wanted(NamedTuple):
-    """The runs to do."""
+    """The runs that were requested, and how many may run at once."""
 
     seeds: range
     sides: Sequence[str]
@@ -38,7 +37,11 @@ class Wanted(NamedTuple):
 def matrix_command(
     target: str, pattern: str, seeds: int, first_seed: int, cluster: str, sides: str, store: str, again: bool, jobs: int
 ) -> int:
-    """Run what is missing, print and store the table: 0 all as promised, 1 some not, 2 some not judged or not fair, 130 interrupted."""
+    """Execute the missing runs, then print and store the table.
+
+    Return 0 if all results are as expected, 1 if some are not, 2 if some have no verdict or are not a fair comparison, and 130 if
+    interrupted.
+    """
     from splitbrain.harness.registry import find
 
     found = find("targets", target)
@@ -84,7 +87,7 @@ def _write_page(path: Path, target: str, rows: Sequence[Row], figures: Sequence[
 
 
 def _run(rows: Sequence[Row], figures: list[Figure], wanted: Wanted, path: Path) -> None:
-    """Run what is missing, several at once, and store each figure. An interruption waits until the runs have healed."""
+    """Execute the missing runs in parallel and store each result. On an interrupt, wait until the runs have healed."""
 
     def missing(row: Row, side: str, seed: int) -> bool:
         mine = [f for f in figures if (f.pattern, f.side, f.cluster) == (row.pattern, side, wanted.cluster)]
@@ -101,7 +104,7 @@ def _run(rows: Sequence[Row], figures: list[Figure], wanted: Wanted, path: Path)
                 keep(path, figure)
                 figures.append(figure)
                 judged.append(figure)
-            elif not judged:  # the others would fail too
+            elif not judged:  # the first run failed to start, so the others would fail too
                 seen, _, way_out = figure.says.partition("\nWay out: ")
                 raise SetupError(f"{row.pattern}, {side}: {seen}", way_out=way_out)
         view.ends(row, side, figure)

@@ -1,7 +1,7 @@
-"""Says which value counts when an option for one value is repeated, as in `--compose a --compose b`.
+"""Warns when a single-valued option is repeated, as in `--compose a --compose b`.
 
-Why it exists  the last value counts, so that scripts can override a default; but who names two projects must see that one is left out.
-Relies on      typer's parser, which records the order of options. Numbers and folders are overridden without a word.
+The last value wins, so that scripts can override a default, but a user who names two projects must see that one is ignored. Numbers and
+folders are overridden silently. Typer's parser records the order of the options.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ ONCE = {"compose", "schedule", "workload", "target", "as_"}
 
 
 class Once(TyperCommand):
-    """A command that names the value it uses of a repeated option."""
+    """A command that prints which value it uses when a single-valued option is repeated."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """Parse as usual, and count the options."""
+        """Parse as usual, and warn about repeated options."""
         *_, order = self.make_parser(ctx).parse_args(args=list(args))
         rest = super().parse_args(ctx, args)
         for parameter in dict.fromkeys(order):

@@ -1,7 +1,6 @@
-"""`splitbrain open`: shows a stored run's page, and writes it if the run has none yet.
+"""`splitbrain open`: opens a stored run's report.html in the browser, and writes it first if necessary.
 
-Why it exists  runs of a series (matrix, pacelc) have no page until somebody wants to see one.
-Relies on      the user's browser; without one the file's path is printed.
+Runs of a series (matrix, pacelc) have no report.html until it is requested. The path is printed, for users without a browser.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ from splitbrain.harness.words import printable, printable_lines
 
 
 def open_command(what: str, store: str, allow_code: bool = False) -> int:
-    """Open the page; 0 even without a browser, since the path is told."""
+    """Print the page's path and open it. Return 0 even if there is no browser."""
     folder = run_folder(Path(store), what)
     results = stored_results(folder, allow_code)
     if not allow_code:
@@ -36,13 +35,16 @@ def open_command(what: str, store: str, allow_code: bool = False) -> int:
         print(printable_lines(run_text(folder, results)), flush=True)
         raise
     print(printable(str(page)))
-    if sys.platform == "darwin" or {"DISPLAY", "WAYLAND_DISPLAY"} & os.environ.keys():  # not a text browser in this terminal
+    if sys.platform == "darwin" or {"DISPLAY", "WAYLAND_DISPLAY"} & os.environ.keys():  # avoids a text browser in this terminal
         webbrowser.open(page.absolute().as_uri())
     return 0
 
 
 def made_page(folder: Path, results: Results | None = None) -> Path:
-    """The run's page. It is written if it is missing, older than the results, or was not rendered here: a page can hold any script."""
+    """Return the path of the run's report.html, writing it if it is missing, stale, or was not rendered on this machine.
+
+    A page from elsewhere is not trusted, because it can contain any script.
+    """
     from splitbrain.harness.judge.case import read_record
     from splitbrain.harness.report.page.write import NAME, page, write_page
     from splitbrain.harness.store.plan import is_recorded
@@ -63,7 +65,7 @@ def made_page(folder: Path, results: Results | None = None) -> Path:
 
 
 def _write_temporary(html: str) -> Path:
-    """The page of a read-only folder."""
+    """Write the page of a read-only run folder to a temporary file, and return its path."""
     with tempfile.NamedTemporaryFile("wb", prefix="splitbrain-", suffix=".html", delete=False) as file:
         file.write(html.encode(errors="backslashreplace"))
     return Path(file.name)

@@ -1,7 +1,6 @@
-"""Options of the commands that judge: checks them, and parses `-o key=value`, where a value is JSON if it can be parsed, else text.
+"""Parses and validates options that several commands share, such as those of `check` and `explain`.
 
-Why it exists  `check` and `explain` take the same options; a total of 100 must be a number, a file name text.
-Relies on      judge.py to refuse unknown options.
+Options that depend on the checker are validated later, when the history is checked.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ _UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
 
 
 def run_or_file(path: Path) -> Path:
-    """A path; if nothing is there, the run of this name in the usual store, such as `latest`."""
+    """Return the path if it exists, or else the folder of the run with that name (such as `latest`) in the default store."""
     if path.exists() or len(path.parts) != 1 or not (Path("store") / path / "plan.toml").is_file():
         return path
     from splitbrain.harness.store.runs import run_folder
@@ -35,7 +34,7 @@ def run_or_file(path: Path) -> Path:
 
 
 def check_question(question: Question) -> None:
-    """UsageError if the options of `check` and `explain` are invalid for every path."""
+    """Raise UsageError if the options of `check` or `explain` are invalid regardless of the history."""
     check_consistency(question.consistency)
     check_budget(question.budget)
     if question.failed_cas not in ("nothing", "observes"):
@@ -43,7 +42,7 @@ def check_question(question: Question) -> None:
 
 
 def check_budget(budget: Budget) -> None:
-    """UsageError for an invalid budget."""
+    """Raise UsageError if the checkers' time or memory limit is out of range."""
     timeout, memory = budget
     if not 0 <= timeout <= LONGEST_S:  # also refuses NaN
         raise UsageError(f"--timeout is {timeout:g}", way_out="give the seconds that a checker may take, such as --timeout 600")
@@ -52,13 +51,13 @@ def check_budget(budget: Budget) -> None:
 
 
 def check_seed(seed: int, option: str = "--seed") -> None:
-    """UsageError for a seed below 0, because Python treats -7 like 7."""
+    """Raise UsageError for a negative seed, because Python treats -7 like 7."""
     if seed < 0:
         raise UsageError(f"{option} is {seed}", way_out=f"give a whole number from 0 up, such as {option} 7")
 
 
 def key_values(given: Iterable[str], flag: str) -> dict[str, str]:
-    """`key=value` texts as a mapping; of a key given twice the last value counts, and is named. UsageError without an equals sign."""
+    """Parse `key=value` strings into a dict. A repeated key prints a warning and its last value wins. Raise UsageError without "="."""
     pairs: dict[str, str] = {}
     for text in given:
         key, equals, value = text.partition("=")
@@ -76,7 +75,7 @@ def _shown(key: str, value: str) -> str:
 
 
 def key_json(given: Iterable[str], flag: str = "-o") -> dict[str, Any]:
-    """{"total": 100} from ["total=100"]; hyphens and underscores in names are interchangeable."""
+    """Parse ["total=100"] into {"total": 100}. Values are JSON if they parse, otherwise text. Hyphens in names become underscores."""
     found: dict[str, Any] = {}
     for name, value in key_values(given, flag).items():
         try:
@@ -89,18 +88,18 @@ def key_json(given: Iterable[str], flag: str = "-o") -> dict[str, Any]:
 
 
 def listed(given: str | Iterable[str]) -> list[str]:
-    """The parts of a list option, given as a,b or by repeating the option."""
+    """Return the items of a list option, given as a,b or by repeating the option."""
     texts = [given] if isinstance(given, str) else given
     return [part.strip() for text in texts for part in text.split(",") if part.strip()]
 
 
 def labels(given: str | Sequence[str]) -> str | list[str]:
-    """`--label`, given once or several times, in the plan's format."""
+    """Convert the values of `--label` to the plan's format: a string for one label, a list for several."""
     return given if isinstance(given, str) else given[0] if len(given) == 1 else list(given) or ""
 
 
 def seconds(text: str, what: str) -> float:
-    """The value of `--for` in seconds. UsageError for an invalid time, or more than a day."""
+    """Parse the value of `--for` into seconds. Raise UsageError if it is invalid or more than a day."""
     found = _TIME.fullmatch(text.strip())
     lasts_s = float(found[1]) * _UNITS[found[2]] if found else 0.0
     if not 0 < lasts_s <= DAY_S:

@@ -1,8 +1,7 @@
-"""`splitbrain pacelc TARGET`: runs each consistency level with the same link delays and the same partition, and classifies it with
-evidence.
+"""`splitbrain pacelc TARGET`: measures each consistency level and classifies it by PACELC.
 
-Why it exists  the choice of a level needs figures, measured for this system on this machine.
-Relies on      harness.pacelc for the measurements; the target for its levels, which differ only in options.
+Choosing a level needs measurements of this system on this machine. All levels run with the same link delays and the same partition. The
+target defines the levels, which differ only in options.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ LEAST_NODES = 3  # with fewer there is no minority
 
 
 class Asked(NamedTuple):
-    """The command's arguments."""
+    """The arguments of `pacelc`."""
 
     target: str
     levels: str
@@ -43,7 +42,7 @@ class Asked(NamedTuple):
 
 
 def pacelc_command(asked: Asked, as_json: bool) -> int:
-    """Measure the levels one after the other: 0 if all are classified, 2 if something is unknown."""
+    """Measure the levels in order. Return 0 if all were classified, and 2 if something is unknown."""
     from rich.console import Console
 
     from splitbrain.harness.pacelc.level import Measured, measure
@@ -76,7 +75,7 @@ def _shown(level: Any) -> dict[str, Any]:
 
 
 def _prepared(asked: Asked) -> tuple[dict[str, Plan], Path]:
-    """A plan for each level, all checked before the first one runs, and the folder of page and schedule."""
+    """Build and validate the plans of all levels before any runs. Return them with the folder for the page and the schedule."""
     from splitbrain.harness.pacelc.level import DEADLINE_S, check_time, schedule
     from splitbrain.harness.setup import check_fit, make_target, target_class, workload_class
     from splitbrain.harness.target import failover_time
@@ -122,7 +121,7 @@ def _prepared(asked: Asked) -> tuple[dict[str, Plan], Path]:
 
 
 def chosen(levels: Mapping[str, Mapping[str, Any]], wanted: str) -> dict[str, Mapping[str, Any]]:
-    """The named levels, in the given order; by default all of the target's, or the level that -o defines if it has none."""
+    """Return the options of the named levels in the given order. The default is all levels, or the one that -o defines if there are none."""
     there: dict[str, Mapping[str, Any]] = {**levels, GIVEN: {}}
     named = [name.strip() for name in wanted.split(",") if name.strip()] or list(levels) or [GIVEN]
     for name in named:

@@ -1,7 +1,6 @@
-"""`splitbrain prepare`: downloads and builds what is missing, so that a run need not.
+"""`splitbrain prepare`: downloads and builds what a target's recipe needs into the cluster's cache.
 
-Why it exists  a running test must not depend on a registry; `run` begins with the same step.
-Relies on      the target's recipe and the cluster's own cache.
+A test in progress must not depend on a registry, so `run` begins with the same step.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from splitbrain.harness.target import Target, failover_time
 
 
 def prepare_command(target: str, cluster: str, options: list[str], kernels: bool, measure: bool = False) -> int:
-    """Prepare a target for a cluster and measure its failover time, or compile the checkers' kernels, or both."""
+    """Prepare a target for a cluster and optionally measure its failover time, or compile the checkers' kernels, or both."""
     if measure and not target:
         raise UsageError("--measure needs a target", way_out="splitbrain prepare etcd --measure")
     if not target and not kernels:

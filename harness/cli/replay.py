@@ -1,7 +1,7 @@
-"""Lists what the replay of a foreign run would execute, and refuses it until that is allowed.
+"""Lists what replaying someone else's run would execute, and refuses to replay it without consent.
 
-Why it exists  `run`, `shrink` and `search` take a stored plan, which may name any code, program, host or container.
-Relies on      `read_plan` for which code is the user's own. Nothing is imported here, so the schedule is read as plain data.
+`run`, `shrink` and `search` accept a stored plan, which may name any code, program, host or container. `read_plan` decides which code is
+the user's own. No such code is imported here, so the schedule is read as plain data.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Replay:
             self.plan.store = "store"  # a foreign plan does not choose where files are written
 
     def confirm(self, allow_code: bool, allow_commands: bool = False) -> None:
-        """Print what is not the user's own. UsageError unless it is allowed."""
+        """Print everything untrusted that the plan would execute or touch. Raise UsageError unless the flags allow it."""
         lines = [*self._list_code(), *self._list_options(), *self._list_machines()]
         if lines:
             commands = list(_list_commands(self.plan.schedule))
@@ -47,14 +47,14 @@ class Replay:
                 raise UsageError(
                     "a foreign run is not repeated without your consent", "nothing was started", f"if you trust it, add {flags}"
                 )
-        rename_files(self.plan, str)  # removes the marks
+        rename_files(self.plan, str)  # turns Untrusted names into plain strings
 
     def _list_code(self) -> Iterator[str]:
         foreign = (name for name in names_of_code(self.plan) if isinstance(name, Untrusted))
         return (f"execute {describe_code(name)}" for name in dict.fromkeys(foreign))
 
     def _list_options(self) -> Iterator[str]:
-        """Options that name a program or Python file, unless the user has replaced them."""
+        """Yield a line for each option that names an untrusted program or Python file, unless the user has overridden it."""
         for name, value in self.plan.target_options.items():
             if not isinstance(value, str) or value != self._located.get(name):
                 continue
@@ -71,12 +71,12 @@ class Replay:
         file = split_file(value)
         if not (name in PROGRAMS or file or ("/" in value and os.path.isfile(value) and os.access(value, os.X_OK))):
             return False
-        if self._recorded:  # its paths are absolute again, unless the file has moved
+        if self._recorded:  # a run recorded on this machine has absolute paths, unless the file has moved
             return bool(name) and value.startswith(("./", "../"))
         return not is_own_file(file[0] if file else value, self._run, self._written.store)
 
     def _list_machines(self) -> Iterator[str]:
-        """Hosts and containers that the plan names: faults there need root, or can damage data."""
+        """Yield a line for the hosts and containers that the plan names: faults there need root or can damage data."""
         plan, written = self.plan, self._written
         if self._run is None or self._recorded:
             return
@@ -101,7 +101,7 @@ class Replay:
 def _list_commands(schedule: str) -> Iterator[str]:
     try:
         lines = load_toml(Path(schedule)).get("line") if os.path.isfile(schedule) else None
-    except (OSError, tomllib.TOMLDecodeError):  # the run says why
+    except (OSError, tomllib.TOMLDecodeError):  # the run reports the error
         return
     for line in lines if isinstance(lines, list) else ():
         if isinstance(line, Mapping) and line.get("fault") == "command":

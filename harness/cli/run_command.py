@@ -1,7 +1,6 @@
-"""`splitbrain run`: executes one run from options or a plan file, prints its verdict, and returns the exit code.
+"""`splitbrain run`: builds a plan, executes it, prints the verdict and returns the exit code.
 
-Why it exists  a plan comes from the command line or from a plan file, whose values can be overridden by options.
-Relies on      harness.run.life for the run, harness.judge.judging for the verdict.
+The plan comes from the command line, or from a plan file whose values options can override. `life.py` executes it.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ _NOT_IN_PLAN = {"quiet", "details", "junit", "client", "json", "allow_commands",
 
 
 def run_command(given: Mapping[str, Any], explicit: set[str]) -> int:
-    """Run the plan of the command line."""
+    """Build the plan and run it. `given` holds all options, and `explicit` names those that the user typed."""
     try:
         plan, allowed = _planned(given, explicit)
     except SplitbrainError as error:
@@ -42,7 +41,7 @@ def run_command(given: Mapping[str, Any], explicit: set[str]) -> int:
 
 
 def _planned(given: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, bool]:
-    """The plan, and whether its schedule's commands may run."""
+    """Return the plan and whether the commands in its schedule may run."""
     given, explicit = _again(given, explicit)
     plan = plan_from_options(given, explicit)
     if not plan.target or plan.attach:
@@ -55,11 +54,11 @@ def _planned(given: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, bool]:
 
 
 def _again(given: Mapping[str, Any], explicit: set[str]) -> tuple[Mapping[str, Any], set[str]]:
-    """A stored run's folder in place of a target: its plan, and its faults as they happened unless others are asked for."""
+    """If the target is a stored run's folder, replace it by that run's plan and, unless other faults are requested, its recorded schedule."""
     folder = Path(str(given["target"]))
     if not given["target"] or not (folder / "plan.toml").is_file():
         return given, explicit
-    schedule = folder / "schedule.toml"  # a directed run has none
+    schedule = folder / "schedule.toml"  # a run that replays the steps of a spec has none
     given, explicit = {**given, "target": str(folder / "plan.toml")}, explicit | {"folder"}
     if not schedule.is_file() or explicit & {"schedule", "nemesis"}:
         return given, explicit
@@ -67,14 +66,14 @@ def _again(given: Mapping[str, Any], explicit: set[str]) -> tuple[Mapping[str, A
 
 
 def _is_replay(plan: Plan, target: str) -> bool:
-    """True if the schedule may be somebody else's: it came with a plan, or lies in a run's folder."""
+    """Return whether the schedule may be someone else's: it came with a plan file or is in a run folder."""
     schedule = Path(plan.schedule)
     of_run = schedule.is_file() and any((schedule.parent / name).is_file() for name in ("plan.toml", "history.jsonl"))
     return target.endswith(".toml") or of_run
 
 
 def _take_measured(plan: Plan) -> None:
-    """Use T as `prepare --measure` found it, unless it is given; it is stored in the plan like a given option."""
+    """Add the failover time T that `prepare --measure` saved to the plan's target options, unless T is given."""
     from splitbrain.harness.experiments.failover import remembered
     from splitbrain.harness.setup import target_class
 
@@ -93,7 +92,7 @@ def run_and_report(
     junit: Path | None = None,
     html: bool = True,
 ) -> int:
-    """Run a plan, judge it, print the verdict; returns the exit code."""
+    """Run and check a plan, print the verdict, and return the exit code."""
     from splitbrain.harness.report.text import run_text
     from splitbrain.harness.run.life import run_plan
 
@@ -119,12 +118,12 @@ def run_and_report(
 
 
 def _not_judged(plan: Plan, why: str, junit: Path | None, as_json: bool) -> None:
-    """Tell CI servers of a run without a verdict."""
+    """Report a run without a verdict to CI."""
     for_ci([(cannot_judge(plan.target or plan.compose, why), 0.0)], junit, as_json, plan)
 
 
 def _write_page(folder: Path) -> None:
-    """Write report.html, after the verdict is told. Its failure changes no verdict."""
+    """Write report.html. This happens after the verdict is printed, and a failure does not change the verdict."""
     from splitbrain.harness.cli.open_command import made_page
     from splitbrain.harness.report.failures import isolated
 
@@ -133,7 +132,7 @@ def _write_page(folder: Path) -> None:
 
 
 def plan_from_options(given: Mapping[str, Any], explicit: set[str]) -> Plan:
-    """The plan from the options; from a plan file, overridden by given options."""
+    """Build the plan from the options, or from a plan file overridden by the explicit options."""
     target = str(given["target"])
     replay = Replay(Path(target), of_run="folder" in explicit) if target.endswith(".toml") else None
     if replay is not None:
@@ -169,7 +168,7 @@ def plan_from_options(given: Mapping[str, Any], explicit: set[str]) -> Plan:
 
 
 def _with_client(plan: Plan, program: str) -> None:
-    """The target is the system that runs already, as this program uses it."""
+    """Make the plan test an already running system through the user's client program."""
     if plan.target not in ("", "program"):
         raise UsageError(
             f"--client is for systems without a target, and {plan.target} has clients of its own", way_out="leave one of them out"
@@ -179,7 +178,7 @@ def _with_client(plan: Plan, program: str) -> None:
 
 
 def _on_hosts(plan: Plan, counted: bool) -> None:
-    """Each host is a node, unless --nodes is smaller."""
+    """Configure the plan for ssh hosts: one node per host, unless the node count is given (`has_node_count`)."""
     from splitbrain.harness.clusters.ssh.hosts import parse_hosts, secret
 
     secret(plan.ssh_password)  # refuse a plain-text password before the plan is stored
@@ -195,7 +194,7 @@ def _on_hosts(plan: Plan, counted: bool) -> None:
 
 
 def check_numbers(plan: Plan) -> None:
-    """UsageError for an invalid number."""
+    """Raise UsageError for an out-of-range number or conflicting options. Switch the cluster to docker if the plan attaches."""
     for name, least in (
         ("nodes", 1),
         ("rate", 0.1),

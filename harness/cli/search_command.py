@@ -1,7 +1,7 @@
-"""`splitbrain search TARGET`: looks for schedules that make a system behave in new ways, for as long as you let it.
+"""`splitbrain search TARGET`: searches for fault schedules that make a system behave in new ways, until the time is up.
 
-Why it exists  nobody knows beforehand which faults, when and in which order, bring out a bug.
-Relies on      harness.search for the runs; a search is a folder in the store, which the same command continues.
+Nobody knows in advance which faults, timing and order trigger a bug. A search is kept in a folder in the store, and the same command
+resumes it.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ from splitbrain.harness.store.runs import written
 from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.harness.words import counted
 
-SHRINKING = 0.25  # share of the time for the smallest schedule of each anomaly
-SAME = ("store", "seed", "time_limit", "own_faults")  # what a search may change when it goes on
+SHRINKING = 0.25  # share of the time that is reserved for shrinking
+SAME = ("store", "seed", "time_limit", "own_faults")  # plan fields that may differ when a search is resumed
 QUARTERS = 4
 
 
 class Asked(NamedTuple):
-    """The options of the command that are not the plan's."""
+    """The options of `search` that are not part of the plan."""
 
     for_: str
     jobs: int
@@ -50,7 +50,7 @@ class Asked(NamedTuple):
 
 
 def search_command(given: Mapping[str, Any], asked: Asked) -> int:
-    """Search, shrink what was found, print the table: 0 no anomaly, 1 some, 130 interrupted."""
+    """Search, shrink the anomalies found, and print a summary. Return 0 without anomalies, 1 with some, and 130 if interrupted."""
     if asked.jobs < 1:
         raise UsageError(f"--jobs {asked.jobs} is not a number of runs", way_out="--jobs 1")
     if "/" in asked.name:
@@ -77,7 +77,7 @@ def search_command(given: Mapping[str, Any], asked: Asked) -> int:
 
 
 def _search(searching: Searching, asked: Asked, limit_s: float) -> None:
-    """Search; the last part of the time goes to shrinking, for as long as there is something to shrink."""
+    """Search until the time is up. Spend the last part of the time on shrinking, while there is something to shrink."""
     book, search, end = searching.book, searching.search, time.monotonic() + limit_s
 
     def found() -> bool:
@@ -97,7 +97,7 @@ def _search(searching: Searching, asked: Asked, limit_s: float) -> None:
 
 @contextlib.contextmanager
 def _alone(folder: Path) -> Iterator[None]:
-    """UsageError if another search works in this folder."""
+    """Lock the search folder. Raise UsageError if another search holds the lock."""
     with (folder / "plan.toml").open("rb") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -111,7 +111,7 @@ def _say(line: str) -> None:
 
 
 def _plan(given: Mapping[str, Any], allow_code: bool = False) -> Plan:
-    """The plan of all runs: of the options, or a file's."""
+    """Return the plan that all runs share, built from the options or read from a file."""
     target = str(given["target"])
     if target.endswith(".toml"):
         replay = Replay(Path(target))
@@ -135,7 +135,7 @@ def _plan(given: Mapping[str, Any], allow_code: bool = False) -> Plan:
 
 
 def _remember(plan: Plan, folder: Path) -> None:
-    """Keep the plan of a new search. UsageError if another one has this name."""
+    """Store the plan of a new search. Raise UsageError if a search with this name has a different plan."""
     path = folder / "plan.toml"
     if path.is_file():
         before = read_plan(path)
@@ -156,7 +156,7 @@ def _tell(run: Tried, new: list[str]) -> None:
 
 
 def _table(book: Book, folder: Path) -> None:
-    """What was seen, whether that still grows, and each anomaly with the schedule that shows it."""
+    """Print how many behaviours were seen, whether that number still grows, and each anomaly with its schedule."""
     if not book.runs:
         print("no run has ended yet")
         return
@@ -180,7 +180,7 @@ def _table(book: Book, folder: Path) -> None:
 
 
 def _smallest(folder: Path, kind: str) -> None:
-    """What shrinking has found out about an anomaly."""
+    """Print the result of shrinking for one type of anomaly."""
     (plan, schedule), row = files_of(folder, kind), shrunk(folder).get(kind)
     if not schedule.is_file():
         if row is not None:

@@ -1,8 +1,4 @@
-"""The commands that make many runs to answer one question: matrix, track, shrink, search.
-
-Why it exists  app.py has the commands that run, break or judge something once.
-Relies on      app.py, which adds them to its own.
-"""
+"""Declares the commands that execute a series of runs: matrix, track, shrink and search. The main app includes them."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
-"""`splitbrain serve`: the store in a browser, until Ctrl-C.
+"""`splitbrain serve`: serves the store's web interface with uvicorn until Ctrl-C.
 
-Why it exists  see harness/browse; this module only decides who may ask, and says where it listens.
-Relies on      uvicorn. It listens on loopback unless another address is given.
+This module opens the socket and chooses the accepted Host headers. It listens on loopback unless another address is given.
 """
 
 from __future__ import annotations

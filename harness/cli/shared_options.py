@@ -1,7 +1,6 @@
-"""Options that several commands have, each with its help text once.
+"""Typer annotations for options that several commands share, so that `--json` or `--compose` means the same everywhere.
 
-Why it exists  `--json` or `--compose` must mean the same everywhere.
-Relies on      typer's annotations; defaults stand at each command.
+Each command sets its own defaults.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""`splitbrain show`: shows a stored run's verdict, or the options of a target or workload.
-
-Why it exists  users need old verdicts, and options without reading the code.
-Relies on      results.json (judged again if it is missing); declared options.
-"""
+"""`splitbrain show`: prints a stored run's verdict, or the declared options of a target, workload or fault."""
 
 from __future__ import annotations
 
@@ -24,7 +20,7 @@ from splitbrain.harness.words import printable_lines
 
 
 def show_command(what: str, store: str, as_json: bool, details: bool = False, allow_code: bool = False) -> int:
-    """Show a run (exit code: its verdict's), a target, a workload or a fault (0)."""
+    """Show a run, target, workload or fault. Return the verdict's exit code for a run, otherwise 0."""
     if what in names("targets"):
         return _show_target(what)
     if ".py" in what and not any(os.path.isdir(place) for place in (what, Path(store, what))):  # a run's folder may have any name
@@ -47,7 +43,7 @@ def show_command(what: str, store: str, as_json: bool, details: bool = False, al
 
 
 def stored_results(folder: Path, allow_code: bool = False) -> Results:
-    """results.json of a run; a run that was killed before its verdict is judged now, and the verdict stored."""
+    """Return the run's results.json. If it is missing, as after a killed run, check the run now and store the verdict."""
     if (stored := read_results(folder)) is not None:
         return stored
     from splitbrain.harness.judge.case import Question, read_case
@@ -109,7 +105,7 @@ def _show_target(name: str) -> int:
     print(f"\nworkloads: {', '.join(cls.workloads) or 'choose one with --workload'}")
     try:
         client = cls(target_options(cls, {})).client_class()
-    except (LookupError, ImportError, SplitbrainError):  # it has none yet, or its library is not installed
+    except (LookupError, ImportError, SplitbrainError):  # no client is defined yet, or its library is not installed
         client = None
     if client is not None and (others := [each for each in served(client) if each not in cls.workloads]):
         print(f"its client can serve {'these as well' if cls.workloads else 'these'}: {', '.join(others)}")

@@ -1,7 +1,7 @@
-"""`splitbrain shrink RUN`: finds the shortest schedule and the least load that still show a run's anomaly.
+"""`splitbrain shrink RUN`: finds the shortest schedule and the lightest load that still reproduce a run's anomaly.
 
-Why it exists  a finding is reported, understood and fixed by its smallest case.
-Relies on      harness.experiments.shrink_run for the tries; the result is a plan and a schedule beside the run.
+A minimal case is easier to report, understand and fix. `shrink_run.py` does the search. The result is a plan and a schedule in the run's
+folder.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.runs import run_folder, written
 from splitbrain.harness.store.toml_file import load_toml
 
-FIRST = 3  # runs that show how often the anomaly usually comes
+FIRST = 3  # runs that measure how often the original reproduces the anomaly
 
 
 class Asked(NamedTuple):
-    """The options of the command."""
+    """The options of `shrink`."""
 
     anomaly: str
     for_: str
@@ -38,7 +38,7 @@ class Asked(NamedTuple):
 
 
 def shrink_command(run: str, asked: Asked) -> int:
-    """Shrink, and write the result into the run's folder: 0, or 1 if the anomaly did not show again."""
+    """Shrink the run and write the result into its folder. Return 0, or 1 if the anomaly could not be reproduced."""
     if asked.jobs < 1:
         raise UsageError(f"--jobs {asked.jobs} is not a number of runs", way_out="--jobs 1")
     limit_s = seconds(asked.for_, "--for")
@@ -71,7 +71,10 @@ def shrink_command(run: str, asked: Asked) -> int:
 
 
 def _case(folder: Path, allow_code: bool = False) -> Small:
-    """The run with the faults that really struck. UsageError if it has none recorded, or runs commands."""
+    """Return the run's plan with the faults that were actually injected.
+
+    Raise UsageError if the run replays a spec, runs commands, or has an invalid recorded schedule.
+    """
     replay = Replay(folder / "plan.toml", of_run=True)
     plan = replay.plan
     if plan.steps:
@@ -97,7 +100,7 @@ def _read_lines(path: Path) -> list[dict[str, Any]]:
 
 
 def _anomaly(folder: Path, named: str) -> str:
-    """The named violation of the run, else its worst."""
+    """Return the requested anomaly type, or the run's worst. Raise UsageError if the run does not have it."""
     results = read_results(folder)
     if results is None or results.valid is not False:
         raise UsageError(f"{folder} is not an invalid run", way_out="`splitbrain list runs` shows each run's verdict")

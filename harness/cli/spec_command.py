@@ -1,8 +1,7 @@
-"""`splitbrain spec check`: runs TLC on every spec in every position of its switches; `spec replay`: replays its counterexample on real
-nodes.
+"""`splitbrain spec check` and `splitbrain spec replay`.
 
-Why it exists  one command checks that the models show each anomaly only without its pattern; the other checks the same for the store.
-Relies on      harness.experiments.specs, harness.experiments.spec_replay.
+`check` runs TLC on each spec in each position (setting) of its switches, to confirm that the model has an anomaly only without its pattern.
+`replay` confirms the same for `quorum_store` by replaying TLC's counterexample on real nodes.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from splitbrain.harness.experiments import specs
 
 
 def spec_command(name: str, traces: bool, home: str) -> int:
-    """Print a line for each position: 0 all as promised, 1 some not, 2 some not decided."""
+    """Print a line for each position. Return 0 if all are as expected, 1 if some are not, and 2 if some are undecided."""
     from rich.console import Console
 
     chosen = specs.read_specs(name, home)
@@ -42,7 +41,7 @@ def spec_command(name: str, traces: bool, home: str) -> int:
 
 
 def replay_command(name: str, position: str, constants: Sequence[str], store: str, home: str) -> int:
-    """Replay each counterexample: 0 if there is an anomaly without the pattern and none with it, 1 if not, 2 if not judged."""
+    """Replay each counterexample. Return 0 if the anomaly occurs only without the pattern, 1 if not, and 2 without a verdict."""
     from rich.console import Console
 
     from splitbrain.harness.experiments.spec_replay import replay

@@ -1,8 +1,4 @@
-"""The commands that show what is stored or registered: list, show, open, serve, schema.
-
-Why it exists  they need no cluster; app.py has those that run, break or judge something.
-Relies on      app.py, which adds them to its own.
-"""
+"""Declares the commands that need no cluster: list, show, open, serve and schema. The main app includes them."""
 
 from __future__ import annotations
 

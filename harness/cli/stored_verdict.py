@@ -1,7 +1,7 @@
-"""The stored verdict of a run, for commands that do not check it again, or may not.
+"""Reads the stored verdict of a run, for commands that do not or may not check it again.
 
-Why it exists  a foreign run with its own workload or checker cannot be checked without executing them, but it can be shown.
-Relies on      results.json, which is anybody's data.
+Checking someone else's run that has a custom workload or checker would execute their code, but its verdict can still be shown. results.json
+is treated as untrusted data.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ NOT_CHECKED = "this is the verdict stored in the folder; it was not checked agai
 
 
 def read_results(folder: Path) -> Results | None:
-    """A run's results.json; None if it is missing, damaged or a link."""
+    """Return a run's results.json, or None if it is missing, damaged or a symlink."""
     try:
         return msgspec.json.decode(mask_urls(read_plain(folder / "results.json").decode()), type=Results)
     except (ValueError, RecursionError):
@@ -31,12 +31,15 @@ def read_results(folder: Path) -> Results | None:
 
 
 def format_results(results: Results) -> bytes:
-    """One line of JSON. Histories of other tools and earlier releases may have passwords in their URLs."""
+    """Encode the results as one line of JSON. Mask passwords in URLs, which histories of other tools and earlier releases may have."""
     return mask_urls(results.to_json().decode()).encode()
 
 
 def use_stored_verdict(folder: Path, question: Question, refusal: str) -> Results | None:
-    """The stored verdict in place of a check that needs code, which is named on stderr. None if there is none, or for another question."""
+    """Return the stored verdict instead of a check that was refused for needing untrusted code, and say so on stderr.
+
+    Return None if there is no stored verdict, or the user asked for a check with other options.
+    """
     if ALLOW_CODE not in refusal or question._replace(budget=Question().budget, options=dict(question.options)) != Question(options={}):
         return None
     results = read_results(folder)
@@ -49,7 +52,7 @@ def use_stored_verdict(folder: Path, question: Question, refusal: str) -> Result
 
 
 def name_needed_code(folder: Path) -> None:
-    """Say on stderr which code a new check of this run would need, if it is foreign."""
+    """Print to stderr the untrusted code that checking this run again would execute, if any."""
     from splitbrain.harness.store.plan import read_plan
 
     try:

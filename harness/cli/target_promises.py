@@ -1,6 +1,6 @@
-"""The part of `splitbrain show TARGET` that lists the consistency models that a target holds its system to.
+"""Formats the consistency models that a target expects of its system, for `splitbrain show TARGET`.
 
-Why it exists  users must be able to compare a verdict with the system's own manual.
+This lets users compare a verdict with the system's own manual.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ INDENT = " " * 6
 
 
 def format_promises(target: type[Target]) -> str:
-    """Each row of its table with condition, explanation and source, as lines."""
+    """Format each of the target's promises with its condition, explanation and source."""
     if not target.promises:
         return "consistency model: the target names none, so each workload's own is expected (--consistency overrides it)\n"
     lines = ["", "consistency model (the first line that applies counts; --consistency overrides it):"]

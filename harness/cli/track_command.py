@@ -1,7 +1,7 @@
-"""`splitbrain track`: runs known findings about real systems with their controls, and shows how often each was found.
+"""`splitbrain track`: reproduces known findings about real systems, runs their controls, and shows how often each was found.
 
-Why it exists  the record says how far to trust a verdict, and a new release of a system shows at once what has changed.
-Relies on      stored figures, to which `--repeat` adds. Each finished run is on disk before the next begins.
+The record shows how far a verdict can be trusted, and what changed in a new release of a system. Each result is stored as soon as its run
+ends, and `--repeat` adds to earlier results.
 """
 
 from __future__ import annotations
@@ -24,18 +24,21 @@ SHOWN = ("system", "setting, fault", "anomaly", "found", "first after", "control
 
 
 class Asked(NamedTuple):
-    """The options of the command. `cluster` "": as each finding says."""
+    """The options of `track`. An empty `cluster` means the one that each finding specifies. `figures` is the results file."""
 
     repeat: int
     cluster: str
     jobs: int
     store: str
     figures: Path
-    controls: int = 0  # runs of each control, if these are more than `repeat`
+    controls: int = 0  # runs of each control, if more than `repeat`
 
 
 def track_command(names: Sequence[str], folder: Path, asked: Asked) -> int:
-    """Run what is missing, print and store the table: 0 all as promised, 1 a control alarmed or a finding was missed, 2 some not judged."""
+    """Execute the missing runs, then print and store the table.
+
+    Return 0 if all results are as expected, 1 if a control was invalid or a finding was missed, and 2 if some runs have no verdict.
+    """
     if asked.repeat < 0 or asked.jobs < 1:
         option, value = ("--repeat", asked.repeat) if asked.repeat < 0 else ("--jobs", asked.jobs)
         raise UsageError(f"{option} {value} is not a number of runs", way_out="--repeat 3 --jobs 1; --repeat 0 shows what is stored")
@@ -69,7 +72,7 @@ def _exit_code(findings: Sequence[Finding], rows: Sequence[Tried]) -> int:
 
 
 def _run(findings: Sequence[Finding], rows: list[Tried], asked: Asked) -> int:
-    """Run what is missing and store each figure; gives how many runs had no verdict. An interruption waits until the runs have healed."""
+    """Execute the missing runs, store each result, and return how many had no verdict. On an interrupt, wait until the runs have healed."""
     unjudged: list[Tried] = []
 
     def clusters(finding: Finding) -> set[str]:
@@ -116,7 +119,7 @@ def _write_page(figures: Path, findings: Sequence[Finding], rows: Sequence[Tried
 
 
 def _print(findings: Sequence[Finding], rows: Sequence[Tried]) -> None:
-    """Each finding as several lines: nine columns are too wide for a terminal."""
+    """Print each finding as several lines, because nine columns are too wide for a terminal."""
     from rich.console import Console
     from rich.markup import escape
     from rich.table import Table

@@ -1,1 +1,1 @@
-"""Experiments with several runs: the matrix of patterns, replays of specs, the measured failover time."""
+"""Experiments that consist of many runs: the pattern matrix, known findings, shrinking, spec replays and failover measurement."""

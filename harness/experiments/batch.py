@@ -1,10 +1,10 @@
-"""Executes runs as child processes: takes a plan, returns the exit code and results; used by `matrix`, `track` and other series of runs.
+"""Executes the runs of a series (`matrix`, `track` and others) as child processes.
 
-Why it exists  a run moves its process into namespaces and owns its event loop; a series must survive the failure of any run.
-Relies on      `splitbrain run PLAN --json` as users call it: one object on stdout, the store's folder named in it.
+A run moves its process into namespaces and owns its event loop, and a series must survive the failure of any run. Each child is an ordinary
+`splitbrain run PLAN --json`, which prints one JSON object that names its run folder.
 
-Signals (Ctrl-C, SIGTERM, a closed terminal) only reach the command, which sends SIGTERM once to each run: the runs heal and end. A second
-signal would stop a run at once.
+Signals (Ctrl-C, SIGTERM, a closed terminal) reach only the parent. It sends one SIGTERM to each run, which then heals and exits. A second
+signal would stop a run immediately.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ from splitbrain.harness.store.plan import Plan, write_plan
 
 SLACK_S = 240.0  # in addition to the plan's times: cluster up and down, heal, settle, checkers
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-TWICE_S = 0.5  # coreutils' `timeout` signals a command and then its group: that counts as one signal
+TWICE_S = 0.5  # signals this close together count as one: coreutils' `timeout` signals a command and then its group
 
 
 class Ended(NamedTuple):
-    """How a run of a series ended; if nothing was judged, `results` is {} and `says` has the reason."""
+    """The result of one child run. If it has no verdict, `results` is {} and `says` holds the reason."""
 
     exit_code: int
     results: dict[str, Any]
@@ -47,7 +47,7 @@ class Ended(NamedTuple):
 
 
 def first_violation_s(ended: Ended) -> float | None:
-    """Seconds from the beginning of the load to the first violation that is reported; None without one."""
+    """Return the seconds from the start of the load to the first reported violation, or None if there is none."""
     example = ended.results.get("example")
     if not example or ended.folder is None:
         return None
@@ -74,12 +74,12 @@ class _Runs:
             return child
 
     def ended(self, child: subprocess.Popen[str]) -> None:
-        """Forget a child that has ended."""
+        """Unregister a child that has exited."""
         with self.lock:
             self.children.discard(child)
 
     def end(self) -> None:
-        """Signal all children to end, and start no more."""
+        """Send SIGTERM to all children, and start no more."""
         with self.lock:
             self.over = True
             for child in self.children:
@@ -91,13 +91,13 @@ _elsewhere: Callable[[Sequence[str], float], Ended] | None = None
 
 
 def is_over() -> bool:
-    """Whether the series is being ended."""
+    """Return whether the series is being stopped."""
     return _runs.over
 
 
 @contextlib.contextmanager
 def elsewhere(run: Callable[[Sequence[str], float], Ended]) -> Iterator[None]:
-    """While the body runs, runs are made by this function: by the workers of a Dask cluster."""
+    """Execute runs with `run` instead of local child processes while the context is active. Used for Dask clusters."""
     global _elsewhere
     _elsewhere = run
     try:
@@ -108,8 +108,7 @@ def elsewhere(run: Callable[[Sequence[str], float], Ended]) -> Iterator[None]:
 
 @contextlib.contextmanager
 def ended_together() -> Iterator[None]:
-    """While the body runs, signals that would end this process first end its runs, and then raise KeyboardInterrupt. For the main
-    thread."""
+    """Make termination signals stop all child runs and then raise KeyboardInterrupt. Use only in the main thread."""
     last_s = -math.inf
 
     def pass_on(_number: int, _frame: object) -> None:
@@ -119,7 +118,7 @@ def ended_together() -> Iterator[None]:
             _runs.end()
             raise KeyboardInterrupt
 
-    heard = [number for number in SIGNALS if signal.getsignal(number) is not signal.SIG_IGN]  # nohup, and what a script runs with &
+    heard = [number for number in SIGNALS if signal.getsignal(number) is not signal.SIG_IGN]  # keeps signals ignored under nohup or `&`
     before = {number: signal.signal(number, pass_on) for number in heard}
     try:
         yield
@@ -130,10 +129,10 @@ def ended_together() -> Iterator[None]:
 
 
 def run_apart(plan: Plan, html: bool = True) -> Ended:
-    """Run a plan in a separate process. A run that exceeds its deadline is healed and ended, and reported.
+    """Run a plan in a child process. A run that exceeds its deadline is healed, stopped and reported.
 
-    In other threads than the main one it must run within `ended_together`, which ends it. `html`: with report.html, which takes a quarter
-    of a short run's CPU time.
+    Outside the main thread, call this within `forward_signals`. `html` also writes report.html, which takes a quarter of a short run's CPU
+    time.
     """
     with tempfile.TemporaryDirectory(prefix="splitbrain-") as scratch:
         path = Path(scratch) / "plan.toml"
@@ -142,18 +141,18 @@ def run_apart(plan: Plan, html: bool = True) -> Ended:
 
 
 def run_line(words: Sequence[str], limit_s: float, cwd: str | None = None) -> Ended:
-    """The same for `splitbrain run WORDS`, as a user types it, in the folder cwd."""
+    """Execute `splitbrain run WORDS` in the folder `cwd`, locally or through the runner set by `use_runner`."""
     if _elsewhere is not None:
         return _elsewhere(words, limit_s)
     if threading.current_thread() is threading.main_thread():
-        # started by another thread: in this one, a signal between the child's start and its registration would not reach the child
+        # Use a helper thread. In the main thread, a signal handled between starting and registering the child would miss it.
         with ended_together(), ThreadPoolExecutor(1) as aside:
             return aside.submit(run_line, words, limit_s, cwd).result()
     return run_child(words, limit_s, cwd)
 
 
 def run_child(words: Sequence[str], limit_s: float, cwd: str | None = None) -> Ended:
-    """The same on this machine, in another thread than the main one."""
+    """Execute `splitbrain run WORDS` on this machine. Must not be called in the main thread."""
     child = _runs.start([sys.executable, "-P", "-m", "splitbrain", "run", *words, "--quiet", "--json"], cwd)
     if child is None:
         return Ended(EXIT_INTERRUPTED, {}, "interrupted before it began")
@@ -176,12 +175,12 @@ def run_child(words: Sequence[str], limit_s: float, cwd: str | None = None) -> E
 
 
 def _exit_code(code: int) -> int:
-    """A run's exit code; a run that was signalled before its handler was installed was killed by the signal."""
+    """Convert a child's return code to a run's exit code. It is negative if a signal arrived before the child installed its handler."""
     return code if code >= 0 else EXIT_INTERRUPTED if -code in SIGNALS else EXIT_INTERNAL
 
 
 def overlaid(plan: Mapping[str, Any], other: Mapping[str, Any]) -> dict[str, Any]:
-    """A plan's mapping with another laid over it, table by table."""
+    """Merge `other` over a plan's mapping. Nested tables are merged one level deep."""
     merged = dict(plan)
     for key, value in other.items():
         below = merged.get(key)

@@ -1,8 +1,7 @@
-"""Creates a target with one line of a node's file changed, to test that the matrix notices a broken pattern.
+"""Creates a mutant of a target, with one line of its node code changed, to test that the matrix detects a broken pattern.
 
-Why it exists  a row of the matrix that stays valid with a broken pattern proves nothing.
-Relies on      the target shipping its node's files by its recipe. The result is an ordinary target in a file: it can be read, compared with
-               the original, and run again by its path.
+A matrix row that stays valid with a broken pattern shows nothing. The target must ship its node's files in its recipe. The mutant is an
+ordinary target file that can be read, compared with the original, and run by its path.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ class Broken(target_class({target!r})):
 
 
 def changed(text: str, line: str, into: str, where: str) -> str:
-    """The text with one line replaced, keeping its indentation. UsageError unless the line occurs exactly once."""
+    """Return the text with one line replaced, keeping its indentation. Raise UsageError unless the line occurs exactly once."""
     lines = text.split("\n")
     found = [number for number, each in enumerate(lines) if each.strip() == line]
     if line == into:
@@ -47,7 +46,7 @@ def changed(text: str, line: str, into: str, where: str) -> str:
 
 
 def broken_target(target: str, file: str, line: str, into: str, folder: Path) -> str:
-    """Write the changed target into `folder`; returns its name for a plan."""
+    """Write the mutated target into `folder` and return its name for use in a plan."""
     cls = target_class(target)
     recipe = cls(read_options(declared_options(cls), {}, f"target {target}")).recipe()
     files = {} if recipe is None else recipe.files
@@ -63,6 +62,6 @@ def broken_target(target: str, file: str, line: str, into: str, folder: Path) ->
 
 
 def _put(path: Path, text: str) -> None:
-    """Write the file unless it exists: nodes of another seed's run may be reading it."""
+    """Write the file only if its content differs: the nodes of another seed's run may be reading it."""
     if not path.is_file() or path.read_text() != text:
         path.write_text(text)

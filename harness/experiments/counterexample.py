@@ -1,12 +1,14 @@
-"""Converts a model checker's counterexample into steps for real nodes, with a table for each spec.
+"""Converts a model checker's counterexample into steps for real nodes.
 
-Why it exists  a counterexample only proves something about the model. The store has the same problem if the same events on real nodes, in
-               the same order, give a history in which the ordinary checkers find the anomaly.
-Relies on      specs/<Spec>.replay.toml, which maps each action of the spec to steps on the nodes; steps as in harness/run/steps.py.
+A counterexample only shows something about the model. The real system has the same problem if the same events in the same order produce a
+history in which the ordinary checkers find the anomaly. The table in specs/<Spec>.replay.toml maps each action of the spec to steps on the
+nodes, in the format of `steps.py`:
 
-In the table's texts `{x}` is a constant of the spec, a parameter of the action, or a variable after it. Elements of the constant `nodes`
-become the cluster's nodes n1, n2, ... A value `{ Constant = { TRUE = .., FALSE = .. } }` is chosen by that constant. A client without a
-node is assigned the next one. In `before` and `after` a step with `{node}` is done for each node.
+- In a string, `{x}` stands for a constant of the spec, a parameter of the action, or a variable's value after the action.
+- The elements of the constant named by `nodes` become the cluster's nodes n1, n2, ...
+- A value `{ Constant = { TRUE = .., FALSE = .. } }` is selected by that constant.
+- Clients without a node are assigned nodes in turn.
+- In `before` and `after`, a step that contains `{node}` is repeated for each node.
 """
 
 from __future__ import annotations
@@ -46,7 +48,7 @@ class Replay(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def read_replay(spec: Spec) -> Replay:
-    """A spec's table. UsageError if it has none, or an invalid one."""
+    """Read a spec's replay table. Raise UsageError if it is missing or invalid."""
     path = spec.file(".replay.toml")
     if not path.is_file():
         there = ", ".join(sorted(each.name.partition(".")[0] for each in path.parent.glob("*.replay.toml"))) or "none"
@@ -58,7 +60,7 @@ def read_replay(spec: Spec) -> Replay:
 
 
 def plan_of(replay: Replay, constants: Mapping[str, str], steps: Sequence[Table], store: str) -> Plan:
-    """The plan of the directed run, with the nodes' options set by the constants."""
+    """Build the plan of a run that executes these steps, with the target's options set from the spec's constants."""
     nodes = _nodes(replay, constants)
     filled = _Filling(constants, nodes).fill(replay.plan)
     clients = {step["client"] for step in steps if "client" in step}
@@ -74,7 +76,7 @@ def plan_of(replay: Replay, constants: Mapping[str, str], steps: Sequence[Table]
 
 
 def convert(replay: Replay, constants: Mapping[str, str], counterexample: Sequence[Step]) -> list[dict[str, Any]]:
-    """The steps for the counterexample's events, in its order. UsageError for an action that is not in the table."""
+    """Return the steps for the counterexample's actions, in order. Raise UsageError for an action that is not in the table."""
     nodes, steps = _nodes(replay, constants), list[dict[str, Any]]()
     steps += _framing(replay.before, constants, nodes)
     for step, label in zip(counterexample[1:], labels(replay, constants, counterexample), strict=True):
@@ -91,18 +93,18 @@ def convert(replay: Replay, constants: Mapping[str, str], counterexample: Sequen
 
 
 def labels(replay: Replay, constants: Mapping[str, str], counterexample: Sequence[Step]) -> list[str]:
-    """The actions of a counterexample, with the cluster's names of nodes."""
+    """Return the counterexample's actions, with model values replaced by the cluster's node names."""
     filling = _Filling(constants, _nodes(replay, constants))
     return [filling.told(step.label) for step in counterexample[1:]]
 
 
 def _nodes(replay: Replay, constants: Mapping[str, str]) -> dict[str, str]:
-    """Element of the model -> node of the cluster."""
+    """Map each node of the model to a node of the cluster."""
     return {name: f"n{number}" for number, name in enumerate(elements(constants[replay.nodes]), 1)}
 
 
 def _framing(tables: Sequence[Table], constants: Mapping[str, str], nodes: Mapping[str, str]) -> list[dict[str, Any]]:
-    """Steps before or after; those with `{node}` are repeated for each node."""
+    """Fill in the `before` or `after` steps, repeating those that contain `{node}` for each node."""
     steps = []
     for table in tables:
         each = nodes if "{node}" in str(table) else ["n1"]
@@ -111,13 +113,13 @@ def _framing(tables: Sequence[Table], constants: Mapping[str, str], nodes: Mappi
 
 
 class _Filling:
-    """Fills the model's values into the texts of a table."""
+    """Substitutes the model's values for the placeholders in a replay table."""
 
     def __init__(self, known: Mapping[str, str], nodes: Mapping[str, str]) -> None:
         self.known, self.nodes = known, nodes
 
     def fill(self, what: Any) -> Any:
-        """A table's value with all placeholders filled."""
+        """Return the value with all placeholders substituted, recursively."""
         if isinstance(what, dict):
             if len(what) == 1 and isinstance(chosen := next(iter(what.values())), dict) and (by := next(iter(what))) in self.known:
                 return self.fill(chosen[self.known[by]])
@@ -132,7 +134,7 @@ class _Filling:
         return int(filled) if filled != what and re.fullmatch(r"-?\d+", filled) else filled  # "{ticks}000" gives a number
 
     def told(self, label: str) -> str:
-        """An action as in the spec, with the cluster's names of nodes."""
+        """Return an action's label with the cluster's node names."""
         return re.sub(r"\w+", lambda found: self.nodes.get(found[0], found[0]), label)
 
     def _text(self, name: str) -> str:
@@ -143,6 +145,7 @@ class _Filling:
         return self.known[name]
 
     def _value(self, text: str) -> Any:
+        """Convert TLA+ text to a Python value."""
         if text.startswith(("{", "<<")):
             return [self._value(each) for each in elements(text)]
         if text in ("TRUE", "FALSE"):

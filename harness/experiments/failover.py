@@ -1,8 +1,8 @@
-"""Measures T, the failover time: cuts the primary off, and takes the time until another node acknowledges a write.
+"""Measures the failover time T: the time from isolating the primary until another node acknowledges a write.
 
-Why it exists  fault lengths depend on T; a target's declared value was measured on another machine, with other options.
-Relies on      a run like any other, with the shipped schedule `failover`; its history has the time of each cut and the first successful
-               write after it. The result is stored for this target, cluster and options; a stored plan has it as its option T.
+Fault durations depend on T, and a target's declared value was measured on another machine with other options. The measurement is an
+ordinary run with the built-in schedule `failover`. The result is saved per target, cluster and options, and later plans get it as their
+option T.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ LEAST_S = 0.1  # shorter times are not failovers
 
 
 def failover_times(ops: Iterable[Op]) -> list[float]:
-    """Seconds from each cut of a primary to the first acknowledged write that began after it, on another node."""
+    """Return the seconds from each partition of a primary until another node acknowledged a write that was invoked after it."""
     found: list[float] = []
     begun: dict[int | str, Op] = {}
     cut: Op | None = None
@@ -51,7 +51,7 @@ def _writes(op: Op) -> bool:
 
 
 def measure(target: str, cluster: str, options: Mapping[str, Any], declared_s: float) -> list[float]:
-    """Run the target and cut its primary off TIMES times; returns each failover's seconds. SetupError if there was none."""
+    """Run the target, isolate its primary FAILOVER_COUNT times, and return the seconds of each failover. Raise SetupError if none occurred."""
     from splitbrain.harness.history.read import read_history
     from splitbrain.harness.run.life import run_plan
 
@@ -69,7 +69,7 @@ def measure(target: str, cluster: str, options: Mapping[str, Any], declared_s: f
 
 
 def remember(target: str, cluster: str, options: Mapping[str, Any], times: list[float]) -> float:
-    """Store T for later runs: the median of these failovers, rounded to a tenth of a second."""
+    """Save the median of the failover times, rounded up to a tenth of a second, as T for later runs, and return it."""
     found = max(LEAST_S, math.ceil(statistics.median_high(times) * 10) / 10)
     path = _file()
     path.parent.mkdir(parents=True, exist_ok=True)
@@ -78,7 +78,7 @@ def remember(target: str, cluster: str, options: Mapping[str, Any], times: list[
 
 
 def remembered(target: str, cluster: str, options: Mapping[str, Any]) -> float | None:
-    """The stored T for this target, cluster and options, or None."""
+    """Return the saved T for this target, cluster and options, or None."""
     found = _known().get(_key(target, cluster, options))
     return float(found) if isinstance(found, int | float) else None
 

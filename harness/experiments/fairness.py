@@ -1,7 +1,7 @@
-"""Checks that a comparison is fair: both runs had the same faults, on the same nodes, at the same times, with the same proof.
+"""Checks that two runs are a fair comparison: the same faults on the same nodes at the same times, with the same proof of effect.
 
-Why it exists  a store that survived fewer faults proves nothing; the same seed should give the same faults, and this module verifies it.
-Relies on      the histories' own faults (harness.judge.intervals): what happened, not what was planned.
+A system that survived fewer faults shows nothing. The same seed should give the same faults. This module verifies that from the histories,
+which record what happened rather than what was planned.
 """
 
 from __future__ import annotations
@@ -13,11 +13,14 @@ import msgspec
 from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.intervals import describe_value, fault_intervals
 
-TOLERANCE_S = 0.5  # measured: 0.05 s apart on two idle cores; a kill's heal waits for the start of the node
+TOLERANCE_S = 0.5  # runs differed by 0.05 s on two idle cores, but healing a kill waits for the node to start
 
 
 class Strike(msgspec.Struct, frozen=True):
-    """One fault as it happened; times from the first op of the run."""
+    """A fault as it was injected. Times count from the run's first operation.
+
+    `in_place` means that the fault was verified, and `exercised` that it affected the system's traffic.
+    """
 
     fault: str
     where: str
@@ -28,7 +31,7 @@ class Strike(msgspec.Struct, frozen=True):
 
 
 def strikes(history: History, first_ns: int) -> list[Strike]:
-    """The faults of a run, in order."""
+    """Return the faults of a run, in order."""
     found = []
     for interval in fault_intervals(history):
         lasted_ns = interval.end - interval.start if interval.end is not None else 0
@@ -38,7 +41,7 @@ def strikes(history: History, first_ns: int) -> list[Strike]:
 
 
 def difference(one: Sequence[Strike], other: Sequence[Strike]) -> str:
-    """The first difference between the faults of two runs; "" if they are a fair pair."""
+    """Describe the first difference between the faults of two runs. Return "" if there is none."""
     if len(one) != len(other):
         return f"{len(one)} and {len(other)} faults"
     for a, b in zip(one, other, strict=True):

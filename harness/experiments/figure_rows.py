@@ -1,7 +1,7 @@
-"""Figures of series of runs: one line of JSON for each run, in a file that grows.
+"""Stores the results of a series of runs in an append-only file, one JSON line per run.
 
-Why it exists  a series takes hours; what was measured is not measured again after an interruption.
-Relies on      a struct for each kind of series. A truncated line, of a run that was killed, is left out, so that run is repeated.
+A series takes hours, so finished runs are not repeated after an interruption. Each kind of series has its own struct for a row. A line that
+was truncated by a kill is skipped, so that run is repeated.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 def read_rows(path: Path, kind: type[T]) -> list[T]:
-    """All rows that are whole."""
+    """Return all rows that can be decoded."""
     rows = []
     for line in path.read_bytes().splitlines() if path.is_file() else []:
         with contextlib.suppress(msgspec.DecodeError):
@@ -28,17 +28,17 @@ def read_rows(path: Path, kind: type[T]) -> list[T]:
 
 
 def add_row(path: Path, row: msgspec.Struct) -> None:
-    """Add one run. SetupError if the file cannot be written."""
+    """Append a row. Raise SetupError if the file cannot be written."""
     with written(path.parent, "the run itself is there"):
         path.parent.mkdir(parents=True, exist_ok=True)
         with path.open("a+b") as file:
             file.seek(max(0, file.tell() - 1))
-            truncated = file.read(1) not in (b"", b"\n")  # this row must not become a part of that line
+            truncated = file.read(1) not in (b"", b"\n")  # if so, end that line first
             file.write(b"\n" * truncated + msgspec.json.encode(row) + b"\n")
 
 
 def replace_rows(path: Path, rows: Sequence[msgspec.Struct]) -> None:
-    """Replace all. SetupError if the file cannot be written."""
+    """Replace all rows atomically. Raise SetupError if the file cannot be written."""
     new = path.with_suffix(".new")
     with written(path.parent, "no run was begun"):
         new.parent.mkdir(parents=True, exist_ok=True)

@@ -1,7 +1,7 @@
-"""The key facts of a finding: how much is lost, and at which node it goes wrong.
+"""Checks the key facts of a known finding: how much data was lost, and on which node.
 
-Why it exists  an anomaly with the right name may have another cause than the known one. Its size and its place tell them apart.
-Relies on      what a judged run stores: its results, its faults, its changes of the primary.
+An anomaly of the right type may have a different cause than the known one. Its size and location tell them apart. Both come from what a run
+stores: its results, its faults and its changes of primary.
 """
 
 from __future__ import annotations
@@ -29,10 +29,11 @@ NODES = {
 
 
 class Facts(msgspec.Struct, forbid_unknown_fields=True):
-    """What a run must show besides the anomaly's name.
+    """What a run must show besides the anomaly's type.
 
-    lost  the least and the greatest share of what was acknowledged that is on no node at the end
-    node  struck, replica: a node that answered a read of the proof, or the one that forgot most; all, some: which nodes lack what is lost
+    lost  minimum and maximum share of the acknowledged items that are on no node at the end
+    node  where the anomaly must appear. "struck" (hit by a fault) and "replica" describe a node that served a read of the witness, or
+          the node that lost most. "all" and "some" say which nodes lack the lost items.
     """
 
     lost: tuple[Share, Share] | None = None
@@ -43,21 +44,21 @@ class Facts(msgspec.Struct, forbid_unknown_fields=True):
             raise ValueError("lost is [least, most]")
 
     def missed(self, lost: int, of: int, where: Sequence[str]) -> str:
-        """The fact that a run with these figures does not show; "" if it shows all."""
+        """Describe the fact that a run does not match, or return "". The run lost `lost` out of `of` items, at the locations `where`."""
         if self.lost is not None and not (of and self.lost[0] <= lost / of <= self.lost[1]):
             return f"{lost:,} of {of:,} were lost, not {100 * self.lost[0]:g} to {100 * self.lost[1]:g} %"
         return f"it did not show on {NODES[self.node]}" if self.node and self.node not in where else ""
 
 
 class Place(NamedTuple):
-    """The node at which a run went wrong ("": none stands out), and which keys of NODES are true of the anomaly."""
+    """Where an anomaly appeared: the node ("" if none stands out), and the keys of LOCATION_DESCRIPTIONS that apply."""
 
     node: str
     where: list[str]
 
 
 def place_of(folder: Path, results: Results, finds: Sequence[str]) -> Place:
-    """Where the first of these anomalies showed."""
+    """Locate the first anomaly whose type is in `finds`."""
     anomaly = next((each for each in results.anomalies if each.type in finds), None)
     if anomaly is None:
         return Place("", [])
@@ -84,12 +85,13 @@ def _forgot_most(end: AtEnd) -> str:
 
 
 def _struck(folder: Path) -> set[str]:
+    """Return the nodes that the run's recorded faults were applied to."""
     path = folder / "schedule.toml"
     targets = [line.get("target") or [] for line in load_toml(path).get("line", [])] if path.is_file() else []
     return {node for target in targets for node in ([target] if isinstance(target, str) else target)}
 
 
 def _primaries(events: Sequence[Mapping[str, Any]], time: int) -> list[str]:
-    """The nodes that said last before this time that they are the primary."""
+    """Return the nodes that most recently claimed to be primary at this time."""
     said = [event["primaries"] for event in events if event["event"] == "primary-changed" and event["time"] <= time]
     return list(said[-1]) if said else []

@@ -1,9 +1,9 @@
-"""The Dask cluster that makes several runs at once where no scheduler is named: a scheduler and a worker in this process.
+"""An in-process Dask cluster that executes several runs in parallel when no scheduler is given.
 
-Why it exists  a series is scheduled in the same way on one machine as on many.
-Relies on      the worker being in this process: its runs are our children, which a signal ends, and they use files and store where these
-               are. Who reaches a scheduler can run code, so this one listens on loopback and wants a certificate that only this process
-               has. It starts with the first run: a command that only shows stored results does not wait for it.
+A series is thus scheduled the same way on one machine as on many. Because the worker is in this process, its runs are our children: signals
+stop them, and they use local files and the local store directly. Anyone who can reach a scheduler can run code, so this one listens on
+loopback and requires a certificate that only this process has. It starts with the first run, so a command that only shows stored results
+does not wait for it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ LOOPBACK = "127.0.0.1"
 SETTINGS: dict[str, Any] = {
     "distributed.scheduler.http.routes": [],  # Dask opens a port for HTTP even without a dashboard, and that has no TLS
     "distributed.worker.http.routes": [],
-    "distributed.scheduler.worker-ttl": None,  # a laptop that slept has not lost its worker
+    "distributed.scheduler.worker-ttl": None,  # do not drop the worker after a laptop has slept
     "distributed.scheduler.idle-timeout": None,
     "distributed.worker.lifetime.duration": None,
     "distributed.worker.profile.enabled": False,  # these take CPU time from the nodes
@@ -35,20 +35,20 @@ SETTINGS: dict[str, Any] = {
 
 @contextlib.contextmanager
 def local_workers(jobs: int) -> Iterator[None]:
-    """While the body runs, runs are tasks of a local cluster that makes so many at once."""
+    """Execute runs on a local Dask cluster, `jobs` at a time, while the context is active."""
     with contextlib.ExitStack() as stack, batch.elsewhere(_Cluster(jobs, stack).run):
         yield
 
 
 class _Cluster:
-    """Makes runs, for any thread. `stack` ends what it starts."""
+    """A lazily started local Dask cluster, usable from any thread. Closing `stack` shuts it down."""
 
     def __init__(self, jobs: int, stack: contextlib.ExitStack) -> None:
         self.jobs, self.stack, self.lock = jobs, stack, threading.Lock()
         self.client: Any = None
 
     def run(self, words: Sequence[str], limit_s: float) -> Ended:
-        """One run. SetupError if the cluster cannot start."""
+        """Execute one run. Raise SetupError if the cluster cannot start."""
         with self.lock:
             if self.client is None:
                 try:

@@ -1,9 +1,8 @@
-"""Runs on other machines: the workers of a Dask cluster, each with its own Docker or local cluster.
+"""Executes runs on the workers of a Dask cluster, each with its own Docker or local cluster.
 
-Why it exists  hundreds of runs take hours on one machine, and runs that share a machine disturb each other.
-Relies on      Dask for scheduling: a run of a worker that dies is given to another one. Files that a run needs (a plan, a schedule, a
-               target's code) travel with it, and its folder comes back into the local store. Who reaches a scheduler can run code on its
-               workers.
+Hundreds of runs take hours on one machine, and runs that share a machine disturb each other. Dask reassigns the run of a worker that dies.
+The files that a run needs (plan, schedule, target code) are sent with it, and its folder is copied back into the local store. Anyone who
+can reach a scheduler can run code on its workers.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ from splitbrain.harness.store.plan import Plan, read_plan, write_plan
 from splitbrain.harness.store.provenance import adopt_run
 
 CONNECT_S = 10
-MOST_FILES = 200  # beside a target's own file
+MOST_FILES = 200  # with this many Python files next to a target's file, none of them is sent
 LOOK_S = 0.5
 # without --host both listen on all interfaces, and without --dashboard-address they serve HTTP there
 SCHEDULER = "dask scheduler --host 127.0.0.1 --dashboard-address 127.0.0.1:8787"
@@ -41,7 +40,7 @@ WORKER = "dask worker --nthreads 1 --host 127.0.0.1 --dashboard-address 127.0.0.
 
 
 class Returned(NamedTuple):
-    """What comes back from a worker; `folder`: the run's folder as a gzipped tar."""
+    """A worker's result for one run. `folder` is the run folder as a gzipped tar archive."""
 
     exit_code: int
     results: dict[str, Any]
@@ -51,10 +50,10 @@ class Returned(NamedTuple):
 
 @contextlib.contextmanager
 def on_scheduler(address: str, jobs: int = 1) -> Iterator[int]:
-    """While the body runs, series of runs happen on this cluster's workers. Gives how many at once. No address: gives 0, and runs happen
-    here; on a local cluster if there are several `jobs` to schedule.
+    """Execute runs on this scheduler's workers while the context is active, and yield how many can run at once.
 
-    UsageError if Dask is missing, the cluster cannot be reached, or its workers have no Splitbrain.
+    Without an address, yield 0 and execute runs on this machine, through a local Dask cluster if `jobs` is more than 1. Raise UsageError if
+    Dask is missing, the cluster is unreachable, or its workers lack Splitbrain.
     """
     if not address:
         with local_workers(jobs) if jobs > 1 else contextlib.nullcontext():
@@ -67,7 +66,7 @@ def on_scheduler(address: str, jobs: int = 1) -> Iterator[int]:
     if is_exposed(address):
         print(f"{address} has no TLS: whoever reaches it can run code on its workers (docs/search.md)", file=sys.stderr)
     try:
-        client = Client(address, timeout=CONNECT_S, set_as_default=False)  # TLS: as Dask's own configuration says
+        client = Client(address, timeout=CONNECT_S, set_as_default=False)  # TLS is set up by Dask's own configuration
     except (OSError, ValueError, TypeError, RuntimeError) as error:
         way_out = "give Dask its certificates: docs/search.md" if address.startswith("tls:") else SCHEDULER
         raise UsageError(f"no Dask scheduler answers at {address}: {error}", way_out=way_out) from error
@@ -79,7 +78,7 @@ def on_scheduler(address: str, jobs: int = 1) -> Iterator[int]:
         threads = sum(client.nthreads().values())
         try:
             client.run(_is_there)
-        except Exception as error:  # what a worker raises, or why its answer cannot be read
+        except Exception as error:  # raised on a worker, or while decoding its answer
             seen = f"a worker has no Splitbrain: {type(error).__name__}: {error}"
             raise UsageError(seen, way_out="install Splitbrain on each, in the Python that runs `dask worker`") from error
         with batch.elsewhere(_Workers(client, address).run):
@@ -87,7 +86,7 @@ def on_scheduler(address: str, jobs: int = 1) -> Iterator[int]:
 
 
 def is_exposed(address: str) -> bool:
-    """Whether a scheduler at this address is reached over a network without TLS."""
+    """Return whether a scheduler at this address is reached over a network without TLS."""
     scheme, _, rest = address.rpartition("://")
     host = rest.rpartition(":")[0].strip("[]") or rest
     with contextlib.suppress(ValueError):
@@ -97,13 +96,13 @@ def is_exposed(address: str) -> bool:
 
 
 class _Workers:
-    """Makes runs on a cluster, for any thread."""
+    """Submits runs to a remote Dask cluster. Usable from any thread."""
 
     def __init__(self, client: Any, address: str) -> None:
         self.client, self.address, self.deserted = client, address, False
 
     def run(self, words: Sequence[str], limit_s: float) -> Ended:
-        """One run. SetupError if the scheduler is gone, or a worker cannot make runs."""
+        """Execute one run. Raise SetupError if the scheduler is gone or a worker cannot execute runs."""
         from distributed.scheduler import KilledWorker
 
         files, told, store = _packed(words)
@@ -111,19 +110,19 @@ class _Workers:
             returned = self._wait(self.client.submit(run_here, told, files, limit_s, pure=False))
         except KilledWorker as error:
             return Ended(EXIT_UNKNOWN, {}, f"the workers that began this run died: {error}")
-        except Exception as error:  # what a worker raises, or Dask when it has lost its scheduler
+        except Exception as error:  # raised on a worker, or by Dask when the scheduler is lost
             first = str(error).partition("\n")[0]
             seen = f"a run did not come back from the cluster at {self.address}: {type(error).__name__}: {first}"
             raise SetupError(seen, way_out="look at its scheduler and workers; the same command then goes on from here") from error
         if returned is None:
             return Ended(EXIT_INTERRUPTED, {}, "interrupted; a run that a worker had begun ends there by itself")
         ended = _unpacked(returned, store)
-        if returned.folder and ended.folder is not None:  # it is the user's own run, though another machine made it
+        if returned.folder and ended.folder is not None:  # mark it as the user's own run, although it ran elsewhere
             adopt_run(ended.folder, {_shipped(name, {}): name for name in _local_names(words)})
         return ended
 
     def _wait(self, running: Any) -> Returned | None:
-        """What a run gives; None if the series is ended before."""
+        """Wait for a run's result. Return None if the series is stopped first."""
         while not batch.is_over():
             try:
                 return Returned(*running.result(timeout=LOOK_S))
@@ -136,11 +135,12 @@ class _Workers:
 
 
 def _is_there() -> str:
+    """Return this module's name. Calling it on a worker fails if Splitbrain is not installed there."""
     return __name__
 
 
 def _packed(words: Sequence[str]) -> tuple[dict[str, bytes], list[str], Path]:
-    """A command line for another machine: its files by name, the words that name them there, and the local store."""
+    """Prepare a command line for a worker. Return the files to send, the arguments with remote file names, and the local store."""
     files: dict[str, bytes] = {}
     told, store = [], Path("store")
     waiting = iter(words)
@@ -168,13 +168,13 @@ def _packed_plan(path: Path, files: dict[str, bytes]) -> tuple[bytes, Path]:
 
 
 def _local_names(words: Sequence[str]) -> list[str]:
-    """Everything in a command line, and in the plans that it names, that may name a file."""
+    """Return every string in the command line and its plans that may name a file."""
     plans = [read_plan(Path(word)) for word in words if word.endswith("plan.toml") and Path(word).is_file()]
     return [*words, *(name for plan in plans for name in (plan.target, plan.workload, plan.schedule, *plan.nemesis, *plan.own_faults))]
 
 
 def _shipped(word: str, files: dict[str, bytes]) -> str:
-    """A word that names a file, as the file is called on the other machine. Python code takes the code beside it along."""
+    """If the argument names a file, add it to `files` and return its remote name. A Python file is sent with the code next to it."""
     stem, ending, rest = next((parts for ending in (".py", ".toml") if (parts := word.rpartition(ending))[1]), ("", "", ""))
     path = Path(stem + ending)
     if not ending or rest[:1] not in ("", ":") or not path.is_file() or word == "plan.toml":
@@ -187,7 +187,7 @@ def _shipped(word: str, files: dict[str, bytes]) -> str:
 
 
 def _code_below(folder: Path) -> Iterator[Path]:
-    """Python files there, without those of hidden folders and virtual environments."""
+    """Yield the Python files under a folder, skipping hidden folders and virtual environments."""
     for path in folder.iterdir():
         if path.is_file() and path.suffix == ".py":
             yield path
@@ -196,7 +196,7 @@ def _code_below(folder: Path) -> Iterator[Path]:
 
 
 def run_here(words: Sequence[str], files: Mapping[str, bytes], limit_s: float) -> tuple[int, dict[str, Any], str, bytes]:
-    """On a worker: one run in a folder of its own, which is removed when its result is on the way."""
+    """Execute one run on a worker, in a temporary folder. Return the fields of a `WorkerResult`."""
     with tempfile.TemporaryDirectory(prefix="splitbrain-") as place:
         for name, data in files.items():
             (Path(place) / name).parent.mkdir(exist_ok=True, parents=True)
@@ -210,7 +210,7 @@ def run_here(words: Sequence[str], files: Mapping[str, bytes], limit_s: float) -
 
 
 def _extract(tar: tarfile.TarFile, store: Path, name: str) -> None:
-    """Unpack the plain files and folders below `name`, and nothing else. (tarfile's own filter is missing before Python 3.11.4.)"""
+    """Extract only the regular files and folders under `name`. tarfile's own filter does not exist before Python 3.11.4."""
     for member in tar:
         parts = PurePosixPath(member.name).parts
         if parts[:1] != (name,) or ".." in parts:
@@ -227,7 +227,7 @@ def _extract(tar: tarfile.TarFile, store: Path, name: str) -> None:
 
 
 def _unpacked(returned: Returned, store: Path) -> Ended:
-    """The run's folder in the local store."""
+    """Extract the run's folder into the local store and return its result."""
     results = returned.results
     if returned.folder:
         name = Path(results["path"]).name

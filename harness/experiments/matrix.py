@@ -1,12 +1,12 @@
-"""The matrix of a target's patterns: its rows, each shows a pattern's anomaly without it, and a valid run with it, under the same faults.
+"""Defines the pattern matrix: for each pattern, an anomaly without it and a valid run with it, under the same faults.
 
-Why it exists  a pattern is convincing if the store fails without it and works with it.
-Relies on      rows as data (the target's matrix/*.toml); one seed for all sides of a row, so that all get one schedule.
+Each row is a file in the target's matrix/*.toml. It has `pattern`, `why` (one sentence), `source`, `expect` (anomaly types) and a [plan]
+that its variants, called sides, share. All sides use the same seed, so they get the same schedule.
 
-A row     pattern, why (a sentence), source; [plan] what all sides share; [off] and [on] what differs, [near] the most similar pattern,
-          which does not prevent this anomaly; [broken] one line that breaks this one; expect: anomalies, one of which must be found, `off`
-A side    off must be invalid with an expected anomaly, near and broken (which is `on` with that line) likewise; on must be valid,
-          coverage included
+off     without the pattern; must be invalid with one of the expected anomalies
+on      with the pattern; must be valid, including coverage
+near    with the most similar pattern, which does not prevent this anomaly; must be invalid like `off`
+broken  `on` with one line of the pattern broken; must be invalid like `off`
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from splitbrain.harness.experiments.broken import broken_target
 from splitbrain.harness.store.plan import Plan, plan_from_mapping
 
 SIDES = ("off", "on", "near", "broken")
-ONCE = ("near", "broken")  # run once for a row, not for each seed
+ONCE = ("near", "broken")  # these need one successful run per row, not one per seed
 
 
 class Broken(msgspec.Struct, forbid_unknown_fields=True):
-    """The pattern broken in one line of a node's file, which proves that the row detects this."""
+    """A one-line change to a node's file that breaks the pattern, to show that the row detects this."""
 
     file: str
     line: str  # must occur exactly once; without its indentation
@@ -38,7 +38,7 @@ class Broken(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class Row(msgspec.Struct, forbid_unknown_fields=True):
-    """A pattern's row. `off`, `on`, `near`: merged into `plan`, table by table; no `near`: no pattern is similar enough."""
+    """One pattern's row. `off`, `on` and `near` are merged into `plan`, table by table. `near` is empty if no pattern is similar."""
 
     pattern: str
     why: str
@@ -50,8 +50,8 @@ class Row(msgspec.Struct, forbid_unknown_fields=True):
     near: dict[str, Any] = {}
     near_is: str = ""
     broken: Broken | None = None
-    divergence: bool = False  # the row is about replicas that stay different, which counts like an anomaly
-    same_runs: dict[str, str] = {}  # a side's mark -> an earlier one whose runs were the same and have the same verdicts, so they count
+    divergence: bool = False  # replicas that stay different count as this row's anomaly
+    same_runs: dict[str, str] = {}  # a side's fingerprint -> an earlier, equivalent fingerprint whose runs still count
 
     @property
     def sides(self) -> list[str]:
@@ -64,7 +64,7 @@ class Row(msgspec.Struct, forbid_unknown_fields=True):
         return re.sub(r"[^a-z0-9]+", "-", self.pattern.lower()).strip("-")
 
     def side(self, side: str, seed: int, store: str, cluster: str) -> Plan:
-        """The plan of one side; the target of the broken side is written into the store."""
+        """Return the plan of one side. For the broken side, also write the mutated target into the store."""
         laid = overlaid(self.plan, self.on if side == "broken" else getattr(self, side))
         if side == "broken":
             assert self.broken is not None, "the row has no such side"
@@ -73,14 +73,14 @@ class Row(msgspec.Struct, forbid_unknown_fields=True):
         return plan_from_mapping({**laid, "seed": seed, "store": store, "cluster": cluster}, f"matrix row {self.pattern!r}, {side}")
 
     def mark(self, side: str) -> str:
-        """A hash of everything that a run of this side depends on: figures with another hash are outdated."""
+        """Return a hash of everything that a run of this side depends on. Results with another hash are outdated."""
         schedule = Path(self.plan.get("schedule", ""))
         plan = {**self.plan, "schedule": schedule.read_text()} if schedule.is_file() else self.plan  # its content, not its path
         parts = [plan, self.on if side == "broken" else getattr(self, side), self.expect, self.broken if side == "broken" else None]
         return hashlib.sha256(msgspec.json.encode(parts, order="deterministic")).hexdigest()[:8]
 
     def promised(self, side: str, results: Mapping[str, Any]) -> bool:
-        """Whether a run had the result that this side must have."""
+        """Return whether a run's results are what this side expects."""
         apart = bool(self.divergence and (results.get("convergence") or {}).get("still"))
         if side == "on":
             return results["valid"] is True and not apart
@@ -90,7 +90,7 @@ class Row(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def rows_of(folder: Path, wanted: str = "") -> list[Row]:
-    """A target's rows in order of their files' names, those of one pattern only if `wanted`. UsageError for an invalid or missing one."""
+    """Read a target's rows in file name order, or only that of the pattern `wanted`. Raise UsageError if a row is invalid or missing."""
     rows = []
     for path in sorted(folder.glob("*.toml")):
         try:

@@ -1,7 +1,6 @@
-"""The matrix's figures: the measurements of one run of one side are one line in the table's file.
+"""Runs one side of a matrix row and extracts its measurements from the results and the run folder.
 
-Why it exists  a table grows over many invocations; measured runs are not repeated.
-Relies on      runs as children (harness.experiments.batch), and their folders for all figures except the results.
+Each run becomes one line in the matrix's results file, so the table grows over many invocations without repeating runs.
 """
 
 from __future__ import annotations
@@ -26,14 +25,14 @@ __all__ = ["Figure", "keep", "measure", "replace", "stored"]
 
 
 class Figure(msgspec.Struct):
-    """One run of one side."""
+    """The measurements of one run of one side."""
 
     pattern: str
     side: str
     seed: int
     cluster: str
     exit_code: int
-    promised: bool  # the result was the one that this side must have
+    promised: bool  # the result is what this side expects
     valid: bool | str | None = None
     anomalies: dict[str, int] = {}
     first_s: float | None = None  # from the first op to the last op of the earliest anomaly that the row expects
@@ -42,19 +41,19 @@ class Figure(msgspec.Struct):
     p99_ms: float = 0.0
     ok_per_s: float = 0.0
     messages_per_op: float | None = None
-    still_apart: int | None = None  # entries that replicas held differently at the end; None: they cannot be asked
-    together_s: float | None = None  # from a heal after which replicas differed until they were equal: the run's median
-    strikes: list[Strike] = []
+    still_apart: int | None = None  # entries on which replicas still differed at the end; None if replicas cannot be read
+    together_s: float | None = None  # median time for differing replicas to converge after a heal
+    strikes: list[Strike] = []  # the faults that were injected
     files: list[str] = []  # files that the nodes report as loaded
     at_once: int = 1  # how many runs shared the machine
     lag_ms: float = 0.0  # the harness's own lag, 99th percentile: the error of latencies
     says: str = ""
     run: str = ""  # its folder's name
-    mark: str = ""  # Row.mark of the side that was run
+    mark: str = ""  # fingerprint of the side when it ran
 
 
 def measure(row: Row, side: str, seed: int, store: str, cluster: str, at_once: int = 1) -> Figure:
-    """Run one side and take its figures. `valid` None: nothing was judged, and `says` has the reason."""
+    """Run one side and return its measurements. If the run has no verdict, `valid` is None and `says` holds the reason."""
     ended = run_apart(row.side(side, seed, store, cluster))
     figure = Figure(row.pattern, side, seed, cluster, ended.exit_code, False, says=ended.says, at_once=at_once, mark=row.mark(side))
     if ended.folder is None:
@@ -75,7 +74,7 @@ def _from_convergence(figure: Figure, told: Mapping[str, Any]) -> None:
 
 
 def _from_history(figure: Figure, folder: Path, expected: Sequence[Mapping[str, Any]]) -> None:
-    """Latency of ok ops, throughput, the moment of the first anomaly, the faults, messages per op."""
+    """Fill in the latency of ok operations, the throughput, the time of the first anomaly, the faults and the messages per operation."""
     from splitbrain.harness.history.read import read_history
 
     events, history = read_events(folder / "events.jsonl"), read_history(folder / "history.jsonl")
@@ -113,7 +112,7 @@ def _from_events(figure: Figure, events: Sequence[Mapping[str, Any]], ops: int) 
 
 
 def stored(path: Path, rows: Sequence[Row]) -> list[Figure]:
-    """The stored figures, without those of rows that have changed since, and without a truncated line."""
+    """Read the stored measurements, skipping those of rows that have changed since."""
     marks = {(row.pattern, side): (mark := row.mark(side), row.same_runs.get(mark)) for row in rows for side in row.sides}
     figures = read_rows(path, Figure)
     return [figure for figure in figures if figure.valid is not None and figure.mark in marks.get((figure.pattern, figure.side), ())]

@@ -1,7 +1,6 @@
-"""The matrix as text: a table row, the results of a pattern, the page of a target.
+"""Formats the matrix as text, so that the terminal, the stored page and the documentation agree.
 
-Why it exists  terminal, stored page and documentation use the same text and figures.
-Relies on      figures alone (harness.experiments.matrix_figures): nothing is run or read here.
+It works on measurements only: nothing is run or read here.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ NOT_YET = "no run yet"
 
 
 def told(row: Row, figures: Sequence[Figure]) -> dict[str, str]:
-    """A row of the table, from all runs of the pattern: column -> text."""
+    """Return a pattern's table row as {column: text}, summarizing all its runs."""
     off, on, near, broken = (_of(row, side, figures) for side in SIDES)
     first = [figure.first_s for figure in off if figure.promised and figure.first_s is not None]
     return {
@@ -57,7 +56,7 @@ def _found(row: Row, figures: Sequence[Figure]) -> str:
 
 
 def _together(row: Row, figures: Sequence[Figure]) -> str:
-    """The state of the replicas, if the row is about that."""
+    """Describe whether the replicas converged, if the row is about divergence."""
     asked = [figure for figure in figures if figure.still_apart is not None]
     if not row.divergence or not asked:
         return ""
@@ -84,16 +83,16 @@ def _cost(off: Sequence[Figure], on: Sequence[Figure]) -> str:
 
 
 def unfair(row: Row, figures: Sequence[Figure]) -> list[str]:
-    """Pairs of off and on that did not have the same faults, each with the difference."""
+    """Describe each pair of `off` and `on` runs with the same seed that did not have the same faults."""
     on = {(figure.seed, figure.cluster): figure for figure in _of(row, "on", figures)}
     pairs = [(figure, on[figure.seed, figure.cluster]) for figure in _of(row, "off", figures) if (figure.seed, figure.cluster) in on]
     return [f"seed {one.seed}: {why}" for one, other in pairs if (why := difference(one.strikes, other.strikes))]
 
 
 def as_promised(rows: Sequence[Row], figures: Sequence[Figure], sides: Collection[str] = SIDES) -> bool | None:
-    """True if every requested side had its required result at least once, and `on` always.
+    """Return whether each requested side had its expected result at least once, and `on` always.
 
-    None if a side was never judged, or if a pair of off and on was not fair.
+    Return None if a side has no verdict, or a pair of `off` and `on` runs was not a fair comparison.
     """
     kept: bool | None = True
     for row in rows:
@@ -112,7 +111,7 @@ def as_promised(rows: Sequence[Row], figures: Sequence[Figure], sides: Collectio
 
 
 def table(rows: Sequence[Row], figures: Sequence[Figure], named: Callable[[str], str] = str) -> Iterator[str]:
-    """The table's lines (Markdown); below it how the figures were taken. `named` may turn a pattern into a link."""
+    """Yield the lines of the Markdown table, followed by the measurement conditions. `named` can turn a pattern into a link."""
     yield "| " + " | ".join(COLUMNS.values()) + " |"
     yield "|" + "---|" * len(COLUMNS)
     for row in rows:
@@ -126,7 +125,7 @@ def table(rows: Sequence[Row], figures: Sequence[Figure], named: Callable[[str],
 
 
 def conditions(figures: Sequence[Figure]) -> str:
-    """How the figures were taken."""
+    """Describe the conditions under which the measurements were taken."""
     if not figures:
         return "No run yet."
     at_once, lag_ms = max(figure.at_once for figure in figures), statistics.median(figure.lag_ms for figure in figures)
@@ -136,7 +135,7 @@ def conditions(figures: Sequence[Figure]) -> str:
 
 
 def of_pattern(row: Row, figures: Sequence[Figure]) -> list[Figure]:
-    """The pattern's figures from one cluster, local if it ran there: latencies of two clusters have no common median."""
+    """Return the pattern's measurements from one cluster, preferring local: latencies of different clusters cannot be pooled."""
     mine = [figure for figure in figures if figure.pattern == row.pattern]
     where = min((figure.cluster for figure in mine), key=_local_first, default="")
     return [figure for figure in mine if figure.cluster == where]
@@ -147,7 +146,7 @@ def _local_first(cluster: str) -> tuple[bool, str]:
 
 
 def shown(row: Row, figures: Sequence[Figure]) -> Iterator[str]:
-    """The results for one pattern, as a list with a witness."""
+    """Yield the results of one pattern as a Markdown list, with a witness."""
     text, off, on = told(row, figures), _of(row, "off", figures), _of(row, "on", figures)
     yield f"- **Off**: {text['off']}."
     if seen := witness(row, figures):
@@ -172,12 +171,12 @@ def _faults(off: Sequence[Figure]) -> str:
 
 
 def witness(row: Row, figures: Sequence[Figure]) -> Figure | None:
-    """The first run without the pattern that has a message about its anomaly."""
+    """Return the first `off` run that has a description of its anomaly, or None."""
     return next((figure for figure in _of(row, "off", figures) if figure.promised and figure.witness), None)
 
 
 def page(target: str, rows: Sequence[Row], figures: Sequence[Figure]) -> str:
-    """The whole matrix as a page (Markdown): a table for each cluster, then each pattern with its witness."""
+    """Format the whole matrix as Markdown: a table for each cluster, then each pattern with its witness."""
     lines = [f"# The patterns of {target}", ""]
     for cluster in sorted({figure.cluster for figure in figures}, key=_local_first):
         mine = [figure for figure in figures if figure.cluster == cluster]

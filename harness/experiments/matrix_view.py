@@ -1,7 +1,6 @@
-"""The live view of a matrix: a line for each pattern with its sides; without a terminal, a line for each run.
+"""The live progress view of a matrix, which takes minutes and whose runs print nothing.
 
-Why it exists  a matrix takes minutes, and its runs print nothing.
-Relies on      calls when a run begins and ends, from several threads.
+In a terminal it shows a line for each pattern; otherwise it prints a line for each run. Several threads update it.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ WORDS = {True: "valid", False: "invalid"}
 
 
 class MatrixView:
-    """`todo`: the most runs that there can be."""
+    """Shows the progress of a matrix. `todo` is the maximum number of runs, and `at_once` how many run in parallel."""
 
     def __init__(self, rows: Sequence[Row], figures: Sequence[Figure], todo: int, at_once: int) -> None:
         from rich.console import Console
@@ -30,7 +29,7 @@ class MatrixView:
 
     @contextlib.contextmanager
     def shown(self) -> Iterator[None]:
-        """Draw while the body runs."""
+        """Display the view while the context is active."""
         if not self.console.is_terminal or not self.todo:
             yield
             return
@@ -40,11 +39,11 @@ class MatrixView:
             yield
 
     def begins(self, row: Row, side: str) -> None:
-        """A run of this side begins."""
+        """Record that a run of this side has started."""
         self.running.add((row.pattern, side))
 
     def ends(self, row: Row, side: str, figure: Figure | None) -> None:
-        """The run has ended; None: it was no longer needed."""
+        """Record that a run has ended. `figure` is None if the run was no longer needed."""
         self.running.discard((row.pattern, side))
         self.done += 1
         if figure is not None and (figure.valid is None or not self.console.is_terminal):  # a run that could not begin is not in the table
@@ -54,7 +53,7 @@ class MatrixView:
             self.console.print(f"{row.pattern}, {side}, seed {figure.seed}: {kept}: {word} {found}".rstrip(), highlight=False)
 
     def render(self) -> Any:
-        """The view as a rich renderable."""
+        """Return the view as a rich renderable."""
         from rich.console import Group
         from rich.table import Table
         from rich.text import Text

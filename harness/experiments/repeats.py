@@ -1,7 +1,8 @@
-"""How often runs show an anomaly, and how sure that is after few of them.
+"""Statistics for deciding from few runs how often an anomaly reproduces.
 
-Why it exists  faults meet a system at another moment each time; one run proves neither that an anomaly still shows nor that it is gone.
-Source         Wald, Sequential tests of statistical hypotheses, 1945; Wilson, Probable inference, 1927.
+Faults hit a system at a different moment each time, so one run shows neither that an anomaly remains nor that it is gone.
+
+Sources: Wald, Sequential tests of statistical hypotheses, 1945; Wilson, Probable inference, 1927.
 """
 
 from __future__ import annotations
@@ -9,29 +10,36 @@ from __future__ import annotations
 import math
 from typing import NamedTuple
 
-DOUBT = 0.05  # how often either answer may be wrong
-MOST = 12  # runs for one question
+DOUBT = 0.05  # accepted probability of a wrong answer, in either direction
+MOST = 12  # runs after which the test is forced to decide
 
 
 def enough(shown: int, tried: int, usual: float) -> bool | None:
-    """Whether it shows about as often as `usual` (True) or at most a third as often (False); None: more runs are needed."""
+    """Decide by Wald's sequential probability ratio test whether an anomaly seen in `shown` of `tried` runs still reproduces.
+
+    Return True if it reproduces at about the rate `usual`, False if at most a third as often, and None if more runs are needed. For
+    example, with usual=1.0, three hits in a row give True and two misses in a row give False.
+    """
+    # The two hypotheses. The upper bound keeps a single miss from deciding; the lower bound keeps the test short.
     good = min(0.95, max(0.3, usual))
     bad = good / 3
+    # Log-likelihood ratio of the two hypotheses. Stop once it is beyond either threshold.
     odds = shown * math.log(good / bad) + (tried - shown) * math.log((1 - good) / (1 - bad))
     if abs(odds) >= math.log((1 - DOUBT) / DOUBT):
         return odds > 0
+    # Still undecided at the limit: compare the observed rate with half the usual one.
     return shown / tried >= usual / 2 if tried >= MOST else None
 
 
 class Rate(NamedTuple):
-    """How many of the runs showed it."""
+    """A reproduction rate: the anomaly appeared in `shown` of `tried` runs."""
 
     shown: int
     tried: int
 
     @property
     def least(self) -> float:
-        """It shows in at least this share of runs, with 95 % confidence."""
+        """The lower bound of the rate at 95 % confidence (one-sided Wilson score interval)."""
         z, n = 1.645, self.tried
         if not n:
             return 0.0

@@ -1,7 +1,14 @@
-"""Shrinks an invalid run: the same run again with less of everything, as long as the anomaly still shows.
+"""Shrinks an invalid run by repeating it with fewer faults, less time, fewer nodes and less load, while the anomaly still appears.
 
-Why it exists  a schedule that a person reads in one look is what the system's developers need; it also says what did not matter.
-Relies on      repeated runs (repeats.py says how many), each variant being smaller than the last one that was kept (smaller.py).
+A system's developers need a schedule that they can read at a glance, and shrinking also shows what did not matter. The search is greedy.
+`smaller.py` proposes variants of the current case, and the first one that reproduces the anomaly replaces it. Invariant: the current case
+has passed a statistical test (`repeats.py`) that it reproduces about as often as the original.
+
+Example: a run has faults A, B, C, D, and only C matters. The first half (A, B) fails the test and the second (C, D) passes. Dropping D
+passes, and dropping C fails. Then C is moved earlier, the cluster is reduced, C's duration is halved and the load is halved, each for as
+long as the test passes.
+
+Each test can pass by luck, so the result is measured again with new runs, and steps are undone until it is confirmed.
 """
 
 from __future__ import annotations
@@ -23,19 +30,19 @@ from splitbrain.harness.experiments.smaller import Small, Variant, earlier, fewe
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.provenance import store_plan
 
-LOST = ("lost", "never-read", "unseen", "not-recovered")  # shows only in the final reads, so the run must not end before them
-AT_LEAST = 5  # runs that the final rate rests on
+LOST = ("lost", "never-read", "unseen", "not-recovered")  # only the final reads reveal these, so their runs must not stop early
+AT_LEAST = 5  # runs that the final rate is based on
 
 
 class Try(NamedTuple):
-    """One run: whether it showed the anomaly, and after how many seconds of load."""
+    """The outcome of one run: whether it showed the anomaly, and after how many seconds of load."""
 
     shows: bool
     after_s: float | None
 
 
 class Shown(NamedTuple):
-    """How often the anomaly showed, and after how many seconds each time."""
+    """How often the anomaly appeared, and after how many seconds each time."""
 
     rate: Rate
     after_s: Sequence[float]
@@ -46,27 +53,27 @@ class Shown(NamedTuple):
 
 
 class Shrinking:
-    """Tries variants of one run. jobs: runs at once; until: time.monotonic() at which to stop with what there is; say: told each step."""
+    """Shrinks one run. `jobs` is the number of parallel runs, `until` the deadline on time.monotonic(), and `say` reports each step."""
 
     def __init__(self, anomaly: str, store: Path, jobs: int, until: float, say: Callable[[str], None]) -> None:
         self.anomaly, self.store, self.jobs, self.until, self.say = anomaly, store, jobs, until, say
         self.runs, self.usual = 0, 1.0
-        self.kept = Rate(0, 0)  # of the smallest case so far
-        self.steps: list[tuple[str, Small]] = []  # what was left out, and of which case
+        self.kept = Rate(0, 0)  # reproduction rate of the smallest case so far
+        self.steps: list[tuple[str, Small]] = []  # undo stack: each accepted reduction, with the case before it
 
     @property
     def over(self) -> bool:
-        """Whether the time is up."""
+        """Whether the deadline has passed."""
         return time.monotonic() >= self.until
 
     def begin(self, case: Small, runs: int) -> Shown:
-        """How often the case shows it as it is: variants are compared with that."""
+        """Measure how often the original case reproduces the anomaly. Variants are compared with this rate."""
         before = self.measure(case, runs)
         self.usual, self.kept = before.rate.shown / before.rate.tried, before.rate
         return before
 
     def smallest(self, case: Small, least_nodes: int) -> Small:
-        """The case with everything left out that is not needed."""
+        """Apply each kind of reduction in turn, as far as possible, and return the smallest case."""
         ways: list[Callable[[Small], Iterator[Variant]]] = [
             without_faults,
             earlier,  # makes all later tries shorter
@@ -79,6 +86,8 @@ class Shrinking:
         return case
 
     def _while_possible(self, case: Small, way: Callable[[Small], Iterator[Variant]]) -> Small:
+        """Apply one kind of reduction until none of its variants reproduces the anomaly."""
+        # Each test costs several runs, so a rejected reduction is not tried again on a smaller case.
         refused: set[str] = set()
         while not self.over:
             for variant in way(case):
@@ -87,6 +96,7 @@ class Shrinking:
                 if self.shows(variant.case, variant.what):
                     self.steps.append((variant.what, case))
                     case = variant.case
+                    # Generate the variants anew from the smaller case.
                     break
                 refused.add(variant.what)
             else:
@@ -94,8 +104,10 @@ class Shrinking:
         return case
 
     def confirmed(self, case: Small) -> tuple[Small, Shown]:
-        """The smallest case that still shows it in new runs: of many steps, one may have passed by luck. Once the time is up, at most
-        one more is taken back."""
+        """Measure the case again, and undo reductions until it reproduces: one of many steps may have passed by luck.
+
+        Return the case and its measurement. After the deadline, at most one more step is undone.
+        """
         shown, late = self.measure(case), False
         while self.steps and not late and enough(*shown.rate, self.usual) is False:
             (what, case), late = self.steps.pop(), self.over
@@ -105,7 +117,7 @@ class Shrinking:
         return case, shown
 
     def shows(self, case: Small, what: str) -> bool:
-        """Whether a variant shows the anomaly about as often as the whole run did."""
+        """Return whether a variant reproduces the anomaly about as often as the original, running it until that is decided."""
         shown = tried = 0
         answer: bool | None = None
         while answer is None and not self.over:
@@ -119,7 +131,7 @@ class Shrinking:
         return answer is True
 
     def measure(self, case: Small, at_least: int = AT_LEAST) -> Shown:
-        """How often a case shows it, from this many runs."""
+        """Run the case `at_least` times and return how often the anomaly appeared."""
         tries: list[Try] = []
         while len(tries) < at_least:
             tries += self.try_it(case, min(self.jobs, at_least - len(tries)), len(tries))
@@ -127,7 +139,7 @@ class Shrinking:
         return Shown(Rate(sum(one.shows for one in tries), len(tries)), after)
 
     def try_it(self, case: Small, times: int, before: int) -> list[Try]:
-        """Run a case so many times at once, each with a seed of its own. SetupError if it cannot be run at all."""
+        """Run the case `times` times in parallel, with seeds offset by `before`. Raise SetupError if it cannot be run at all."""
         with tempfile.TemporaryDirectory(dir=self.store, prefix="shrink-") as folder:
             schedule = Path(folder) / "schedule.toml"
             write_lines(case, schedule)
@@ -147,7 +159,7 @@ class Shrinking:
 
 
 def write_case(case: Small, plan: Path, schedule: Path) -> None:
-    """Write a case as a plan that `splitbrain run` repeats from any folder, and its schedule."""
+    """Write a case as a schedule and a plan that `splitbrain run` can repeat from any folder."""
     write_lines(case, schedule)
     store_plan(msgspec.structs.replace(case.plan, schedule=str(schedule.absolute()), nemesis=[]), plan)
 

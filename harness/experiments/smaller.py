@@ -1,7 +1,7 @@
-"""Smaller variants of a run: fewer faults, shorter ones, less load, fewer nodes.
+"""Generates smaller variants of a run: fewer faults, shorter faults, less load, fewer nodes.
 
-Why it exists  a person understands one cut of two seconds, not eleven faults in a minute.
-Relies on      a recorded schedule: absolute times, named nodes. The order of the variants: what removes most comes first.
+One two-second partition is easier to understand than eleven faults in a minute. The input is a recorded schedule, with absolute times and
+named nodes. Variants that remove the most come first.
 """
 
 from __future__ import annotations
@@ -20,37 +20,37 @@ Line = Mapping[str, Any]
 
 
 class Small(NamedTuple):
-    """A plan with its faults."""
+    """A test case to shrink: a plan and its schedule lines."""
 
     plan: Plan
     lines: Sequence[Line]
 
     def but(self, lines: Sequence[Line] | None = None, **settings: Any) -> Small:
-        """The same with other faults or settings."""
+        """Return a copy with other schedule lines or plan settings."""
         return Small(msgspec.structs.replace(self.plan, **settings), self.lines if lines is None else lines)
 
 
 class Variant(NamedTuple):
-    """A smaller case, and what makes it smaller."""
+    """A smaller case, with a description of the reduction."""
 
     what: str
     case: Small
 
 
 def seconds_of(text: Any) -> float:
-    """A time as a recorded schedule has it: 1902ms, 1.9s, 2."""
+    """Parse a time from a recorded schedule ("1902ms", "1.9s" or 2) into seconds."""
     word = str(text)
     return float(word[:-2]) / 1000 if word.endswith("ms") else float(word.removesuffix("s"))
 
 
 def roles_in(events: Iterable[Mapping[str, Any]]) -> dict[str, str]:
-    """The nodes of a run with their roles: a target may have more than the plan counts."""
+    """Return the role of each node of a run. A target may have more nodes than the plan counts."""
     told = next((event for event in events if event["event"] == "nodes"), {})
     return {node: (told.get("roles") or {}).get(node, "node") for node in told.get("nodes", ())}
 
 
 def tidy(line: Line, nodes: Sequence[str]) -> dict[str, Any]:
-    """The same fault as a person would write it: times to a tenth of a second, and no list of pairs where naming the nodes says it."""
+    """Simplify a recorded line: round times to a tenth of a second, and drop a list of pairs that just isolates the selected nodes."""
     told = dict(line)
     for key in ("at", "for"):
         if key in told:
@@ -65,7 +65,7 @@ def tidy(line: Line, nodes: Sequence[str]) -> dict[str, Any]:
 
 
 def without_faults(case: Small) -> Iterator[Variant]:
-    """Each with a half of the faults, then each without one of them, the last first."""
+    """Yield variants with each half of the faults, then variants without one fault, starting from the last."""
     lines, many = list(case.lines), len(case.lines)
     if many > 3:
         yield Variant("the first half of the faults", case.but(lines[: many // 2]))
@@ -75,7 +75,7 @@ def without_faults(case: Small) -> Iterator[Variant]:
 
 
 def shorter(case: Small) -> Iterator[Variant]:
-    """Each with one fault that lasts half as long."""
+    """Yield variants in which one fault lasts half as long."""
     for at, line in enumerate(case.lines):
         half = seconds_of(line.get("for", 0)) / 2
         if half >= SHORTEST_S:
@@ -84,7 +84,7 @@ def shorter(case: Small) -> Iterator[Variant]:
 
 
 def earlier(case: Small) -> Iterator[Variant]:
-    """All faults moved to the beginning, and a run that ends soon after them."""
+    """Yield variants in which the faults start earlier, the run ends soon after them, or the healthy phase is shorter."""
     first = min((seconds_of(line["at"]) for line in case.lines), default=0.0) - 1.0
     if first >= 1.0:
         moved = [{**line, "at": f"{seconds_of(line['at']) - first:.1f}s"} for line in case.lines]
@@ -97,7 +97,7 @@ def earlier(case: Small) -> Iterator[Variant]:
 
 
 def less_load(case: Small, nodes: int) -> Iterator[Variant]:
-    """Half the clients; half the operations."""
+    """Yield a variant with half the clients, and one with half the operation rate."""
     threads = case.plan.threads(nodes)
     if threads > 2:
         yield Variant(f"{counted(threads // 2, 'client')} instead of {threads}", case.but(concurrency=str(threads // 2)))
@@ -106,7 +106,7 @@ def less_load(case: Small, nodes: int) -> Iterator[Variant]:
 
 
 def fewer_nodes(case: Small, least: int) -> Iterator[Variant]:
-    """Without the last nodes, if no fault names them except among all, or as the other side of a cut."""
+    """Yield variants with only the first 1, 3 or 5 nodes, unless a fault selects a removed node without selecting all nodes."""
     plan = case.plan
     for count in (1, 3, 5):
         if plan.attach or not least <= count < plan.nodes or (count == 1 and any(line["fault"] not in ALONE for line in case.lines)):
@@ -132,14 +132,14 @@ def _within(line: Line, kept: set[str]) -> Line:
 
 
 def told_line(line: Line) -> str:
-    """A fault in a few words: `partition of n1 at 1.9 s for 2.4 s`."""
+    """Describe a fault briefly, such as `partition of n1 at 1.9 s for 2.4 s`."""
     whom = ", ".join(_named(line))
     lasts = f" for {seconds_of(line['for']):.1f} s" if "for" in line else ""
     return f"{line['fault']}{f' of {whom}' if whom else ''} at {seconds_of(line['at']):.1f} s{lasts}"
 
 
 def told(case: Small) -> str:
-    """What the run is, in one line."""
+    """Describe a case in one line."""
     plan = case.plan
     load = f"{counted(plan.threads(plan.nodes), 'client')}, {plan.rate:g} operations a second"
     return f"{counted(len(case.lines), 'fault')} in {plan.time_limit:g} s, {counted(plan.nodes, 'node')}, {load}"

@@ -1,9 +1,7 @@
-"""Replays TLC's counterexample on real nodes, first without the pattern, then with it.
+"""Replays TLC's counterexample on real nodes, first without the pattern and then with it.
 
-Why it exists  it shows that the store has the model's anomaly, and that the pattern prevents it under the same order of events.
-Relies on      harness.experiments.specs for the counterexample, harness.experiments.counterexample for its steps, ordinary runs and their
-               ordinary checkers for the
-               verdict. Steps that were impossible are in the run's events.
+This shows that the real system has the model's anomaly, and that the pattern prevents it under the same order of events. `specs.py` finds
+the counterexample, `counterexample.py` converts it to steps, and ordinary runs and checkers give the verdicts.
 """
 
 from __future__ import annotations
@@ -20,7 +18,7 @@ from splitbrain.harness.store.events import read_events
 
 
 class Played(NamedTuple):
-    """A directed run of a counterexample: verdict, anomalies with the first one's message, and the impossible steps."""
+    """The outcome of one replay run: the verdict, the anomalies, the first one's message, and the steps that could not be done (`undone`)."""
 
     valid: Any
     anomalies: Mapping[str, int]
@@ -31,14 +29,14 @@ class Played(NamedTuple):
 
 
 class ReplayResult(NamedTuple):
-    """A replay's output lines and exit code: 0 like the model, 1 not, 2 not judged."""
+    """A replay's output lines and exit code: 0 if the system behaves like the model, 1 if not, 2 without a verdict."""
 
     lines: Sequence[str]
     code: int
 
 
 def replay(spec: Spec, position: Position, given: Mapping[str, str], java: str, jar: Path, store: str) -> ReplayResult:
-    """Replay a position's counterexample without the pattern and with it. UsageError if these constants give no counterexample."""
+    """Replay a position's counterexample without and with the pattern. Raise UsageError if these constants give no counterexample."""
     table = read_replay(spec)
     constants = constants_of(spec, position, given)
     found = check(spec, constants, java, jar)
@@ -63,7 +61,7 @@ def replay(spec: Spec, position: Position, given: Mapping[str, str], java: str, 
 
 
 def play(table: Replay, constants: Mapping[str, str], steps: Sequence[dict[str, Any]], store: str) -> Played:
-    """One directed run, in a separate process."""
+    """Execute the steps as one run in a child process."""
     ended = run_apart(plan_of(table, constants, steps, store))
     if ended.folder is None:
         return Played(None, {}, "", [], None, ended.says)

@@ -1,14 +1,7 @@
-"""The track record: known findings about real systems, each with a control that must stay silent.
+"""The track record: known findings about real systems, each with a control run that must be valid.
 
-Why it exists  a tester is trusted if it finds what is there, and nothing where there is nothing.
-Relies on      findings as data (targets/track/SYSTEM.toml), whose runs are command lines that a user can copy.
-
-A finding  about: a sentence; risky: the run that shows it; safe: the run that must be valid; finds: the anomalies that `risky` must show,
-           and `safe` must not; source: who published it, or what documents it; stop: `risky` may end at its first proof. A loss shows only
-           in the final reads, so its run must not; steady: more options for both runs, which a busy machine needs and the anomaly does not;
-           facts: how much `risky` must lose, and where (key_facts.py); without_faults: the sentence for a run whose anomalies did not
-           come with the faults, if the finding needs none; held_to: the model that `safe` is held to, if only `risky` names one;
-           same_runs: the mark of a command -> that of an earlier one whose defaults gave the same settings and model, so its runs count.
+A testing tool earns trust by finding the bugs that exist and none that do not. Findings are data (targets/track/SYSTEM.toml), and their
+runs are command lines that a user can copy.
 """
 
 from __future__ import annotations
@@ -35,7 +28,19 @@ LIMIT_S = 900.0
 
 
 class Finding(msgspec.Struct, forbid_unknown_fields=True):
-    """One finding. `name` is SYSTEM/NAME, by its file and table."""
+    """A known finding. Its two sides are the `risky` run, which shows it, and the `safe` run, which is the control.
+
+    name            SYSTEM/NAME, from its file and table
+    about           a one-sentence description
+    finds           anomaly types that `risky` must show and `safe` must not
+    source          who published it, or what documents it
+    stop            `risky` may end at its first anomaly; not for data loss, which only the final reads reveal
+    steady          extra options for both runs, which a busy machine needs and the anomaly does not
+    facts           how much `risky` must lose, and where
+    without_faults  if the finding needs no fault: the sentence for a run whose anomalies did not coincide with faults
+    held_to         the consistency model that `safe` is checked against, if only `risky` names one
+    same_runs       a command's fingerprint -> that of an earlier command with the same effective settings and model, whose runs count
+    """
 
     about: str
     risky: str
@@ -52,11 +57,11 @@ class Finding(msgspec.Struct, forbid_unknown_fields=True):
 
     @property
     def system(self) -> str:
-        """The target, as the run names it."""
+        """The target's name in the command line."""
         return shlex.split(self.risky)[1]
 
     def words(self, side: str) -> list[str]:
-        """What follows `splitbrain run`."""
+        """Return the arguments of `splitbrain run` for this side."""
         words = self._line(side)
         return [*words, "--stop-on-anomaly"] if self.stop and side == RISKY else words
 
@@ -64,29 +69,31 @@ class Finding(msgspec.Struct, forbid_unknown_fields=True):
         return shlex.split(f"{getattr(self, side)} {self.steady}")[1:]
 
     def mark(self, side: str) -> str:
-        """A hash of what a run of this side depends on: figures with another hash are outdated. An early end changes no result."""
+        """Return a hash of what a run of this side depends on. Results with another hash are outdated. Stopping early does not count."""
         return hashlib.sha256(msgspec.json.encode([self._line(side), sorted(self.finds)])).hexdigest()[:8]
 
     def schedule_mark(self, side: str) -> str:
-        """A hash of the faults in the schedule that this side names; "" if it names none that can be read."""
+        """Return a hash of the faults in this side's schedule, or "" if it has no readable schedule."""
         named = [value for option, value in pairwise(self._line(side)) if option == "--schedule"]
         try:
             faults = tomllib.loads(Path(find("schedules", "named")(named[-1])).read_text()) if named else {}
-        except (SplitbrainError, OSError, ValueError):  # the run says what is wrong with it
+        except (SplitbrainError, OSError, ValueError):  # the run reports the error
             return ""
         faults.pop("says", None)
         return hashlib.sha256(msgspec.json.encode(faults, order="sorted")).hexdigest()[:8] if faults else ""
 
 
 class Tried(msgspec.Struct):
-    """One run of one side.
+    """The result of one run of one side.
 
-    right      it had the result that this side must have
-    first_s    from the beginning of the load to the first violation
-    lost       acknowledged items that were on no node at the end, `of` so many
-    node       at which it went wrong; where: what is true of the place (key_facts.NODES), None if that was not recorded
-    covered    coverage passed, and each kind of fault that was named was in place and exercised; None if that was not recorded
-    mark       of the finding when this ran; schedule: of its schedule, "" if that was not recorded
+    right     the result is what this side expects
+    first_s   seconds from the start of the load to the first violation
+    lost, of  acknowledged items that were on no node at the end, and all acknowledged items
+    node      the node where the anomaly appeared
+    where     the locations that apply (see `key_facts.py`); None if not recorded
+    covered   coverage passed, and each requested kind of fault was verified and exercised; None if not recorded
+    mark      the finding's fingerprint when this ran
+    schedule  the schedule's fingerprint; "" if not recorded
     """
 
     finding: str
@@ -112,12 +119,12 @@ class Tried(msgspec.Struct):
 
     @property
     def is_covered(self) -> bool:
-        """Whether the run tested what it was to test. A valid verdict says that too, unless it names a fault that was not tested."""
+        """Whether the run tested what it should. If `covered` was not recorded, a valid verdict that names no untested fault counts."""
         return self.valid is True and "was not tested" not in self.says if self.covered is None else self.covered
 
 
 def findings_of(folder: Path, wanted: Sequence[str] = ()) -> list[Finding]:
-    """All findings, or those of the named systems and names. UsageError for one that does not exist or is not written as it must be."""
+    """Read all findings, or those of the given systems and names. Raise UsageError if one is unknown or malformed."""
     found = []
     for path in sorted(folder.glob("*.toml")):
         try:
@@ -146,7 +153,7 @@ def _check_lines(finding: Finding, path: Path) -> None:
 
 
 def try_side(finding: Finding, side: str, seed: int, cluster: str, store: str) -> Tried:
-    """Run one side. `valid` None: nothing was judged, and `says` has the reason."""
+    """Run one side. If the run has no verdict, `valid` is None and `says` holds the reason."""
     words = [*finding.words(side), "--seed", str(seed), "--store", store, *(["--cluster", cluster] if cluster else [])]
     start = time.monotonic()
     ended = run_line(words, LIMIT_S)
@@ -154,13 +161,13 @@ def try_side(finding: Finding, side: str, seed: int, cluster: str, store: str) -
 
 
 def cluster_of(words: Sequence[str]) -> str:
-    """The cluster that a command line names last."""
+    """Return the last --cluster in a command line, or "local"."""
     named = [value for option, value in pairwise(words) if option == "--cluster"]
     return named[-1] if named else "local"
 
 
 def tried(finding: Finding, side: str, seed: int, cluster: str, ended: Ended, seconds: float) -> Tried:
-    """The figures of a run that has ended."""
+    """Build the result row of a finished run."""
     row = Tried(finding.name, side, seed, cluster, ended.exit_code, says=ended.says, seconds=round(seconds, 1), mark=finding.mark(side))
     if ended.folder is None:
         return row
@@ -180,7 +187,7 @@ def _covered(results: Results) -> bool:
 
 
 def missed(finding: Finding, row: Tried) -> str:
-    """The key fact that a run with the finding's anomalies does not show; "" if there is none."""
+    """Describe the key fact that a run with the finding's anomalies fails to match, or return ""."""
     return finding.facts.missed(row.lost, row.of, row.where or []) if row.side == RISKY and _shows(finding, row) else ""
 
 
@@ -189,13 +196,13 @@ def _shows(finding: Finding, row: Tried) -> bool:
 
 
 def is_right(finding: Finding, side: str, results: Results) -> bool:
-    """Whether a run had the result that its side must have."""
+    """Return whether the results are what this side expects."""
     shown = set(finding.finds) & set(results.counts)
     return results.valid is False and shown == set(finding.finds) if side == RISKY else results.valid is True and not shown
 
 
 def stored(path: Path, findings: Sequence[Finding]) -> list[Tried]:
-    """The stored runs of these findings, without those of a finding or schedule that has changed since. Key facts count as they are now."""
+    """Read the stored runs of these findings, skipping those whose finding or schedule has changed. Apply the current key facts."""
     sides = {(each.name, side): (each, each.mark(side), each.schedule_mark(side)) for each in findings for side in SIDES}
     rows = []
     for row in read_rows(path, Tried):

@@ -1,7 +1,6 @@
-"""The track record as a table: terminal, stored page and documentation use the same text and figures.
+"""Formats the track record as a table, so that the terminal, the stored page and the documentation agree.
 
-Why it exists  a row must tell a reader what was found, how often, whether the control was silent, and how to see it again.
-Relies on      the figures of runs alone (harness.experiments.track).
+A row says what was found, how often, whether the control raised a false alarm, and how to reproduce it.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ NOT_YET = "no run yet"
 
 
 def told(finding: Finding, rows: Sequence[Tried]) -> dict[str, str]:
-    """A row of the table: column -> text."""
+    """Return a finding's table row as {column: text}."""
     risky, safe = ([row for row in rows if (row.finding, row.side) == (finding.name, side)] for side in (RISKY, SAFE))
     first = [row.first_s for row in risky if row.right and row.first_s is not None]
     versions = sorted({version for row in (*risky, *safe) for version in row.versions})
@@ -45,13 +44,13 @@ def _control(safe: Sequence[Tried]) -> str:
 
 
 def _doubts(safe: Sequence[Tried]) -> tuple[int, int, int]:
-    """How many controls alarmed, had no clear verdict, did not test what they were to test."""
+    """Count the controls that raised a false alarm, had no clear verdict, and lacked coverage."""
     unknown = sum(row.valid not in (True, False) for row in safe)
     return sum(row.valid is False for row in safe), unknown, sum(not row.is_covered for row in safe)
 
 
 def _lost(risky: Sequence[Tried]) -> str:
-    """How much was lost in the run in the middle, if anything was."""
+    """Describe the data loss of the median run, if there was any."""
     shares = sorted((row.lost / row.of, row.lost, row.of) for row in risky if row.right and row.lost)
     if not shares:
         return ""
@@ -60,7 +59,7 @@ def _lost(risky: Sequence[Tried]) -> str:
 
 
 def _settings(finding: Finding) -> str:
-    """Options of the system that only the risky side has; for one that has none, what the safe side adds."""
+    """Describe the options that only the risky side has or, if there are none, those that the safe side adds."""
     risky, safe = (_options(finding.words(side)) for side in (RISKY, SAFE))
     if only := [option for option in risky if option not in safe]:
         return ", ".join(only)
@@ -79,7 +78,7 @@ def _fault(finding: Finding) -> str:
 
 
 def page(findings: Sequence[Finding], rows: Sequence[Tried]) -> Iterator[str]:
-    """The table's lines (Markdown), and below it how the figures were taken."""
+    """Yield the lines of the Markdown table, followed by a summary of all runs."""
     yield "| " + " | ".join(COLUMNS) + " |"
     yield "|" + "---|" * len(COLUMNS)
     for finding in findings:
@@ -89,7 +88,7 @@ def page(findings: Sequence[Finding], rows: Sequence[Tried]) -> Iterator[str]:
 
 
 def conditions(findings: Sequence[Finding], rows: Sequence[Tried]) -> str:
-    """What all runs together say."""
+    """Summarize all runs of these findings."""
     names = {finding.name for finding in findings}
     safe = [row for row in rows if row.side == SAFE and row.finding in names]
     risky = [row for row in rows if row.side == RISKY and row.finding in names]

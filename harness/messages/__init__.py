@@ -1,1 +1,1 @@
-"""The network between nodes that have no sockets: the harness carries each of their messages, a JSON line on stdout and stdin."""
+"""The simulated network for Maelstrom nodes, which have no sockets: the harness relays their JSON lines from stdout to stdin."""

@@ -1,7 +1,7 @@
-"""A client of the network: one request at a time, and its answer.
+"""A client of the message network, with one outstanding request at a time.
 
-Why it exists  a run's clients are nodes like all others, with names of their own: c1, c2, ..
-Relies on      answers that name the request's msg_id in in_reply_to; an answer to an older request is dropped.
+Clients are network participants like nodes, named c1, c2, and so on. A reply must carry the request's msg_id in in_reply_to. Replies to
+older requests are dropped.
 """
 
 from __future__ import annotations
@@ -24,29 +24,29 @@ class Refused(Definite):
 
 
 class Net(Protocol):
-    """What a client needs of the network."""
+    """The network interface that a client uses."""
 
     clients: dict[str, Callable[[bytes], None]]
 
     def new_client(self, on_answer: Callable[[bytes], None]) -> str:
-        """The name of a new client; `on_answer` gets the bodies of the messages to it."""
+        """Register a client and return its name. `on_answer` is called with the body of each message to it."""
         ...
 
     def new_answer(self) -> Any:
-        """Something to await, with `done` and `set_result`."""
+        """Return a future: an awaitable with `done` and `set_result`."""
         ...
 
     def send(self, src: str, dest: str, line: bytes, body: bytes) -> None:
-        """A message sets out."""
+        """Send a message."""
         ...
 
     def problem(self, node: str, kind: str, says: str) -> None:
-        """A node broke the protocol."""
+        """Record that a node violated the protocol."""
         ...
 
 
 class Caller:
-    """One name in the network."""
+    """A named client that sends requests to nodes and awaits their replies."""
 
     def __init__(self, network: Net) -> None:
         self.network = network
@@ -55,8 +55,10 @@ class Caller:
         self._waiting: Any = None
 
     def ask(self, node: str, body: Mapping[str, Any]) -> Awaitable[dict[str, Any]]:
-        """Send a request at once; awaited, the body of the answer, whose type must be the request's with _ok. Refused or Indefinite for an
-        error."""
+        """Send a request immediately, and return an awaitable for the body of the reply.
+
+        The reply's type must be the request's type plus "_ok". Otherwise awaiting it raises Refused or Indefinite.
+        """
         self._number += 1
         asked = encode({**body, "msg_id": self._number})
         self._waiting = self.network.new_answer()
@@ -73,13 +75,13 @@ class Caller:
         return answer
 
     def wrong(self, node: str, body: Mapping[str, Any], said: bytes, due: str) -> Indefinite:
-        """Note that an answer is not what the protocol says."""
+        """Record that a reply violates the protocol, and return the exception to raise. `due` describes what was expected."""
         text = f"answered {body['type']} with {said.decode(errors='replace')[:200]}, and not with {due}"
         self.network.problem(node, "wrong-answer", text)
         return Indefinite(f"{node} {text}")
 
     def field(self, node: str, body: Mapping[str, Any], answer: Mapping[str, Any], name: str, kind: Any) -> Any:
-        """A field of an answer; it must be there, and of this type. null is an empty list or object, as Go writes them."""
+        """Return a required field of a reply, converted to type `kind`. null counts as an empty list or object, as Go encodes them."""
         container = getattr(kind, "__origin__", kind)
         try:
             return container() if answer[name] is None and container in (list, dict) else msgspec.convert(answer[name], kind)
@@ -92,7 +94,7 @@ class Caller:
 
     @property
     def answered(self) -> bool:
-        """Whether the last request has its answer."""
+        """Whether the last request has been answered."""
         return self._waiting is not None and bool(self._waiting.done())
 
     def close(self) -> None:

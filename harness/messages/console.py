@@ -1,7 +1,7 @@
-"""Copies the nodes' stderr and their messages to the terminal, for --log-stderr, --log-net-send and --log-net-recv.
+"""Copies the nodes' stderr and messages to the terminal, for --log-stderr, --log-net-send and --log-net-recv.
 
-Why it exists  Maelstrom's tutorial debugs nodes by watching this output while the test runs.
-Relies on      the cluster writing each node's stderr to logs/NODE/service.log. Every line starts with our own words, and is made printable.
+Maelstrom's tutorial debugs nodes by watching this output. The cluster writes each node's stderr to logs/NODE/service.log. Node output is
+untrusted, so each line gets our own prefix and is made printable.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ KINDS = (STDERR, SEND, RECEIVE)
 
 
 class Console:
-    """`kinds`: which of KINDS are shown."""
+    """Prints the selected `kinds` of output, a subset of KINDS."""
 
     def __init__(self, kinds: Collection[str] = ()) -> None:
         self.kinds = kinds
-        self._shown: dict[str, int] = {}  # node -> bytes of its log
+        self._shown: dict[str, int] = {}  # node -> bytes of its log that have been printed
 
     def show_message(self, kind: str, line: bytes) -> None:
         """Show a message that is sent or received now."""

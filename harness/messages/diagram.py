@@ -1,8 +1,8 @@
-"""Draws who said what to whom around an anomaly: a column for each node, a line for each message, in time.
+"""Draws a text sequence diagram of the messages around an anomaly, with a column for each node and a line for each message.
 
-Why it exists  the operations show that something is wrong; the messages between the nodes show how it came about.
-Relies on      messages.jsonl and history.jsonl of a run's folder. Shown are the requests of the anomaly's operations with their answers,
-               and what nodes sent each other about the same keys or values meanwhile.
+The operations show that something is wrong, and the messages show how it happened. The diagram has the requests and replies of the
+anomaly's operations, and the messages between nodes about the same keys or values in that time. It is read from messages.jsonl and
+history.jsonl in the run folder.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ MOST, WIDTH, TEXT, TRIED = 40, 9, 60, 3
 SLOWEST_NS = 60 * 10**9
 EARLY_NS, LATE_NS = 2_000_000, 5_000_000  # an operation is recorded a little before its request is sent, and after its answer came
 HIDDEN = frozenset({"type", "msg_id", "in_reply_to"})
-ASKS = {  # what our operations are called in messages
+ASKS = {  # operation name -> message types of its requests
     "add": ("broadcast", "add"),
     "poll": ("poll",),
     "assign": ("list_committed_offsets",),
@@ -45,7 +45,7 @@ class Call(NamedTuple):
 
 
 def diagram(folder: Path, anomaly: Anomaly) -> list[str]:
-    """The lines; [] if the run has no messages, or none belongs to the anomaly."""
+    """Return the lines of the anomaly's diagram, or [] if no recorded message relates to it."""
     path = folder / FILE
     if not is_plain_file(path) or not anomaly.ops:
         return []
@@ -61,7 +61,7 @@ def diagram(folder: Path, anomaly: Anomaly) -> list[str]:
 
 
 def first_diagram(folder: Path, anomalies: Sequence[Anomaly]) -> list[str]:
-    """The messages of the first anomaly that has any, below its sentence."""
+    """Return the description and diagram of the first anomaly that has related messages."""
     for anomaly in [anomaly for anomaly in anomalies if anomaly.ops][:TRIED]:
         if lines := diagram(folder, anomaly):
             return [f"{anomaly.type}: {anomaly.message}", "", *lines]
@@ -69,7 +69,7 @@ def first_diagram(folder: Path, anomalies: Sequence[Anomaly]) -> list[str]:
 
 
 def _calls(history: Path, indices: Sequence[int]) -> list[Call]:
-    """The anomaly's operations, read without the rest."""
+    """Read only the anomaly's operations from the history."""
     wanted, decode = set(indices), msgspec.json.Decoder(Op).decode
     began: dict[int | str, Op] = {}
     found = []
@@ -91,9 +91,9 @@ def _calls(history: Path, indices: Sequence[int]) -> list[Call]:
 
 
 def _mentions(values: Iterable[Any]) -> re.Pattern[bytes] | None:
-    """Finds any of these keys or values in a body; None: there is nothing to look for.
+    """Return a regex that finds any of these keys or values in a message body, or None if there are none.
 
-    Nodes know only the number at the end of our keys.
+    Nodes see only the number at the end of our keys.
     """
     numbers = ((value, _NUMBER.search(value) if isinstance(value, str) else None) for value in values)
     texts = dict.fromkeys(number[0].encode() if number else encode(value) for value, number in numbers)
@@ -112,13 +112,13 @@ def _keys(call: Call) -> Iterable[Any]:
 
 
 def _chosen(path: Path, opened: int, calls: Sequence[Call]) -> list[Entry]:
-    """The messages to show, by the time at which they were sent."""
+    """Return the messages to show, ordered by send time."""
     added = [call.value for call in calls if call.f == "add"][:1]
     spans = [(call.began - opened - EARLY_NS, call.ended - opened + LATE_NS) for call in calls]
     whole = (min(first for first, _ in spans), max(last for _, last in spans))
     asking = [(call, span, _mentions(_keys(call))) for call, span in zip(calls, spans, strict=True)]
     about = _mentions(added or [key for call in calls for key in _keys(call)])
-    near = [whole] if added else spans  # an element spreads at any time
+    near = [whole] if added else spans  # an added element can be gossiped at any time
     decode = msgspec.json.Decoder(Entry).decode
     between, requests, asked = [], [], dict[tuple[str, Any], None]()
     with path.open("rb") as file:
@@ -127,7 +127,7 @@ def _chosen(path: Path, opened: int, calls: Sequence[Call]) -> list[Entry]:
                 entry = decode(line)
             except (msgspec.MsgspecError, UnicodeDecodeError):
                 continue
-            if entry.sent > whole[1] + SLOWEST_NS:  # the file has them by arrival
+            if entry.sent > whole[1] + SLOWEST_NS:  # the file is ordered by arrival time
                 break
             if not whole[0] <= entry.sent <= whole[1]:
                 continue
@@ -145,12 +145,12 @@ def _chosen(path: Path, opened: int, calls: Sequence[Call]) -> list[Entry]:
 
 
 def _asks(entry: Entry, call: Call, span: tuple[int, int]) -> bool:
-    """Whether this request may have been made by the operation."""
+    """Return whether the operation may have sent this request."""
     return entry.dest == call.node and span[0] <= entry.sent <= span[1] and entry.body.get("type") in ASKS.get(call.f, (call.f,))
 
 
 def draw(entries: Sequence[Entry], opened: int = 0) -> list[str]:
-    """A line for each message; `opened`: the moment of the run at which the network's time begins."""
+    """Return a line for each message. `opened` is the run time at which the network's clock starts."""
     names = {name: None for entry in entries for name in (entry.src, entry.dest)}
     order = sorted(names, key=lambda name: (not is_client(name), not re.fullmatch(r"n\d+", name), len(name), name))
     column = {name: WIDTH // 2 + at * WIDTH for at, name in enumerate(order)}
@@ -175,7 +175,7 @@ def draw(entries: Sequence[Entry], opened: int = 0) -> list[str]:
 
 
 def _said(body: Any) -> str:
-    """A body in short."""
+    """Return a short form of a message body."""
     if not isinstance(body, dict):
         return printable(encode(body).decode())[:TEXT]
     fields = " ".join(f"{name}={encode(value).decode()}" for name, value in body.items() if name not in HIDDEN)

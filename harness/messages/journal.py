@@ -1,10 +1,8 @@
-"""Every message of a run, in messages.jsonl: one line each, in the order in which they arrived or got lost.
+"""Records every message of a run in messages.jsonl, one per line, in the order in which they arrived or were lost.
 
-Why it exists  who said what to whom explains an anomaly better than its operations do.
-Relies on      times as ns since the network was opened; the event `network` has that moment on the run's own clock.
-
-{"n": number, "sent": ns, "came": ns, "src", "dest", "lost": "" | "cut" | .., "body"}; of a long body only type, msg_id and in_reply_to, and
-`left_out`: its bytes.
+Messages explain an anomaly better than operations do. A line has the fields of `JournalEntry`. Times are nanoseconds since the network was
+opened; the event `network` gives that moment on the run's clock. A long body is reduced to its type, msg_id and in_reply_to, plus its size
+in bytes as `left_out`.
 """
 
 from __future__ import annotations
@@ -25,7 +23,7 @@ BUFFER = 1 << 16
 
 
 class Entry(msgspec.Struct):
-    """A line of the file."""
+    """One message: its number `n`, when it was `sent` and when it arrived (`came`), and why it was `lost` (such as "cut"), or ""."""
 
     n: int
     sent: int
@@ -37,7 +35,7 @@ class Entry(msgspec.Struct):
 
 
 class MessageJournal:
-    """Writes the file, and counts."""
+    """Writes messages.jsonl and counts the messages."""
 
     def __init__(self, path: Path) -> None:
         self._file = path.open("wb", buffering=BUFFER)
@@ -45,7 +43,7 @@ class MessageJournal:
         self.counts: Counter[str] = Counter()
 
     def record(self, n: int, sent: int, came: int, src: str, dest: str, lost: str, body: bytes) -> None:
-        """A message that has arrived or got lost."""
+        """Record a message that has arrived or was lost."""
         of = "clients" if is_client(src) or is_client(dest) else "servers"
         self.counts[of] += 1
         if lost:
@@ -70,7 +68,7 @@ class MessageJournal:
         self._written += self._file.write(line)
 
     def flush(self) -> None:
-        """So that a killed run has them too."""
+        """Flush the file, so that the messages survive if the run is killed."""
         self._file.flush()
 
     def close(self) -> None:
@@ -78,7 +76,7 @@ class MessageJournal:
 
 
 def read_messages(path: Path) -> Iterator[Entry]:
-    """The messages of a stored run; a damaged line, such as an incomplete last one, is left out."""
+    """Yield the messages of a stored run, skipping damaged lines such as an incomplete last one."""
     decode = msgspec.json.Decoder(Entry).decode
     with path.open("rb") as file:
         for line in file:

@@ -1,11 +1,10 @@
-"""Becomes a node's program, after handing the other ends of its stdin and stdout to the network.
+"""Connects a node's stdin and stdout to the message network, and then execs the node's program.
 
-Why it exists  a cluster starts a node's service as a process whose output is its log; here stdout and stdin are the node's network. The
-               program takes this process's place, so that faults and exit codes are its own.
-Relies on      a socket named SOCKET in the given folder (network.py). New pipes for each start: a restarted node reads nothing that was
-               meant for the process before it.
+A cluster treats a service's output as its log, but here stdin and stdout are the node's network. This standalone program passes the other
+ends of two pipes to the socket named SOCKET in FOLDER (see `network.py`). Because it execs, faults and exit codes apply to the program
+itself. Each start gets new pipes, so a restarted node reads nothing that was meant for its predecessor.
 
-A program of its own: `python -I -S launch.py FOLDER NODE PROGRAM [ARGUMENT ...]`.
+Usage: python -I -S launch.py FOLDER NODE PROGRAM [ARGUMENT ...]
 """
 
 import errno
@@ -18,7 +17,7 @@ SOCKET = "network"
 
 
 def main() -> None:
-    """Exit code 127 if the program cannot be started."""
+    """Hand over the pipes and exec the program. Exit with 127 if it cannot be started."""
     folder, node, program, *arguments = sys.argv[1:]
     stdin, to_node = os.pipe()
     from_node, stdout = os.pipe()
@@ -38,7 +37,7 @@ def main() -> None:
 
 
 def why(error: OSError, program: str) -> str:
-    """The reason, and for a script its first line."""
+    """Explain why the program could not be executed, quoting a script's #! line if that is the cause."""
     with open(program, "rb") as file:
         first = file.readline(200).decode(errors="replace").strip()
     if error.errno == errno.ENOEXEC:

@@ -1,7 +1,7 @@
-"""How good the links between nodes are: latency, loss and cuts, each message's fate drawn from the seed.
+"""Models the links of the message network: latency, loss and partitions.
 
-Why it exists  the network asks for each message when it arrives, if at all; faults change the answer.
-Relies on      the n-th message from one node to another having the same fate in each run with the same seed, as far as nodes send the same.
+Randomness derives from the seed, so the n-th message from one node to another gets the same delay and loss in every run with that seed.
+Faults change the state of the links.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ Pair = tuple[str, str]
 
 
 class Quality(NamedTuple):
-    """The links without faults: mean latency in ms, its distribution, the share of messages that get lost."""
+    """The behaviour of links without faults: mean latency in ms, its distribution, and the share of messages that are lost."""
 
     latency_ms: float = 0.0
     distribution: str = "constant"
@@ -28,7 +28,7 @@ class Quality(NamedTuple):
 
 
 class MessageLinks:
-    """All ordered pairs of nodes."""
+    """The state of all directed links. `cut` holds the blocked ones, and `bad` the parameters of the degraded ones."""
 
     def __init__(self, quality: Quality) -> None:
         self.quality = quality
@@ -37,16 +37,16 @@ class MessageLinks:
         self.dropped: Counter[Pair] = Counter()
         self.worsened: Counter[Pair] = Counter()
         self._sent: Counter[Pair] = Counter()
-        self._free: dict[Pair, float] = {}  # when a slow link has passed on what it has
+        self._free: dict[Pair, float] = {}  # when each rate-limited link will have sent its backlog
 
     def set_cut(self, pairs: Sequence[Pair]) -> None:
-        """All pairs that are cut from now on."""
+        """Replace the set of blocked links."""
         self.cut = frozenset(pairs)
 
     def draw(self, pair: Pair, size: int, now: float, counted: bool = True) -> tuple[float, bool]:
-        """When a message that is sent now arrives (seconds, on the clock of `now`), and whether it gets lost on its way.
+        """Return the arrival time of a message sent at `now` (in seconds), and whether it is lost.
 
-        counted: False for a probe, which must not change the fate of later messages.
+        Pass counted=False for a probe, which must not change the random values of later messages.
         """
         self._sent[pair] += counted
         quality, bad = self.quality, self.bad.get(pair)
@@ -65,7 +65,7 @@ class MessageLinks:
         return due, lost
 
     def arrives(self, pair: Pair, counted: bool = True) -> bool:
-        """False if a message that is due now meets a cut."""
+        """Return False if a message that is due now is dropped by a blocked link."""
         if pair in self.cut:
             self.dropped[pair] += counted
             return False
@@ -73,7 +73,7 @@ class MessageLinks:
 
 
 def spread(distribution: str, mean: float, drawn: float) -> float:
-    """A latency, from a number in [0, 1)."""
+    """Convert a uniform random number in [0, 1) to a latency with this distribution and mean."""
     if distribution == "uniform":
         return 2 * mean * drawn
     if distribution == "exponential":
@@ -82,5 +82,5 @@ def spread(distribution: str, mean: float, drawn: float) -> float:
 
 
 def hash_of(pair: Pair) -> int:
-    """A number of this pair, the same in every process."""
+    """Return a hash of the pair that is the same in every process."""
     return int.from_bytes("\0".join(pair).encode()[-24:], "big") << 32

@@ -1,8 +1,7 @@
-"""One message as nodes write it: {"src", "dest", "body"}; and what an error's code proves.
+"""Maelstrom's message format, {"src", "dest", "body"}, and the meaning of its error codes.
 
-Why it exists  the network, the services and the clients read the same lines, and each decodes only what it needs: bodies are passed
-               on as they came.
-Relies on      Maelstrom's protocol (doc/protocol.md and doc/workloads.md of jepsen-io/maelstrom).
+The network, the services and the clients each decode only what they need, and bodies are forwarded unchanged. The protocol is defined in
+doc/protocol.md and doc/workloads.md of jepsen-io/maelstrom.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ import msgspec
 
 from splitbrain.harness.words import printable
 
-# codes that prove that the request had no effect, and never will; all others leave it open, users' own (from 1000) too
+# Error codes that guarantee that the request had no effect and never will. All others are indefinite, including custom ones (1000 up).
 DEFINITE = frozenset({1, 10, 11, 12, 14, 20, 21, 22, 30})
 NAMES = {
     0: "timeout",
@@ -51,7 +50,7 @@ class Head(msgspec.Struct):
 
 
 class BadLine(ValueError):
-    """A line on stdout that is no message; the text says what it is."""
+    """A line on stdout is not a valid message. The exception's text describes it."""
 
 
 read_line = msgspec.json.Decoder(Line).decode
@@ -61,7 +60,7 @@ encode = msgspec.json.Encoder().encode
 
 
 def parse(line: bytes) -> Line:
-    """The message in a line. BadLine with a sentence for the user."""
+    """Parse a line into a message. Raise BadLine, with a description for the user, if it is invalid."""
     try:
         return read_line(line)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
@@ -72,7 +71,7 @@ def parse(line: bytes) -> Line:
 
 
 def head_of(body: bytes) -> Head:
-    """What is known of a body; nodes may send each other anything."""
+    """Return a body's standard fields, or empty ones if it is not an object: nodes may send each other anything."""
     try:
         return read_head(body)
     except (msgspec.MsgspecError, UnicodeDecodeError):
@@ -80,15 +79,15 @@ def head_of(body: bytes) -> Head:
 
 
 def is_client(name: str) -> bool:
-    """c1, c2, ..: the run's clients."""
+    """Return whether the name is a client's: c1, c2, and so on."""
     return _CLIENT.fullmatch(name) is not None
 
 
 def envelope(src: str, dest: str, body: bytes) -> bytes:
-    """A message as a line, without its newline."""
+    """Encode a message as a line, without the newline."""
     return b'{"src":%s,"dest":%s,"body":%s}' % (encode(src), encode(dest), body)
 
 
 def add_id(line: bytes, number: int) -> bytes:
-    """An `envelope` as it is delivered: Maelstrom gives every message a unique `id`, and nodes with a typed envelope require it."""
+    """Add a unique `id` to an encoded message, as Maelstrom does on delivery. Nodes with a typed envelope require it."""
     return b'{"id":%d,%s' % (number, line[1:])

@@ -1,11 +1,10 @@
-"""The network itself: takes each node's messages, delays, loses and delivers them, and answers for the services.
+"""The real-time message network: delays, drops and delivers the nodes' messages, and hosts the built-in services.
 
-Why it exists  nodes that speak JSON lines have no sockets that could be cut. Since the harness carries all their messages, it can also
-               count and keep them, and the seed decides their order.
-Relies on      launch.py for each node's pipes, and links.py for each message's fate. Messages from and to clients take no time and are
-               never lost, as if each client were on its node's machine.
+Nodes that speak JSON lines have no sockets to partition. Because the harness carries every message, it can also count and record them, and
+the seed decides their delays. `launch.py` provides each node's pipes, and `links.py` decides delay and loss. Messages to and from clients
+take no time and are never lost, as if each client ran on its node's machine.
 
-harness.cluster.Links for faults on links.
+For faults on links, the network implements the `Links` protocol of `cluster.py`.
 """
 
 from __future__ import annotations
@@ -30,16 +29,16 @@ from splitbrain.harness.messages.pipes import Pipes
 from splitbrain.harness.messages.services import Service, services
 from splitbrain.harness.words import counted, printable
 
-A_SECOND = 20_000  # more messages of one node in a second are a flood
+A_SECOND = 20_000  # a node that sends more is throttled
 KEPT_BYTES, LAST_LINES = 4096, 3
 START_S = 0.5  # a node that was paused while it started must not hold up the others
-SILENT_S = 3.0  # without an answer to any client that asked
+SILENT_S = 3.0  # a node that leaves clients unanswered for this long counts as unresponsive
 STAMP = len("00:00:00.000 ")
 PROBE = b"probe"  # recognised by identity
 
 
 class _Due(NamedTuple):
-    """A message on its way."""
+    """A message in transit, which is due at the event loop time `at`."""
 
     at: float
     n: int
@@ -76,7 +75,7 @@ class MessageNetwork:
         self._door: socket.socket | None = None
 
     async def open(self, spec: ClusterSpec) -> None:
-        """Listen for nodes that start."""
+        """Start listening for nodes that hand over their pipes."""
         self._loop = asyncio.get_running_loop()
         self._spec, self._emit = spec, spec.emit
         self.folder = (spec.work / "messages").resolve()  # nodes start in folders of their own
@@ -96,7 +95,7 @@ class MessageNetwork:
     def _accept(self) -> None:
         assert self._door is not None
         starter, _ = self._door.accept()
-        with starter, contextlib.suppress(OSError):  # it may be killed meanwhile
+        with starter, contextlib.suppress(OSError):  # the node may be killed during the handover
             starter.settimeout(START_S)
             said, fds, _, _ = socket.recv_fds(starter, 1024, 2)
             if len(fds) < 2:
@@ -105,10 +104,11 @@ class MessageNetwork:
             if (before := self.nodes.get(node)) is not None:
                 before.close()
             self.nodes[node] = Pipes(int(pid), fds[0], fds[1], lambda lines: self._take(node, lines))
-            self.on_start(node)  # its first message must be the first that it reads
+            self.on_start(node)  # before the program starts, so that the init message is the first it reads
             starter.send(b"1")
 
     async def _count(self) -> None:
+        """Once a second, resume throttled nodes, flush the journal and print new log lines."""
         while True:
             await asyncio.sleep(1)
             for node, count in self._this_second.items():
@@ -120,7 +120,7 @@ class MessageNetwork:
             self.console.show_logs(self._spec.logs, self.nodes)
 
     def _take(self, node: str, lines: list[bytes]) -> None:
-        """Lines that a node wrote."""
+        """Route the lines that a node wrote, and throttle the node if it floods the network."""
         self._this_second[node] += len(lines)
         if self._this_second[node] > A_SECOND:
             pipes = self.nodes[node]
@@ -133,11 +133,12 @@ class MessageNetwork:
             except BadLine as error:
                 self.problem(node, "no-message", str(error))
                 continue
-            if not self._known(message.src):  # another's name is right if a request is passed on, so that its answer goes to who asked
+            # a node may use another's name when forwarding a request, so that the reply goes to the requester
+            if not self._known(message.src):
                 self.problem(node, "wrong-src", f"sent a message whose src is {message.src!r}, which does not exist: {_shown(line)}")
             elif self._known(message.dest):
                 body = bytes(message.body)
-                self.send(node, message.dest, envelope(message.src, message.dest, body), body)  # without an `id` that the node copied
+                self.send(node, message.dest, envelope(message.src, message.dest, body), body)  # drops any `id` that the node copied
             else:
                 self.problem(node, "unknown-dest", f"sent a message to {message.dest!r}, which does not exist: {_shown(line)}")
 
@@ -145,7 +146,7 @@ class MessageNetwork:
         return name in self.nodes or name in self.services or is_client(name)
 
     def problem(self, node: str, kind: str, says: str) -> None:
-        """A node broke the protocol; the first time of each kind is told."""
+        """Count a node's protocol violation, and emit an event for the first one of each kind."""
         self.problems[node, kind] += 1
         if self.problems[node, kind] == 1:
             text = f"{node} {says}{self.said(node)}"
@@ -153,14 +154,14 @@ class MessageNetwork:
             self._emit("bad-message", {"node": node, "kind": kind, "says": text})
 
     def silence(self, node: str) -> str:
-        """What a node does that answers no client any more; "" if it does."""
+        """Describe a node that has stopped answering clients. Return "" if it still answers."""
         waiting = self.unanswered.get(node)
         if not waiting or self._loop.time() - waiting[0] < SILENT_S:
             return ""
         return f"it left its last {counted(len(waiting), 'request')} unanswered"
 
     def said(self, node: str) -> str:
-        """The last lines that the node wrote to stderr, as the end of a sentence."""
+        """Return the node's last stderr lines, formatted to be appended to a sentence."""
         try:
             with (self._spec.logs / node / "service.log").open("rb") as log:
                 log.seek(max(0, log.seek(0, os.SEEK_END) - KEPT_BYTES))
@@ -170,7 +171,7 @@ class MessageNetwork:
         return f"; it said last: {' | '.join(printable(line[STAMP:]) for line in lines)}" if lines else ""
 
     def send(self, src: str, dest: str, line: bytes, body: bytes) -> None:
-        """A message (`line`: its envelope) sets out: to a client or from one it takes no time."""
+        """Send a message, whose encoded envelope is `line`. Messages to and from clients arrive immediately."""
         self._number += 1
         line = add_id(line, self._number)
         self.console.show_message(SEND, line)
@@ -237,36 +238,36 @@ class MessageNetwork:
         self.send(name, src, envelope(name, src, answer), answer)
 
     def new_client(self, on_answer: Callable[[bytes], None]) -> str:
-        """The name of a new client; `on_answer` gets the bodies of the messages to it."""
+        """Register a client and return its name. `on_answer` is called with the body of each message to it."""
         self._client += 1
         name = f"c{self._client}"
         self.clients[name] = on_answer
         return name
 
     def new_answer(self) -> asyncio.Future[bytes]:
-        """Something to wait for."""
+        """Return a future for a reply."""
         return self._loop.create_future()
 
     @property
     def silent(self) -> bool:
-        """Whether no node has sent another one anything so far."""
+        """Whether no node has sent a message to another node yet."""
         return not self.journal.counts["nodes"]
 
     async def set_cut(self, pairs: Sequence[Pair]) -> None:
-        """Set all ordered pairs that are cut from now on."""
+        """Replace the set of blocked directed links."""
         self.links.set_cut(pairs)
 
     async def dropped(self) -> Mapping[Pair, int]:
-        """Ordered pair -> messages lost so far by cuts."""
+        """Return the number of messages that partitions have dropped on each directed link."""
         return dict(self.links.dropped)
 
     async def probe(self, src: str, dst: str) -> bool:
-        """True if a message from src reaches dst."""
+        """Return whether a message from `src` reaches `dst`."""
         longest = 4 * self.links.quality.latency_ms / 1e3 + 0.25
         return await self.measure(src, dst, 0, longest) is not None
 
     async def measure(self, src: str, dst: str, size: int, limit_s: float) -> float | None:
-        """How many seconds a message of this size takes from src to dst; None if it does not arrive within limit_s."""
+        """Return the seconds that a message of this size takes from `src` to `dst`, or None if it does not arrive within `limit_s`."""
         self._number += 1
         number, begun = self._number, self._loop.time()
         arrived = self._probes[number] = self._loop.create_future()
@@ -281,19 +282,19 @@ class MessageNetwork:
             self._probes.pop(number, None)
 
     async def worsen(self, pairs: Mapping[Pair, Mapping[str, float]]) -> None:
-        """Set all slowed pairs from now on."""
+        """Replace the set of degraded links and their parameters."""
         self.links.bad = dict(pairs)
 
     async def worsened(self) -> Mapping[Pair, int]:
-        """Ordered pair -> bytes that were delayed or slowed so far."""
+        """Return the number of bytes that were delayed or slowed on each directed link."""
         return dict(self.links.worsened)
 
     async def reset(self, pairs: Sequence[Pair]) -> int:
-        """There are no connections to reset."""
+        """Return 0: this network has no connections to reset."""
         return 0
 
     async def close(self) -> None:
-        """Close all pipes, and tell the counts. A second call does nothing."""
+        """Close all pipes and emit the message counts. A second call does nothing."""
         if self._door is None:
             return
         self._loop.remove_reader(self._door.fileno())

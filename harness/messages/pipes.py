@@ -1,7 +1,7 @@
-"""One start of a node: its stdin and stdout as lines, without blocking the event loop.
+"""Line-based access to a node process's stdin and stdout that never blocks the event loop.
 
-Why it exists  a node may read slowly or not at all, and write more than anybody can read; neither may stop the others or fill the memory.
-Relies on      pipes from launch.py. What a node does not read waits here, up to a limit; then the node counts as one that does not read.
+A node may read slowly or not at all, or write faster than anyone can read. Neither may stall other nodes or exhaust memory. Unread input is
+buffered up to a limit, after which it is dropped and reported. The pipes come from `launch.py`.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ MOST_WAITING = 1 << 26  # bytes that a node has not read
 
 
 class Pipes:
-    """`on_lines` gets complete lines."""
+    """The stdin and stdout of one node process. `on_lines` is called with complete lines."""
 
     def __init__(self, pid: int, stdin: int, stdout: int, on_lines: Callable[[list[bytes]], None]) -> None:
         self.pid, self._stdin, self._stdout, self._on_lines = pid, stdin, stdout, on_lines
@@ -35,7 +35,7 @@ class Pipes:
         self._loop.add_reader(stdout, self._read)
 
     def write(self, line: bytes) -> bool:
-        """One line, with its newline. False if the node has read so little that nothing more is kept for it."""
+        """Write a line, which must end with a newline. Return False if it was dropped because the node's backlog is full."""
         if not self.open:
             return True
         if not self._waiting:

@@ -1,15 +1,14 @@
-"""The services that nodes may use beside each other: lin-kv, seq-kv, lww-kv and lin-tso.
+"""Maelstrom's built-in services, on top of which its exercises build databases.
 
-Why it exists  the exercises build databases on top of a store that is given.
-Relies on      requests and answers as in the workload lin-kv; `cas` may have create_if_not_exists. All random choices derive from the seed.
+lin-kv   a single linearizable copy
+seq-kv   sequentially consistent: a node may see an old state, but never one older than it has seen; changes apply to the newest
+lww-kv   five replicas with last-write-wins; each request goes to a random one, and makes one replica learn from another
+lin-tso  a timestamp oracle that counts up from 0
 
-lin-kv   one store: linearizable
-seq-kv   each node may be shown an older state, but never one older than it has seen; changes take effect in the newest: sequential
-lww-kv   five replicas, of which one learns from another at each request; the newest write wins, and a request goes to any of them
-lin-tso  numbers from 0, each one higher
+Requests and replies are those of the lin-kv workload, and `cas` may have create_if_not_exists. All random choices derive from the seed.
 
-As in Maelstrom, waiting makes neither seq-kv nor lww-kv any fresher: only requests do. There, a node that relies on a single late read of
-seq-kv fails by chance. Here, after OLD_S without a change, the first request of a node that is behind never sees the newest state.
+As in Maelstrom, only requests make seq-kv and lww-kv fresher; waiting does not. In Maelstrom, a node that relies on a single late read of
+seq-kv fails only by chance. Here, after QUIET_PERIOD_S without a change, a lagging node's first request never sees the newest state.
 """
 
 from __future__ import annotations
@@ -30,13 +29,13 @@ Body = dict[str, Any]
 
 
 class Service(Protocol):
-    """Answers requests, one after the other."""
+    """A service that handles requests one at a time."""
 
     def answer(self, src: str, body: Mapping[str, Any]) -> Body: ...
 
 
 def decide(body: Mapping[str, Any], now: Any) -> tuple[Body, Any]:
-    """The answer to a request about a key whose value is `now` (or MISSING), and its new value (MISSING: as before)."""
+    """Apply a request to a key whose value is `now` (or MISSING). Return the reply and the new value, or MISSING if it is unchanged."""
     do = body.get("type")
     if do == "read":
         return (_no_key() if now is MISSING else {"type": "read_ok", "value": now}), MISSING
@@ -57,7 +56,7 @@ def _no_key() -> Body:
 
 
 class Linearizable:
-    """lin-kv."""
+    """The lin-kv service."""
 
     def __init__(self) -> None:
         self.values: dict[bytes, Any] = {}
@@ -72,18 +71,18 @@ class Linearizable:
 
 
 class Sequential:
-    """seq-kv: every version of each key, and the newest state that each node has seen."""
+    """The seq-kv service. It numbers its states, and keeps recent versions of each key and the newest state that each node has seen."""
 
     def __init__(self, random: Random, clock: Clock) -> None:
         self.random, self.clock = random, clock
         self.changed = 0.0  # when the newest state began
-        self.asked_late: set[str] = set()  # nodes that have sent a request more than OLD_S after that
-        self.versions: dict[bytes, list[tuple[int, Any]]] = {}  # the last KEPT states and the one before them
+        self.asked_late: set[str] = set()  # nodes that have sent a request more than QUIET_PERIOD_S after that
+        self.versions: dict[bytes, list[tuple[int, Any]]] = {}  # key -> (state, value) for the retained states and the one before them
         self.last = 0
         self.seen: dict[str, int] = {}
 
     def answer(self, src: str, body: Mapping[str, Any]) -> Body:
-        """Answer from any state that this node may see; a request that would change that one is carried out in the newest."""
+        """Answer from a state that this node may see. A request that would change that state is applied to the newest state instead."""
         key = _same(body.get("key"))
         state = self._choose_state(src)
         now = self._value(key, state)
@@ -103,7 +102,7 @@ class Sequential:
         return answer
 
     def _choose_state(self, src: str) -> int:
-        """Any kept state from the one that the node saw last."""
+        """Choose a random retained state that is not older than the one the node saw last."""
         oldest, newest = max(self.seen.get(src, 0), self.last - KEPT + 1), self.last
         if self.clock() - self.changed > OLD_S and src not in self.asked_late:
             self.asked_late.add(src)
@@ -115,7 +114,7 @@ class Sequential:
 
 
 class LastWriteWins:
-    """lww-kv: replicas of key -> (Lamport time, replica, value), each with a log of what it has taken in."""
+    """The lww-kv service. Each replica maps key -> (Lamport time, replica, value), and logs the keys that it has updated."""
 
     def __init__(self, random: Random, clock: Clock | None = None) -> None:
         self.random = random  # the clock is not used: replicas learn with requests, not with time
@@ -125,7 +124,7 @@ class LastWriteWins:
         self.clocks = [0] * REPLICAS
 
     def answer(self, src: str, body: Mapping[str, Any]) -> Body:
-        """One replica learns from another one, and any of them answers."""
+        """Let one random replica learn from another, then answer from a random replica."""
         of, to, asked = (self.random.randrange(REPLICAS) for _ in range(3))
         self._learn(of, to)
         key = _same(body.get("key"))
@@ -151,13 +150,13 @@ class LastWriteWins:
 
 
 class Timestamps:
-    """lin-tso."""
+    """The lin-tso service."""
 
     def __init__(self) -> None:
         self.next = 0
 
     def answer(self, src: str, body: Mapping[str, Any]) -> Body:
-        """The next number."""
+        """Reply with the next timestamp."""
         if body.get("type") != "ts":
             return {"type": "error", "code": NOT_SUPPORTED, "text": f"there is no request {body.get('type')!r} here, only ts"}
         self.next += 1
@@ -165,7 +164,7 @@ class Timestamps:
 
 
 def services(seed: int, clock: Clock) -> dict[str, Service]:
-    """All services, new and empty; `clock`: seconds."""
+    """Create all services, empty. `clock` returns the time in seconds."""
     made: dict[str, Callable[[], Service]] = {
         "lin-kv": Linearizable,
         "seq-kv": lambda: Sequential(Random(f"{seed} seq-kv"), clock),

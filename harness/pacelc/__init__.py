@@ -1,10 +1,10 @@
-"""Measures what a system gives up: consistency or availability in a partition, consistency or latency without one (PACELC).
+"""Classifies a system by PACELC: availability or consistency during a partition, and latency or consistency otherwise.
 
-Why it exists  these classes are usually taken from documentation; here each is based on a run, with its figures and history.
-Relies on      the workload `visibility` (one writer for each key, so that "behind" is exact) under the same schedule for all levels.
-Source         Abadi: Consistency tradeoffs in modern distributed database system design, IEEE Computer 45(2), 2012.
+These classes are usually taken from documentation. Here each is based on a run, with its measurements and history. All consistency levels
+run the workload `visibility` under the same schedule. It has one writer per key, so staleness is exact.
 
-behind.py   how far behind each read was              window.py  the clients' results on some nodes, for some time
-letters.py  the letters, with reasons       pbs.py     staleness predicted from the nodes' own times
-level.py    one level: its run, and all of the above  page.py, scatter.py  the page and its picture
+`level.py` runs one level and combines the rest: `behind.py` measures each read's staleness, `window.py` summarizes some nodes' clients over
+a time span, `letters.py` derives the class, and `pbs.py` predicts staleness. `page.py` and `scatter.py` write the report.
+
+Source: Abadi: Consistency tradeoffs in modern distributed database system design, IEEE Computer 45(2), 2012.
 """

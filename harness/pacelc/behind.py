@@ -1,8 +1,8 @@
-"""Measures how far behind each read was, if each key has one writer that writes 1, 2, 3, ... one at a time.
+"""Measures the staleness of each read, given that each key has one writer that writes 1, 2, 3, ... in sequence.
 
-Why it exists  staleness in general is an interval, since overlapping writes take effect in either order; with one writer it is a number.
-Relies on      the workload `visibility`. A write with unknown outcome is never acknowledged, and is the last one of its key: a read of it
-               is not behind.
+In general staleness is an interval, since overlapping writes may take effect in either order. With one writer, as in the workload
+`visibility`, it is a number. A write with an unknown outcome is never acknowledged and is the last one to its key, so reading its value is
+not stale.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from splitbrain.harness.op import OK
 
 
 class Behind(NamedTuple):
-    """One read that was ok, against the writes acknowledged before it was invoked.
+    """The staleness of an ok read, relative to the writes that were acknowledged before it was invoked.
 
-    since_ns   how long before it the newest one was acknowledged; None: there was none
-    missed     how many of them it did not see
-    behind_ns  how long before it the oldest of these was acknowledged; 0: it missed none
+    since_ns   time from the newest such acknowledgement to the read; None if there was none
+    missed     how many of those writes the read did not see
+    behind_ns  time from the acknowledgement of the oldest missed write to the read; 0 if it missed none
     """
 
     read: Call
@@ -39,7 +39,7 @@ class _Writes:
 
 
 def reads_behind(calls: Iterable[Call]) -> list[Behind]:
-    """Measure every ok read of a history."""
+    """Return the staleness of every ok read."""
     writes: dict[str, _Writes] = {}
     reads = []
     for call in calls:

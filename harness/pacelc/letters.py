@@ -1,13 +1,15 @@
-"""Derives the letters from windows: P, in a partition: A or C; E, else: L or C; each with its reason.
+"""The rules that derive a PACELC class from measurements. Each letter comes with the evidence for it.
 
-Why it exists  the rules for a class must be in one place, and nothing gets a letter without evidence.
-Relies on      windows with their verdicts. "?" is unknown, with the reason; "-" is neither of the two.
+During a partition (P):
+  A  every side stays available: it served at least MIN_AVAILABILITY of its reads and of its writes
+  C  one side stays available, another does not, and all reads during the partition are linearizable
+Otherwise (E):
+  L  reads or writes take less than any round trip between nodes, and reads are not linearizable
+  C  reads are linearizable, and reads or writes take at least a round trip
 
-P  A  every side goes on: of its reads and of its writes at least SERVES were served
-   C  a side that has both goes on, another one refuses, and all reads of the cut are linearizable
-E  L  reads or writes cost less than any round trip between nodes, and reads are not linearizable: consistency was given up for latency
-   C  reads are linearizable, and reads or writes cost a round trip or more
-Source  Gilbert, Lynch: Brewer's conjecture, SIGACT News 33(2), 2002 (what A and C mean); Abadi 2012 (L)
+"-" means neither of the two, and "?" means unknown.
+
+Sources: Gilbert, Lynch: Brewer's conjecture, SIGACT News 33(2), 2002 (for A and C); Abadi 2012 (for L).
 """
 
 from __future__ import annotations
@@ -24,14 +26,14 @@ LEAST_OK = 30  # reads needed to call a window linearizable; ops needed for a me
 
 
 class Letter(msgspec.Struct):
-    """A letter, and the figures that decided it."""
+    """One letter of a PACELC class, and the measurements that decided it."""
 
     letter: str
     why: str
 
 
 def partitioned(cut: Window, sides: Sequence[Window]) -> Letter:
-    """The letter for the partition. cut: the clients of all sides together."""
+    """Return the letter for the partition. `cut` covers the clients of all sides together."""
     for side in sides:
         for f, served in (("reads", side.reads), ("writes", side.writes)):
             if served.asked < LEAST:
@@ -48,7 +50,7 @@ def partitioned(cut: Window, sides: Sequence[Window]) -> Letter:
 
 
 def otherwise(quiet: Window, trip_ms: float) -> Letter:
-    """The letter without a partition. trip_ms: the shortest round trip between two nodes."""
+    """Return the letter for normal operation. `trip_ms` is the shortest round trip between two nodes."""
     for f, served in (("reads", quiet.reads), ("writes", quiet.writes)):
         if served.ok < LEAST_OK:
             return Letter("?", f"only {served.ok} {f} were ok without a partition")
@@ -68,7 +70,7 @@ def _serves(served: Served) -> bool:
 
 
 def _consistency(seen: Window) -> str:
-    """As text, with the stalest read."""
+    """Describe whether a window was linearizable, and its stalest read."""
     if not seen.reads.ok:
         return "no read was answered, so consistency is unknown"
     if seen.linearizable == "unknown":

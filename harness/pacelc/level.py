@@ -1,11 +1,9 @@
-"""Measures one level: a run under the fixed schedule, then its windows, letters and prediction.
+"""Measures one consistency level: runs it under a fixed schedule, then computes its windows, class and predicted staleness.
 
-Why it exists  levels can only be compared under the same delay, partition, load and seed.
-Relies on      `harness.experiments.batch` for runs as children; the run's history for the real times of faults: a fault that was not
-               proved, or never exercised, gives no letter.
-
-The schedule  all links have a delay of `delay_ms` +- a third for the whole run, because on loopback latency would not matter. A minority is
-              cut off in the second half; the time for elections (2 T) is not counted.
+Levels are only comparable under the same delay, partition, load and seed. All links have a delay of `delay_ms` plus or minus a third for
+the whole run, because latency would not matter on loopback. A minority is isolated in the second half, and the time for elections (twice
+the failover time) is not counted. Fault times come from the history. If a fault was not verified or affected no message, the class is
+unknown.
 """
 
 from __future__ import annotations
@@ -35,13 +33,13 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.target import Target, failover_time
 
 CUT_AT, CUT_FOR = 0.45, 0.53  # fractions of the time limit; the partition ends before the run does, so that its end is recorded
-DEADLINE_S = 1.0  # of an op: long, since consensus under contention takes ten round trips
+DEADLINE_S = 1.0  # operation timeout; long, since consensus under contention takes ten round trips
 SPREAD = 1 / 3  # jitter, as a part of the delay
-LEAST_CUT_S = 3.0  # counted part; a blocked client makes three attempts in it
+LEAST_CUT_S = 3.0  # measured part of the partition; a blocked client makes three attempts in it
 
 
 class Measured(msgspec.Struct):
-    """The results for a level. `run`: its folder, with the histories of the windows."""
+    """The results for one level. `quiet` is the window before the partition and `cut` the one during it; `run` is the run folder."""
 
     level: str
     options: dict[str, Any]
@@ -56,7 +54,7 @@ class Measured(msgspec.Struct):
 
     @property
     def letters(self) -> str:
-        """PA/EL and so on."""
+        """The PACELC class, such as PA/EL."""
         return f"P{self.partition.letter}/E{self.otherwise.letter}"
 
     @property
@@ -66,7 +64,7 @@ class Measured(msgspec.Struct):
 
 
 def schedule(time_limit_s: float, delay_ms: float) -> str:
-    """The schedule of every level, as a file's text."""
+    """Return the text of the schedule file that all levels use."""
     return f"""says = "all links late all the time; a minority cut off in the second half"
 
 [[line]]
@@ -87,7 +85,7 @@ for = "{time_limit_s * CUT_FOR:.3g}s"
 
 
 def check_time(plan: Plan, failover_s: float) -> None:
-    """UsageError if the partition would be too short to measure."""
+    """Raise UsageError if the partition would be too short to measure."""
     unused_s = 2 * failover_s + DEADLINE_S
     if plan.time_limit * CUT_FOR - unused_s < LEAST_CUT_S:
         least = math.ceil((unused_s + LEAST_CUT_S) / CUT_FOR)
@@ -95,7 +93,7 @@ def check_time(plan: Plan, failover_s: float) -> None:
 
 
 def measure(level: str, plan: Plan) -> Measured:
-    """Run the plan and compute the figures."""
+    """Run the plan and compute the level's results."""
     ended = run_apart(plan)
     if ended.folder is None:
         why = Letter("?", f"the run gave nothing to measure: {ended.says or f'exit code {ended.exit_code}'}")
@@ -106,7 +104,7 @@ def measure(level: str, plan: Plan) -> Measured:
 
 
 def of_run(level: str, plan: Plan, folder: Path) -> Measured:
-    """The figures of a stored run."""
+    """Compute the level's results from a stored run."""
     target, history = make_target(plan), read_history(folder / "history.jsonl")
     faults = {kind: _proved(history, kind) for kind in ("delay", "partition")}
     if missing := [fault for fault in faults.values() if isinstance(fault, str)]:
@@ -133,12 +131,12 @@ def of_run(level: str, plan: Plan, folder: Path) -> Measured:
 
 
 def plan_delay_ms(late: FaultInterval) -> float:
-    """The delay that the probes confirmed."""
+    """Return the link delay of the verified delay fault, in milliseconds."""
     return float(late.value["params"]["delay"]) * 1e3
 
 
 def _proved(history: History, kind: str) -> FaultInterval | str:
-    """The only fault of a kind, or the reason why it does not count."""
+    """Return the run's fault of this kind if it was verified and affected messages, otherwise the reason why it does not count."""
     found = next((fault for fault in fault_intervals(history) if fault.kind == kind), None)
     if found is None:
         return f"{kind} was never tried"
@@ -148,17 +146,17 @@ def _proved(history: History, kind: str) -> FaultInterval | str:
 
 
 def _completed(history: History, invoked: int) -> int:
-    """When the nemesis op with this index completed."""
+    """Return the completion time of the nemesis operation that was invoked at this index."""
     return next(call.completion.time for call in history.calls(nemesis=True) if call.invoke.index == invoked and call.completion)
 
 
 def _heal_begins(history: History, cut: FaultInterval) -> int:
-    """When healing of the partition began."""
+    """Return the time at which healing of the partition began."""
     return next(call.invoke.time for call in history.calls(nemesis=True) if call.completion and call.completion.index == cut.last)
 
 
 def _judged(history: History, calls: Sequence[Call], behind: Sequence[Behind], span: Span, file: Path) -> Window:
-    """A window's figures, and the verdict on its part of the history; stores that part."""
+    """Measure a window, write its part of the history to `file`, and check that for linearizability."""
     found = window(calls, behind, span)
     if not found.reads.ok:
         found.why = "no read was ok"
@@ -187,7 +185,7 @@ def _predict(
 
 
 def trips(events: Sequence[Mapping[str, Any]], span: Span) -> pbs.Times:
-    """The nodes' measurements during the span; they report relative times, since their clocks differ from ours."""
+    """Return the round-trip times that the nodes measured during the span. They report how long ago, since their clocks differ from ours."""
     times = pbs.Times([], [])
     for event in events:
         if event["event"] == "figures":

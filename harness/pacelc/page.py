@@ -1,7 +1,6 @@
-"""The results as a Markdown page: a sentence for each level, the table, and the prediction.
+"""Formats PACELC results as a Markdown page: a table, a sentence for each level, and the predicted staleness.
 
-Why it exists  figures are shared without the machine that they were measured on; the page links each to its history.
-Relies on      `Measured` alone.
+The page can be shared without the machine that measured it, and names the history behind each result.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ LEGEND = (
 
 
 def row(found: Measured) -> list[str]:
-    """A level's line of the table."""
+    """Return a level's cells in the table."""
     if found.quiet is None:
         return [found.level, found.letters, *["-"] * (len(HEADS) - 2)]
     sides = [f"{side.reads.share:.0%} / {side.writes.share:.0%}" for side in found.sides]
@@ -34,12 +33,12 @@ def _times(served: Served) -> str:
 
 
 def sentence(found: Measured) -> str:
-    """A level's class with its reasons."""
+    """Describe a level's class and the reasons for it."""
     return f"{found.level} is {found.letters}. In the partition: {found.partition.why}. Otherwise: {found.otherwise.why}."
 
 
 def drawn(target: str, levels: Sequence[Measured]) -> str:
-    """The picture of the measured levels; "" if there is none."""
+    """Return the SVG chart of latency against staleness, or "" if no level was measured."""
     points = [
         Point(f"{found.level} {found.letters}", quiet.reads.p50_ms + quiet.writes.p50_ms, 100 * quiet.stale_share)
         for found in levels
@@ -52,7 +51,7 @@ def drawn(target: str, levels: Sequence[Measured]) -> str:
 
 
 def page(target: str, conditions: str, levels: Sequence[Measured]) -> str:
-    """The whole page."""
+    """Return the page as Markdown."""
     lines = [f"# What {target} gives up", "", conditions, "", f"![latency against staleness]({PICTURE})", ""]
     lines += ["| " + " | ".join(HEADS) + " |", "|" + "---|" * len(HEADS)]
     lines += ["| " + " | ".join(row(found)) + " |" for found in levels]
@@ -79,7 +78,7 @@ def page(target: str, conditions: str, levels: Sequence[Measured]) -> str:
 
 
 def store(folder: Path, target: str, conditions: str, levels: Sequence[Measured]) -> Path:
-    """Write page and picture; returns the page's path."""
+    """Write the page and its chart, and return the page's path."""
     (folder / PICTURE).write_text(drawn(target, levels))
     made = folder / "page.md"
     made.write_text(page(target, conditions, levels))

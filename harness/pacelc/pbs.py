@@ -1,18 +1,17 @@
-"""Probabilistically bounded staleness: the probability that a read sees a write acknowledged t ms before, computed from replicas' response
-times.
+"""Probabilistically bounded staleness (PBS): predicts the probability that a read sees a write that was acknowledged t ms earlier.
 
-Why it exists  a quorum system without R + W > N promises nothing, but its reads are mostly fresh; the probability can be predicted, and is
-               credible if it agrees with the measurement.
-Relies on      times measured at the nodes (`figures`, "trips"): how long other replicas, and the node's own, took to store a write. Each
-               direction is assumed to take half of a round trip, also for reads; real one-way times vary more, so real curves are less
-               steep.
-Source         Bailis, Venkataraman, Franklin, Hellerstein, Stoica: Probabilistically bounded staleness for practical partial quorums,
-               VLDB 2012: the WARS model (write, acknowledgement, read, response).
+A quorum system without R + W > N guarantees nothing, but its reads are mostly fresh. The prediction is credible if it agrees with the
+measurement. Its input is the times that the nodes measured ("trips" in their `figures`): how long other replicas, and the node's own, took
+to store a write. Each direction is assumed to take half a round trip, also for reads. Real one-way times vary more, so real curves are less
+steep.
 
-Each trial writes through one node and reads through another (or the same one), as the clients of a run do: a node that is a replica itself
-answers without a message. The write is acknowledged after W replicas have answered. A replica returns it to reads that arrive later; the
-first R responses count. So each trial has a moment from which a read sees the write, and P(t) is the fraction of trials whose moment is not
-after t.
+It is a Monte Carlo simulation. Each trial writes through one node and reads through another or the same one, as a run's clients do. A node
+that is itself a replica answers without a message. The write is acknowledged after W replicas have answered. A replica returns it to reads
+that arrive later, and the first R responses count. So each trial has a time from which a read sees the write, and P(t) is the fraction of
+trials in which that time is at most t.
+
+Source: Bailis, Venkataraman, Franklin, Hellerstein, Stoica: Probabilistically bounded staleness for practical partial quorums, VLDB 2012:
+the WARS model (write, acknowledgement, read, response).
 """
 
 from __future__ import annotations
@@ -33,14 +32,14 @@ Floats = NDArray[np.float64]
 
 
 class Times(NamedTuple):
-    """Measured round trips in ms, to store a write on another replica, and on the node's own."""
+    """Measured times in ms to store a write on another replica (a round trip) and on the node's own."""
 
     peer: Sequence[float]
     own: Sequence[float]
 
 
 def moments(times: Times, quorum: Quorum, nodes: int, seed: int, trials: int = TRIALS) -> Floats:
-    """For each trial, how many ms after the acknowledgement reads see the write (0 or less: at once); sorted."""
+    """Return, sorted, for each trial how many ms after the acknowledgement a read sees the write. 0 or less means immediately."""
     rng = np.random.default_rng(seed)
     n, r, w = quorum
     shape = (trials, n)
@@ -52,18 +51,21 @@ def moments(times: Times, quorum: Quorum, nodes: int, seed: int, trials: int = T
     asked = np.where(reader, 0.0, rng.choice(np.asarray(times.peer), shape) / 2)
     answered = asked + np.where(reader, 0.0, rng.choice(np.asarray(times.peer), shape) / 2)
     first = np.argsort(answered, axis=1, kind="stable")[:, :r]
+    # A replica returns the write if the read reaches it after the write did. One such replica among the first R is
+    # enough.
     sees = np.take_along_axis(held - asked - acknowledged, first, axis=1).min(axis=1)
     return np.asarray(np.sort(sees), dtype=np.float64)
 
 
 def chance(moments: Floats, since_ms: Sequence[float]) -> Floats:
-    """For each time after the acknowledgement, the probability that a read sees the write."""
+    """Return, for each time after the acknowledgement, the probability that a read sees the write."""
     return np.searchsorted(moments, np.asarray(since_ms, dtype=np.float64), side="right") / len(moments)
 
 
 class Point(msgspec.Struct):
-    """Reads that began from `least_ms` to before `below_ms` (None: or later) after an acknowledgement: the measured and the predicted
-    fraction that saw the write."""
+    """The measured and predicted share of fresh reads among those that began `least_ms` to `below_ms` (None: no limit) after an
+    acknowledgement.
+    """
 
     least_ms: float
     below_ms: float | None
@@ -76,8 +78,7 @@ BOUNDS_MS = (0.0, 5.0, 10.0, 20.0, 40.0, 80.0, None)
 
 
 def beside(moments: Floats, reads: Sequence[tuple[float, bool]]) -> list[Point]:
-    """Compare prediction and measurement, grouped by the time between the latest acknowledged write and the read. reads: (ms, it saw the
-    write)."""
+    """Compare prediction and measurement, grouped by the time since the latest acknowledged write. `reads` holds (ms, saw the write)."""
     points = []
     for least, below in pairwise(BOUNDS_MS):
         assert least is not None, "only the last bound is open"

@@ -1,7 +1,7 @@
-"""The picture: latency against staleness, one point for each level, as a self-contained SVG.
+"""Draws a self-contained SVG scatter plot of latency against staleness, with one point per level.
 
-Why it exists  the trade-off is a curve from the upper left (fast, stale) to the lower right (slow, fresh), which a table does not show.
-Relies on      an estimate of the labels' width: each is placed next to its point without covering other labels or points.
+The trade-off is a curve from the upper left (fast, stale) to the lower right (slow, fresh), which a table does not show. Labels are placed
+by their estimated width, so that they cover no other label or point.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ LETTER, LINE, RADIUS = 7.0, 15.0, 5.0  # a letter's width and a line's height at
 
 
 class Point(NamedTuple):
-    """A level: `x` milliseconds, `y` per cent."""
+    """A labelled point, with `x` in milliseconds and `y` in per cent."""
 
     label: str
     x: float
@@ -36,12 +36,12 @@ class Box(NamedTuple):
     bottom: float
 
     def meets(self, other: Box) -> bool:
-        """Whether they overlap."""
+        """Return whether the rectangles overlap."""
         return self.left < other.right and other.left < self.right and self.top < other.bottom and other.top < self.bottom
 
 
 def picture(title: str, x_name: str, y_name: str, points: Sequence[Point]) -> str:
-    """The whole SVG. `x` is on a logarithmic scale: consensus may take a hundred times as long as an answer from the node's memory."""
+    """Return the SVG. The x axis is logarithmic: consensus may take a hundred times as long as an answer from a node's memory."""
     marks = factors([point.x for point in points])
     x_scale = Scale(math.log10(marks[0]), math.log10(marks[-1]), LEFT, WIDTH - RIGHT)
     y_scale = Scale(0, 1.05 * max(1.0, *(point.y for point in points)), HEIGHT - BOTTOM, TOP)  # all levels may be at 0
@@ -65,7 +65,7 @@ def picture(title: str, x_name: str, y_name: str, points: Sequence[Point]) -> st
 
 
 def factors(values: Sequence[float]) -> list[float]:
-    """Marks 1, 2, 5, 10, ... (and so on below 1) from before the least value to beyond the greatest."""
+    """Return ticks from the series ..., 0.5, 1, 2, 5, 10, ... that enclose all values."""
     least, most = max(0.01, min(values)), max(values)
     below = 10.0 ** math.floor(math.log10(least))
     marks = list(takewhile(lambda mark: mark <= most, _round(below)))
@@ -74,7 +74,7 @@ def factors(values: Sequence[float]) -> list[float]:
 
 
 def _round(size: float) -> Iterator[float]:
-    """size, 2 size, 5 size, 10 size, ..."""
+    """Yield `size` times 1, 2, 5, 10, 20, and so on."""
     while True:
         yield from (size, 2 * size, 5 * size)
         size *= 10
@@ -93,7 +93,7 @@ def _axes(marks: Sequence[float], x_scale: Scale, y_scale: Scale) -> Iterator[st
 
 
 def labels(texts: Sequence[str], places: Sequence[tuple[float, float]]) -> list[Box]:
-    """A box for each label: next to its point, or as near above or below as possible."""
+    """Return a box for each label: next to its point, or as close above or below as possible."""
     taken = [Box(x - RADIUS, y - RADIUS, x + RADIUS, y + RADIUS) for x, y in places]
     found: dict[int, Box] = {}
     # from the right, so that a label that moves up does not cross others
@@ -105,7 +105,7 @@ def labels(texts: Sequence[str], places: Sequence[tuple[float, float]]) -> list[
 
 
 def _around(x: float, y: float, width: float) -> Iterator[Box]:
-    """Positions for a label, the nearest first; there is always space further up."""
+    """Yield candidate boxes for a label, nearest first. There is always free space further up."""
     away = 0.0
     while True:
         for top in (y - LINE / 2 - away, y - LINE / 2 + away):

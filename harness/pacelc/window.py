@@ -1,7 +1,7 @@
-"""A window: the results of some nodes' clients during some time, and the part of the history that shows whether they were consistent.
+"""Measures availability, latency and staleness in a window: the clients of some nodes during some time span.
 
-Why it exists  availability, latency and staleness are measured in the same way for each side of a partition, and without one.
-Relies on      clients being on their node's side of a partition. An op counts if its whole time until the deadline was inside the window.
+The same measurement serves for each side of a partition and for the time without one. Clients are on their node's side. An operation counts
+only if all the time up to its deadline lies inside the window.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ from splitbrain.harness.pacelc.behind import Behind
 
 
 class Span(NamedTuple):
-    """Nodes and a time span: ns since the run's start."""
+    """A set of nodes and a time span, in nanoseconds since the start of the run."""
 
     nodes: Collection[str]
     start: int
     end: int
 
     def has(self, call: Call) -> bool:
-        """Whether the op was invoked in it."""
+        """Return whether the operation was invoked on one of the nodes within the time span."""
         return call.invoke.node in self.nodes and self.start <= call.invoke.time < self.end
 
 
 class Served(msgspec.Struct):
-    """Ops of one kind: how many were invoked, how many succeeded in time, and how long these took."""
+    """Statistics for one kind of operation: how many were invoked (`asked`), how many succeeded in time, and their latency."""
 
     asked: int = 0
     ok: int = 0
@@ -44,12 +44,12 @@ class Served(msgspec.Struct):
 
 
 class Window(msgspec.Struct):
-    """The results of the clients of `nodes`.
+    """The measurements for the clients of `nodes`.
 
-    linearizable  whether their reads fit all writes of the run; "unknown" with why
-    stale         how many reads missed a write that had been acknowledged before they began
-    versions      how many such writes a read missed at most
-    behind_ms     how long ago the oldest of them had been acknowledged, at most
+    linearizable  whether their reads, together with all writes of the run, are linearizable; if "unknown", `why` gives the reason
+    stale         number of reads that missed a write acknowledged before they began
+    versions      the most such writes that one read missed
+    behind_ms     the longest time since a missed write was acknowledged
     history       the file with these reads and all writes, for `splitbrain explain`
     """
 
@@ -70,7 +70,7 @@ class Window(msgspec.Struct):
 
 
 def window(calls: Sequence[Call], behind: Iterable[Behind], span: Span) -> Window:
-    """The figures of a window, without its verdict, which comes from a checker."""
+    """Measure a window. The caller fills in `linearizable` from a checker."""
     served = {f: _served([call for call in calls if call.invoke.f == f and span.has(call)]) for f in ("read", "write")}
     found = [one for one in behind if span.has(one.read)]
     return Window(
@@ -96,7 +96,7 @@ def _percentile(values: Sequence[float], of: int) -> float:
 
 
 def part(history: History, span: Span) -> History:
-    """All writes, and the reads of the window. Leaving out reads cannot make a valid history invalid."""
+    """Return a history with all writes and only the window's reads. Removing reads cannot make a valid history invalid."""
     kept: set[int] = set()
     for call in history.calls():
         if call.invoke.f != "read" or span.has(call):

@@ -1,9 +1,7 @@
-"""Compares live replicas once, or repeatedly until they are equal.
+"""Compares live replicas, once or repeatedly until they are equal. It only reads.
 
-Why it exists  the first question about any strange read is whether the replicas agree, and any cluster can be checked for that.
-Relies on      harness.replicas.differences for the comparison; the caller for the nodes' addresses. It only reads.
-
-While a cluster takes writes, its replicas always differ for a moment. So a difference is reported only if two comparisons in a row find it.
+Whether the replicas agree is the first question about any strange read. While a cluster takes writes, its replicas always differ briefly,
+so a difference is reported only if two consecutive comparisons find it.
 """
 
 from __future__ import annotations
@@ -21,12 +19,12 @@ from splitbrain.harness.replicas.differences import Difference, differences, lac
 from splitbrain.harness.target import Target
 
 AGAIN_S, EVERY_S = 0.1, 0.5
-LIMIT_S = 10.0  # for one node; a large store is slow
+LIMIT_S = 10.0  # per node; dumping a large database is slow
 SHOWN = 40
 
 
 class Comparison(msgspec.Struct):
-    """The result, which `--json` prints. took_s: until they were equal, or until the timeout."""
+    """The result, as `--json` prints it. `silent` maps unresponsive nodes to the reason; `took_s` is the time until equality or timeout."""
 
     nodes: dict[str, str]  # node -> its container or host name
     keys: int = 0
@@ -37,12 +35,12 @@ class Comparison(msgspec.Struct):
 
     @property
     def exit_code(self) -> int:
-        """0 equal, 1 different, 2 a node did not answer."""
+        """0 if equal, 1 if different, 2 if a node did not answer."""
         return EXIT_VALID if self.equal else EXIT_INVALID if self.differences else EXIT_UNKNOWN
 
 
 async def compare(target: Target, site: Reached, prefix: str, lasts_s: float, tell: Callable[[Comparison], None]) -> Comparison:
-    """Compare until all nodes are equal, at most for the given time; calls `tell` with the result of each comparison."""
+    """Compare until all nodes are equal or `lasts_s` has passed, calling `tell` with each result. Return the last result."""
     begun = time.monotonic()
     while True:
         compared = await _twice(target, site, prefix)
@@ -54,6 +52,7 @@ async def compare(target: Target, site: Reached, prefix: str, lasts_s: float, te
 
 
 async def _twice(target: Target, site: Reached, prefix: str) -> Comparison:
+    """Compare the replicas. If they differ, compare again and keep only the differences that both comparisons found."""
     found = Comparison({node.name: node.label or node.name for node in site.nodes})
     before = None
     while True:
@@ -70,7 +69,7 @@ async def _twice(target: Target, site: Reached, prefix: str) -> Comparison:
 
 
 def table(compared: Comparison) -> Any:
-    """The differences side by side, as a rich renderable."""
+    """Return the differences side by side, as a rich renderable."""
     from rich.table import Table
     from rich.text import Text
 
@@ -90,7 +89,7 @@ def _side(difference: Difference, node: str) -> str:
 
 
 def summary(compared: Comparison) -> list[str]:
-    """The result as text."""
+    """Return the result as lines of text."""
     count, all_of_them = len(compared.differences), len(compared.nodes)
     names = {node: node if label == node else f"{node} ({label})" for node, label in compared.nodes.items()}
     lines = [f"{names[node]} did not answer: {why}" for node, why in compared.silent.items()]

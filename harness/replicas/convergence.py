@@ -1,13 +1,12 @@
-"""Convergence: whether the replicas become equal again after a heal, and how long that takes.
+"""Measures whether the replicas become equal again after a heal, and how long that takes. This does not affect the verdict.
 
-Why it exists  a quorum read hides writes that a replica missed; only comparing the replicas shows whether repairs work.
-Relies on      repeated comparisons of all nodes (harness.replicas.differences): each second, and four times a second after a heal until
-               they are equal. After a comparison the next one waits ten times as long as it took, so that a large store is compared less
-               often; a heal ends that wait, and the first waits after it are shorter.
+A quorum read hides writes that a replica missed, so only comparing the replicas shows whether repairs work. All nodes are compared once a
+second, and four times a second after a heal until they are equal. The wait after a comparison is at least ten times its duration, so a
+large database is compared less often. A heal interrupts that wait, and the first waits after it are shorter.
 
-The load continues after a heal, so some keys always differ for a moment. Differences caused by the faults are those that two comparisons in
-a row find after the heal; such an entry counts as repaired once one comparison finds it equal. The last comparison comes after the load has
-ended and the system has settled: entries that differ then stay different. All of this is information and does not affect the verdict.
+The load continues after a heal, so some keys always differ briefly. A difference is attributed to the faults if two consecutive comparisons
+after the heal find it, and counts as repaired once one comparison finds the entry equal. The last comparison comes after the load has ended
+and the system has settled, so entries that differ then stay different.
 """
 
 from __future__ import annotations
@@ -25,19 +24,19 @@ from splitbrain.harness.target import Access, Target
 
 EVERY_S, APART_EVERY_S = 1.0, 0.25
 AGAIN_S = 0.05  # after the first comparison, so that pending writes can arrive
-REST = 10  # times a comparison's duration
-# entries of one node; comparing more would hold up the clients' operations, then the verdict: only done if final reads wait for replicas
+REST = 10  # minimum wait, in multiples of a comparison's duration
+# Per node. Comparing more would delay the clients and the verdict, so it is only done when the final reads wait for the replicas.
 LARGE = 100_000
 TOO_MUCH = f"it held more than {LARGE:,} entries, too many to compare"
 LIMIT_S = 1.0  # for one node, also if it is paused
 SHOWN, LONGEST = 8, 20  # number of stored keys, and of elements in a list
 HEALS = 4  # number of latest heals in the report
-COURSE = 400  # points of a line that the report draws
-MOST = 20  # losses of a node's entries that are kept, the largest
+COURSE = 400  # per time series in the report
+MOST = 20  # the largest drops in a node's entry count are kept
 
 
 class Heal(msgspec.Struct):
-    """The time from the end of the last active fault to the next one. equal_after_s: None if the replicas did not become equal by then."""
+    """A period without faults, starting at `at_s`. `apart` entries differed; `equal_after_s` is None if they still did when it ended."""
 
     at_s: float
     apart: int = 0
@@ -45,7 +44,7 @@ class Heal(msgspec.Struct):
 
 
 class Shrank(msgspec.Struct):
-    """A node held fewer entries than before: `before` at the first time, `after` at the second."""
+    """A drop in the number of entries on a node, from `before` to `after`, between two comparisons."""
 
     node: str
     between_s: tuple[float, float]
@@ -54,7 +53,7 @@ class Shrank(msgspec.Struct):
 
 
 class ConvergenceResult(msgspec.Struct):
-    """The result: the event `convergence`, and the block of the same name in results.json (docs/results.md)."""
+    """The content of the event `convergence` and of the same block in results.json. docs/results.md describes the fields."""
 
     keys: int = 0
     worst: int = 0
@@ -68,14 +67,14 @@ class ConvergenceResult(msgspec.Struct):
     shrank: list[Shrank] = []
 
     def see(self, at_s: float, entries: int) -> None:
-        """Note how many entries differ; equal ones in a row are kept as the first and the last."""
+        """Record how many entries differ. Of consecutive equal counts, only the first and last are kept."""
         self.worst = max(self.worst, entries)
         if len(self.course) > 1 and self.course[-1][1] == self.course[-2][1] == entries:
             self.course.pop()
         _add(self.course, at_s, entries)
 
     def weigh(self, begun_s: float, ended_s: float, dumps: Mapping[str, Dump]) -> None:
-        """Note how many entries each node holds, and when these became fewer."""
+        """Record how many entries each node holds, and any drop since the previous comparison."""
         for node, dump in dumps.items():
             course = self.held.setdefault(node, [])
             now = sum(len(value) if isinstance(value, list) else 1 for value in dump.values())
@@ -87,8 +86,7 @@ class ConvergenceResult(msgspec.Struct):
 
 
 class Convergence:
-    """The comparisons of one run. `watch` runs beside the load, `observe` gets each fault and heal, `conclude` makes the last
-    comparison."""
+    """Compares the replicas during one run. `watch` runs alongside the load, `observe` gets each nemesis operation, and `conclude` ends it."""
 
     def __init__(self, target: Target, accesses: Sequence[Access], prefix: str, now: Callable[[], int]) -> None:
         self.target, self.accesses, self.prefix, self.now = target, accesses, prefix, now
@@ -96,7 +94,7 @@ class Convergence:
         self.told = ConvergenceResult()
         self.broken: dict[Any, Any] = {}  # active faults: index of the invocation -> process
         self.heal: Heal | None = None  # the last one; None before the first fault
-        self.struck = False  # whether a fault has been in effect since then
+        self.struck = False  # whether a fault has taken effect since the last heal
         self.awake = asyncio.Event()
         self.left: set[Entry] = set()  # entries that differed after this heal and have not been equal since
         self.compared = 0  # comparisons since this heal in which all nodes answered
@@ -107,7 +105,7 @@ class Convergence:
         self._moved_s = 0.0
 
     def observe(self, op: Op) -> None:
-        """Track the active faults by the nemesis's ops."""
+        """Update the set of active faults from a nemesis operation."""
         if op.f != "heal" and op.type == INVOKE:
             self.broken[op.index] = op.process
             return
@@ -133,7 +131,7 @@ class Convergence:
 
     @property
     def whole(self) -> Heal | None:
-        """The last heal, if no fault is active."""
+        """The last heal, or None while a fault is active."""
         return None if self.broken else self.heal
 
     async def watch(self) -> None:
@@ -152,7 +150,7 @@ class Convergence:
             self.awake.clear()
 
     async def conclude(self) -> Mapping[str, Any]:
-        """Make the last comparison; returns the fields of the result."""
+        """Make the last comparison and return the result as a dict."""
         told = self.told
         if not self.waited_for and (large := self._large()):
             told.silent = dict.fromkeys(large, TOO_MUCH)
@@ -163,7 +161,7 @@ class Convergence:
         return msgspec.to_builtins(told, enc_hook=str)  # type: ignore[no-any-return]
 
     def _large(self) -> list[str]:
-        """The nodes that held too much in the last comparison."""
+        """Return the nodes that held more than MAX_ENTRIES entries in the last comparison."""
         return [node for node, course in self.told.held.items() if course[-1][1] > LARGE]
 
     async def _look(self) -> list[Difference]:
@@ -183,8 +181,7 @@ class Convergence:
         return apart
 
     def _count(self, entries: set[Entry], seen: Look, heal: Heal) -> None:
-        """Mark entries that are now equal as repaired. Only comparisons with answers from all nodes count, since a silent node may hold
-        anything."""
+        """Mark entries that are now equal as repaired. Skip comparisons with an unresponsive node, since it may hold anything."""
         if seen.silent:
             return
         if self.compared:
@@ -198,14 +195,14 @@ class Convergence:
 
 
 def _add(course: list[tuple[float, int]], at_s: float, value: int) -> None:
-    """Add a point to a line; of a long run every other one is enough."""
+    """Append a point to a time series, dropping every other point when it gets too long."""
     course.append((round(at_s, 2), value))
     if len(course) > COURSE:
         del course[1:-1:2]
 
 
 def convergence_text(told: Mapping[str, Any], judged: bool = False) -> list[str]:
-    """Text for the report. judged: a checker has found the same, and it is part of the verdict."""
+    """Describe the result for the report. `judged` means that a checker found the same, so it is part of the verdict."""
     lines = []
     worst = f"{_entries(told['worst'])} different at the worst moment"
     if told["still"]:

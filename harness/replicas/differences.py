@@ -1,12 +1,11 @@
-"""Compares replicas: asks each node for its own data, and finds the keys that differ.
+"""Asks each node for its own data and finds the keys that differ.
 
-Why it exists  a store can answer every read correctly although its nodes hold different data; the next fault may then expose it.
-Relies on      the capability Replica (`dump`): equal replicas return equal JSON. All nodes are asked at the same moment, with a timeout;
-               nodes that do not answer are reported.
+A database can answer every read correctly while its nodes hold different data, which the next fault may expose. The client must have the
+capability `Replica`, whose `dump` returns equal JSON for equal replicas. All nodes are asked at the same time, with a timeout.
 
-A key is compared among the nodes that should hold it (Target.holders): one that lacks it is behind. If the target does not define that,
-missing keys are ignored, and only different values count. Never written and deleted both count as null. Lists are compared by their
-elements, so that for a growing set only the missing elements count, not the whole set.
+A key is compared among the nodes that should hold it (`Target.holders`), and a node that lacks it is behind. If the target does not define
+holders, missing keys are ignored and only different values count. Never written and deleted both count as null. Lists are compared by
+element, so that only the missing elements of a growing set count.
 """
 
 from __future__ import annotations
@@ -37,9 +36,11 @@ _text = msgspec.json.Encoder(order="deterministic", enc_hook=str).encode
 
 
 class Difference(msgspec.Struct, omit_defaults=True):
-    """A key that differs. `values`: node -> its value (null: none); for lists instead `lacks`: node -> elements that only others have.
+    """A key that differs between nodes.
 
-    behind: each node that should hold it -> number of missing elements, since long lists are shortened before they are stored or shown.
+    values  node -> its value, or null
+    lacks   for lists, instead of `values`: node -> the elements that only other nodes have
+    behind  each node that should hold the key -> number of missing elements, since `lacks` is truncated before it is stored or shown
     """
 
     key: str
@@ -55,7 +56,7 @@ class Difference(msgspec.Struct, omit_defaults=True):
         return {(self.key, _text(element).decode()) for elements in self.lacks.values() for element in elements}
 
     def among(self, entries: AbstractSet[Entry]) -> Difference | None:
-        """The difference reduced to these entries; None if nothing is left."""
+        """Return the difference restricted to these entries, or None if nothing is left."""
         if not self.lacks:
             return self if self.entries <= entries else None
         lacks = {node: [each for each in lacking if (self.key, _text(each).decode()) in entries] for node, lacking in self.lacks.items()}
@@ -63,24 +64,24 @@ class Difference(msgspec.Struct, omit_defaults=True):
         return Difference(self.key, lacks=lacks, behind={node: len(lacks.get(node, ())) for node in self.behind}) if lacks else None
 
     def cut(self, longest: int) -> Difference:
-        """A copy with only the first elements of long lists."""
+        """Return a copy with each list of missing elements truncated."""
         return Difference(self.key, self.values, {node: elements[:longest] for node, elements in self.lacks.items()}, self.behind)
 
 
 class Look(NamedTuple):
-    """The result of asking all nodes once: their data, and why some did not answer."""
+    """The result of asking all nodes once: their data, and for each unresponsive node the reason (`silent`)."""
 
     dumps: Mapping[str, Dump]
     silent: Mapping[str, str]
 
 
 def dumps_replicas(target: Target) -> bool:
-    """True if the target's client can dump its node's own data."""
+    """Return whether the target's client can dump its own node's data."""
     return not missing(target.client_class(), Replica)
 
 
 async def look(target: Target, accesses: Sequence[Access], prefix: str, limit_s: float) -> Look:
-    """Ask all nodes at once for their keys below a prefix, with a timeout for each."""
+    """Ask all nodes in parallel for their keys under a prefix, with a timeout for each."""
 
     async def ask(access: Access) -> Dump | str:
         asking = asyncio.ensure_future(_dump(target, access, prefix))
@@ -147,7 +148,7 @@ async def _in_thread(work: Callable[[], T]) -> T:
 
 
 def differences(dumps: Mapping[str, Dump], target: Target, nodes: Sequence[Node]) -> list[Difference]:
-    """The keys that differ between these nodes, in order. nodes: all nodes of the cluster, whether they answered or not."""
+    """Return the keys that differ between the dumps, sorted. `nodes` lists all nodes of the cluster, whether or not they answered."""
     found = []
     for key in sorted(set().union(*dumps.values()) - _alike([*dumps.values()])):
         supposed = target.holders(key, nodes)
@@ -158,7 +159,7 @@ def differences(dumps: Mapping[str, Dump], target: Target, nodes: Sequence[Node]
 
 
 def _alike(dumps: Sequence[Dump]) -> set[str]:
-    """Keys that are obviously equal everywhere, found quickly: in a large store nearly all, at every comparison."""
+    """Return the keys whose int or str value is equal on all nodes. This fast path covers nearly all keys of a large database."""
     first, *others = dumps or [{}]
     plain = [(key, value) for key, value in first.items() if type(value) in PLAIN]
     return {key for key, value in plain if all(type(held.get(key)) is type(value) and held[key] == value for held in others)}
@@ -179,7 +180,7 @@ def _difference(key: str, values: dict[str, Any]) -> Difference:
 
 
 def difference_text(one: Difference) -> str:
-    """A difference as text."""
+    """Describe a difference in one line."""
     said = [f"{node} {lacks_text(one, node)}" for node in one.lacks]
     by_value: dict[str, list[str]] = {}
     for node, value in one.values.items():
@@ -189,12 +190,12 @@ def difference_text(one: Difference) -> str:
 
 
 def lacks_text(one: Difference, node: str) -> str:
-    """The missing elements of a node's list, shortened."""
+    """Describe the elements that a node's list lacks, listing the first few."""
     shown = ", ".join(map(short_json, one.lacks[node][:LISTED])) + (", …" if one.behind[node] > LISTED else "")
     return f"lacks {one.behind[node]} ({shown})"
 
 
 def short_json(value: Any) -> str:
-    """A value as short readable text."""
+    """Format a value as JSON, truncated to MAX_VALUE_CHARS."""
     text = _text(value).decode()
     return text if len(text) <= SHORT else f"{text[: SHORT - 1]}…"

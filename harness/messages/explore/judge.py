@@ -1,7 +1,7 @@
-"""Judges one order: the workload's own checkers, in this process, and what nodes did wrong.
+"""Checks one explored order for protocol violations, and with the workload's checkers.
 
-Why it exists  a whole verdict takes longer than an order.
-Relies on      nodes that spread their data by and by getting as much real time as they need before anything counts as lost.
+The checkers run in this process, because producing a full verdict takes longer than playing an order. Nodes that gossip on timers get real
+time to converge before data counts as lost.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ PAUSE_S = 0.05
 
 
 class Finding(NamedTuple):
-    """An anomaly's type and its sentence."""
+    """An anomaly's type and description."""
 
     type: str
     says: str
 
 
 def judge(world: World, played: Played) -> Finding | None:
-    """The worst finding, if there is one."""
+    """Return the first protocol violation or anomaly of a played order, or None."""
     if played.says:
         _, kind, says = played.says[0]
         return Finding(kind, says)
@@ -40,7 +40,10 @@ def judge(world: World, played: Played) -> Finding | None:
 
 
 def play_and_judge(world: World, settle_s: float) -> tuple[Played, Finding | None]:
-    """Play an order. If data is missing at its end, nodes that act by themselves get settle_s of real time, and are read again."""
+    """Play an order and check it.
+
+    If data is missing at the end, give nodes with timers up to `settle_s` of real time, repeating the final reads with growing pauses.
+    """
     played = world.play()
     found = judge(world, played)
     limit, pause_s = time.monotonic() + settle_s, PAUSE_S

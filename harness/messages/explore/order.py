@@ -1,7 +1,7 @@
-"""What decides one order of messages: how long each one takes, and which get lost.
+"""Defines one message order: how long each message takes, and which messages are lost.
 
-Why it exists  an order must be the same again from its seed, and nearly the same when operations or losses are taken away.
-Relies on      a message's fate depending on its own words alone, not on what else happens.
+An order must be reproducible from its seed, and change little when operations or losses are removed. So each message gets its own random
+generator, seeded by the order's seed and the message's name, instead of drawing from a shared stream.
 """
 
 from __future__ import annotations
@@ -16,13 +16,14 @@ from splitbrain.harness.messages.message import encode
 
 MS = 1_000_000
 LATENCY_MS, GAP_MS = 10.0, 6.0
-SLOW, TIMES = 0.2, 12.0  # share of the messages that take so many times as long
+SLOW, TIMES = 0.2, 12.0  # share of messages that are slow, and how much slower they are
 CUTS = 0.5  # share of the orders with a partition
+# Left out of a message's name, because they change when earlier messages are removed.
 _OWN = ("msg_id", "in_reply_to")
 
 
 class Planned(msgspec.Struct):
-    """An operation at its time, ns."""
+    """An operation with its start time `at`, in simulated nanoseconds."""
 
     at: int
     thread: int
@@ -33,7 +34,12 @@ class Planned(msgspec.Struct):
 
 
 class Order(msgspec.Struct):
-    """One order. operations: drawn from the workload, unless `planned` has them. calm: messages that take the usual time and arrive."""
+    """Everything that determines one execution.
+
+    operations  how many operations to take from the workload, unless `planned` lists them
+    loss        probability that a message between nodes is lost; if 0, there is no partition either
+    calm        names of messages that are exempt from randomness: they always arrive, with the mean latency
+    """
 
     seed: int
     operations: int = 20
@@ -43,11 +49,14 @@ class Order(msgspec.Struct):
 
 
 class Fates:
-    """The fates of an order's messages. Each has a name: who says what to whom, and for the how many-th time."""
+    """Decides the delay and loss of each message of an order.
+
+    Some orders also have one partition, which separates the nodes in `side` from the others for a random interval.
+    """
 
     def __init__(self, order: Order, nodes: list[str]) -> None:
         self.order, self.calm = order, frozenset(order.calm)
-        self.calm_all = False  # from now on
+        self.calm_all = False  # once set, all further messages arrive with the mean latency
         self._times: dict[str, int] = {}
         dice = Dice(order.seed, 1)
         last = order.operations * GAP_MS * MS
@@ -56,7 +65,7 @@ class Fates:
         self.side = frozenset(dice.shuffled(nodes)[: 1 + dice.below(max(1, len(nodes) - 1))])
 
     def name(self, src: str, dest: str, body: Any) -> str:
-        """The name of a message that is sent now."""
+        """Return a stable name for a message being sent: sender, receiver, body and occurrence, as in `n1>n2 {"type":"x"} #2`."""
         if isinstance(body, dict):
             body = {name: value for name, value in body.items() if name not in _OWN}
         text = f"{src}>{dest} {encode(body).decode()}"
@@ -64,7 +73,7 @@ class Fates:
         return f"{text} #{self._times[text]}"
 
     def of(self, name: str, src: str, dest: str, now: int, between_nodes: bool) -> tuple[int, str]:
-        """When the message arrives, and why it does not ("": it does)."""
+        """Return the message's arrival time and the reason why it is lost ("" if it arrives)."""
         if name in self.calm or self.calm_all:
             return now + int(LATENCY_MS * MS), ""
         dice = Dice(self.order.seed, zlib.crc32(name.encode()) + 2)
@@ -77,5 +86,5 @@ class Fates:
         return due, "bad link" if dice.random() < self.order.loss else ""
 
     def gap(self, number: int) -> int:
-        """Time until the next operation."""
+        """Return the time between operation `number` and the next one, in nanoseconds."""
         return int(GAP_MS * MS * 2 * Dice(self.order.seed, -number - 1).random())

@@ -1,8 +1,8 @@
-"""A node's program that is given one message at a time: it is known when it has finished with it.
+"""Runs a node's program one message at a time, and detects when it has finished handling each.
 
-Why it exists  in simulated time nothing waits by the clock: the next message is due as soon as the last one has had all its effects.
-Relies on      Linux: a program has finished when it has read its stdin and all its threads sleep. Whether one of them sleeps only for a
-               while is known from its system call; then the program may go on by itself, and must be waited for in real time.
+Simulated time never waits for the clock: the next message is delivered as soon as the previous one has had all its effects. On Linux, a
+program has finished when its stdin pipe is empty and all its threads are sleeping, which /proc shows. A thread's current system call shows
+whether it sleeps with a timeout. If so, the program may act on its own, and must be waited for in real time.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from pathlib import Path
 
 from splitbrain.harness.messages.explore.starter import Starter
 
-BUSY_S, RESTLESS_S = 2.0, 0.01  # a program that is still busy then is left alone; from then on it gets less time for each message
+BUSY_S, RESTLESS_S = 2.0, 0.01  # maximum wait for idleness; the shorter one applies after a program has exceeded the longer
 CHUNK = LOG_BYTES = 1 << 16
-# system calls that sleep until a time: number -> position of the time, and the value that means "for ever"
+# System calls that can sleep with a timeout: number -> (index of the timeout argument, the value that means no timeout).
 TIMED = {
     "x86_64": {
         7: (2, -1),
@@ -41,7 +41,7 @@ TIMED = {
 
 
 class Program:
-    """One running node."""
+    """The process of one node, with pipes to its stdin and stdout."""
 
     def __init__(self, name: str, starter: Starter, folder: Path) -> None:
         self.name, self._rest = name, b""
@@ -63,12 +63,13 @@ class Program:
         self._family = [self.process.pid]
 
     def give(self, line: bytes) -> list[bytes]:
-        """One line; returns what the program wrote until it had finished with it."""
+        """Write one line to the program, and return the lines that it writes until it is idle."""
         data, written = line + b"\n", list[bytes]()
         while data and not self.ended:
             try:
                 data = data[os.write(self._to, data) :]
             except BlockingIOError:
+                # The stdin pipe is full. Drain stdout, or both sides could block on each other.
                 written += self.read()
                 os.sched_yield()
             except OSError:
@@ -76,9 +77,10 @@ class Program:
         return written + self.finish()
 
     def finish(self) -> list[bytes]:
-        """Wait until the program sleeps; returns its lines."""
+        """Wait until the program is idle, and return the lines that it wrote."""
         written, limit = list[bytes](), time.monotonic() + (RESTLESS_S if self._starter.restless else BUSY_S)
         while not self.ended:
+            # Test for sleep before reading: then an empty read shows that no output is still to come.
             asleep = self._asleep()
             lines = self.read()
             written += lines
@@ -91,7 +93,7 @@ class Program:
         return written
 
     def read(self) -> list[bytes]:
-        """The complete lines that are there."""
+        """Return the complete lines that are available, without blocking."""
         try:
             data = os.read(self._from, CHUNK)
         except BlockingIOError:
@@ -101,7 +103,7 @@ class Program:
         return lines
 
     def _asleep(self) -> bool:
-        """Whether it has read everything, and all its threads sleep."""
+        """Return whether the program has read all its input and all its threads are sleeping."""
         waiting = fcntl.ioctl(self._to, termios.FIONREAD, b"\0\0\0\0")
         if struct.unpack("i", waiting)[0]:
             return False
@@ -111,7 +113,7 @@ class Program:
             return self.process.poll() is not None
 
     def meet_family(self) -> None:
-        """Look for the programs that this one has started: a script may be only the way to the real node."""
+        """Record the program's descendants, whose threads count too: it may be a wrapper script around the real node."""
         found, left = [self.process.pid], [self.process.pid]
         while left:
             pid = left.pop()
@@ -122,7 +124,7 @@ class Program:
         self._family = found
 
     def may_wake(self) -> bool:
-        """Whether a thread runs, or sleeps only for a while, so that the program may do something by itself."""
+        """Return whether the program may act without input, because it never idles or a thread sleeps with a timeout."""
         if TIMED is None or self._starter.restless:
             return True
         try:
@@ -131,18 +133,18 @@ class Program:
             return False
 
     def said(self) -> str:
-        """The last lines of its stderr."""
+        """Return the last three lines of the program's stderr."""
         return " | ".join(self.log().splitlines()[-3:])
 
     def log(self) -> str:
-        """Its stderr, or the end of it."""
+        """Return the program's stderr, or its last LOG_BYTES bytes."""
         try:
             return self._log.read_bytes()[-LOG_BYTES:].decode(errors="replace")
         except OSError:
             return ""
 
     def end(self) -> None:
-        """Kill it, with all that it started."""
+        """Kill the program's process group and close its pipes."""
         with contextlib.suppress(OSError):
             os.killpg(self.process.pid, 9)
         os.close(self._to)
@@ -151,7 +153,7 @@ class Program:
 
 
 def wait_for_any(programs: Sequence[Program], limit_s: float) -> bool:
-    """Wait in real time until a program writes something; False if none does."""
+    """Wait in real time until a program writes something. Return False on timeout."""
     alive = [program._from for program in programs if not program.ended]
     return bool(alive) and bool(select.select(alive, [], [], limit_s)[0])
 
@@ -164,6 +166,7 @@ def _state(pid: int, thread: str) -> bytes:
 
 
 def _timed(pid: int, thread: str) -> bool:
+    """Return whether the thread is blocked in a system call that has a timeout."""
     assert TIMED is not None
     with open(f"/proc/{pid}/task/{thread}/syscall", "rb") as file:
         fields = file.read().split()

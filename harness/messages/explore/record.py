@@ -1,7 +1,7 @@
-"""Stores one order as an ordinary run's folder, in its own simulated time.
+"""Stores one explored order as an ordinary run folder, with simulated timestamps.
 
-Why it exists  `show`, `explain`, `open` and `check` then read it like any other run, and `run` plays it again.
-Relies on      the order in the target's option `replay`, so that the stored plan is enough.
+`show`, `explain`, `open` and `check` then read it like any other run. The order is encoded in the target's option `replay`, so `run` can
+repeat it from the stored plan alone.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from splitbrain.harness.op import INVOKE, OK, Op
 from splitbrain.harness.run.setup import Setup
 
 STAMP, TRIES = "00:00:00.000 ", 5
-kept: dict[str, Played] = {}  # orders that were just played, by the option that names them
+kept: dict[str, Played] = {}  # executions that were just played, by their encoded order
 
 
 def conduct(setup: Setup, folder: Path, text: str) -> int:
-    """Write what a run writes: of the order as it was just played, else play it now."""
+    """Write the run folder for the order encoded in `text`. Use the cached execution if it was just played, otherwise play it now."""
     played = kept.pop(text, None) or _play(setup, msgspec.json.decode(text, type=Order))
     for name, log in played.logs.items():
         (folder / "logs" / name).mkdir(parents=True, exist_ok=True)
@@ -45,7 +45,7 @@ def conduct(setup: Setup, folder: Path, text: str) -> int:
 
 
 def _play(setup: Setup, order: Order) -> Played:
-    """An order again; a few times, if the programs do not do the same each time."""
+    """Play an order. Retry a few times if it shows no anomaly, because the programs may be nondeterministic."""
     player = Player(setup, setup.target.settle_s)
     with on_one_core(0):
         outcomes = (player.play(order) for _ in range(TRIES))
@@ -56,7 +56,10 @@ def _play(setup: Setup, order: Order) -> Played:
 
 
 def _with_losses(played: Played) -> list[Op]:
-    """The history, with the losses as a fault: from the first lost message until the final reads, before which nothing makes up for it."""
+    """Return the history with the message losses added as one fault.
+
+    The fault lasts from the first lost message until the final reads, since nothing makes up for a loss before then.
+    """
     lost = [(sent, came, src, dest) for _, sent, came, src, dest, why, _ in played.messages if why]
     if not lost:
         return played.ops
@@ -79,7 +82,7 @@ def _with_losses(played: Played) -> list[Op]:
 
 
 def _events(nodes: Sequence[str], played: Played, counts: Mapping[str, int]) -> list[dict[str, Any]]:
-    """As the harness tells them, in simulated time."""
+    """Return the events that a real run would record, in simulated time."""
     says = "each node is a process in simulated time; their network is the harness, which orders every message"
     fault, final = played.phases
     events: list[dict[str, Any]] = [

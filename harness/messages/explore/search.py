@@ -1,7 +1,7 @@
-"""Plays many orders from one seed, on all cores, and stops at the first that shows an anomaly.
+"""Plays many orders on all cores, and stops at the first one that shows an anomaly.
 
-Why it exists  a bug that needs three messages in one order of a thousand is hardly ever seen in a test of twenty seconds.
-Relies on      an order's number and the seed deciding it; so the first anomaly is the same however many processes search.
+A bug that appears in one order out of a thousand is hardly ever seen in a twenty-second test. Each order is determined by the seed and its
+number, and results are consumed by number, so the first anomaly does not depend on the number of processes.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from splitbrain.harness.run.setup import Setup
 
 
 class Outcome(NamedTuple):
-    """What an order showed. messages: how many it had between start and final reads; succeeded: how many operations."""
+    """The result of one order. `messages` counts those between initialization and the final reads; `succeeded` counts ok operations."""
 
     order: Order
     found: Finding | None
@@ -38,14 +38,14 @@ class Outcome(NamedTuple):
 
 
 class Player:
-    """Plays orders one after the other, in one process on one core: so nobody waits for another core to notice a message."""
+    """Plays orders one after another. It should be pinned to one core, so that no message waits for another core to wake up."""
 
     def __init__(self, setup: Setup, settle_s: float) -> None:
         self.setup, self.settle_s, self.habits = setup, settle_s, Habits()
         self.starter = Starter(setup.target.argv())  # type: ignore[attr-defined]
 
     def play(self, order: Order) -> Outcome:
-        """One order, with new programs."""
+        """Play and check one order, with freshly started programs."""
         with tempfile.TemporaryDirectory(prefix="splitbrain-order-", ignore_cleanup_errors=True) as folder:
             world = World(self.setup, order, Path(folder), self.habits, self.starter)
             try:
@@ -59,7 +59,7 @@ class Player:
 
 @contextmanager
 def on_one_core(number: int) -> Iterator[None]:
-    """This process and all that it starts, on one of the cores that it may use."""
+    """Pin this process, and the processes that it starts, to one of its allowed cores while the context is active."""
     before = os.sched_getaffinity(0)
     os.sched_setaffinity(0, {sorted(before)[number % len(before)]})
     try:
@@ -73,9 +73,10 @@ _player: list[Player] = []
 
 
 def _begin(setup: Setup, settle_s: float, number: object, place: str) -> None:
+    """Initialize a pool process: pin it to its own core and create its Player. `number` is a shared counter."""
     tempfile.tempdir = place
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    signal.signal(signal.SIGTERM, signal.SIG_DFL)  # the pool ends its processes by it
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)  # the pool stops its processes with SIGTERM
     with number.get_lock():  # type: ignore[attr-defined]
         mine = number.value = number.value + 1  # type: ignore[attr-defined]
     os.sched_setaffinity(0, {sorted(os.sched_getaffinity(0))[mine % len(os.sched_getaffinity(0))]})
@@ -85,7 +86,7 @@ def _begin(setup: Setup, settle_s: float, number: object, place: str) -> None:
 def _play(order: Order) -> Outcome:
     try:
         outcome = _player[0].play(order)
-        return outcome if outcome.found is not None else outcome._replace(played=NOTHING)  # it need not be sent
+        return outcome if outcome.found is not None else outcome._replace(played=NOTHING)  # saves sending the history to the parent
     except SplitbrainError as error:
         return Outcome(order, None, NOTHING, error=str(error))
     except OSError as error:
@@ -96,7 +97,10 @@ def _play(order: Order) -> Outcome:
 def search(
     setup: Setup, orders: int, base: Order, settle_s: float, tell: Callable[[int, int], None]
 ) -> tuple[int, int, int, Outcome | None]:
-    """How many orders were played, with how many messages and successful operations, and the first one with an anomaly."""
+    """Play up to `orders` orders, reporting progress to `tell`.
+
+    Return the numbers of orders, messages and successful operations, and the first outcome with an anomaly or error, if any.
+    """
     cores = len(os.sched_getaffinity(0))
     fork = get_context("fork")
     played = messages = succeeded = 0

@@ -1,8 +1,13 @@
-"""Finds the fewest operations and messages that still show an anomaly.
+"""Shrinks an order to the fewest operations and irregular messages that still show its anomaly.
 
-Why it exists  an order with eighty messages shows that something is wrong; one with eight shows why.
-Relies on      each message keeping its fate when others are left out (order.py). A program that behaves differently each time may not show
-               the anomaly again; then the order stays as it was found.
+An order with eighty messages shows that something is wrong; one with eight shows why. The method is a simple form of delta debugging
+(Zeller and Hildebrandt, 2002): try removing chunks, keep each removal after which the same type of anomaly appears, and halve the chunk
+size. For operations a, b, c, d, of which b and c matter, removing a, b or c, d fails; then removing a succeeds, b and c fail, and d
+succeeds.
+
+Invariant: `best` is always an execution that really showed the anomaly, so shrinking can stop at any time. Removals tend to succeed because
+each message keeps its delay when others disappear (`order.py`). If a nondeterministic program does not repeat the anomaly, the order is
+kept as it was found.
 """
 
 from __future__ import annotations
@@ -21,7 +26,7 @@ AGAIN = 3
 
 
 class Shrunk(NamedTuple):
-    """The smallest order found, and how often it was tried. again: False if the anomaly could not be repeated at all."""
+    """The smallest order found and the number of orders tried. `again` is False if the anomaly could not be reproduced at all."""
 
     outcome: Outcome
     tries: int
@@ -35,7 +40,7 @@ class _Shrinking:
         self.end = time.monotonic() + patience_s
 
     def shows(self, order: Order) -> bool:
-        """Whether this order has the anomaly too; then it is the best so far."""
+        """Play the order and return whether it shows the same type of anomaly. If so, it becomes the best so far."""
         if time.monotonic() > self.end:
             return False
         self.tries += 1
@@ -46,14 +51,14 @@ class _Shrinking:
         return True
 
     def fewest(self, parts: Sequence[T], order_of: Callable[[list[T]], Order]) -> list[T]:
-        """Leave out parts, halves first, as long as the anomaly stays."""
+        """Remove chunks of `parts`, from halves down to single items, while the anomaly remains. Return the remaining parts."""
         kept, size = list(parts), max(1, len(parts) // 2)
         while size and time.monotonic() < self.end:
             at = 0
             while at < len(kept):
                 fewer = kept[:at] + kept[at + size :]
                 if self.shows(order_of(fewer)):
-                    kept = fewer
+                    kept = fewer  # the next chunk now starts at the same position
                 else:
                     at += size
             size = size // 2
@@ -61,13 +66,15 @@ class _Shrinking:
 
 
 def shrink(player: Player, first: Outcome, patience_s: float) -> Shrunk:
-    """First fewer operations, then fewer messages with a fate of their own."""
+    """Shrink an order within `patience_s` seconds: first remove operations, then remove the random delays and losses of messages."""
     shrinking = _Shrinking(player, first, patience_s)
+    # Fix the operations as a list, so that removing one does not make the workload generate different ones.
     order = msgspec.structs.replace(first.order, planned=first.played.planned)
     if not any(shrinking.shows(order) for _ in range(AGAIN)):
         return Shrunk(first, shrinking.tries, again=False)
     planned = shrinking.fewest(order.planned or [], lambda some: msgspec.structs.replace(order, planned=some))
     order = msgspec.structs.replace(order, planned=planned)
+    # Messages cannot be removed, since nodes send them. Instead they are made `calm`: delivered with the mean latency.
     special = [name for name in dict.fromkeys(shrinking.best.played.names) if name]
     shrinking.fewest(special, lambda some: msgspec.structs.replace(order, calm=[name for name in special if name not in some]))
     return Shrunk(shrinking.best, shrinking.tries)

@@ -1,7 +1,7 @@
-"""Starts nodes' programs: scripts in Python as forks of a warm interpreter, all others as always.
+"""Starts node programs. Python scripts are forked from a fork server (`warm.py`), and other programs are started normally.
 
-Why it exists  most of the time of a small order would be spent on starting interpreters.
-Relies on      warm.py. If the interpreter in a script's first line has options, or does not answer, the script is started as always.
+Otherwise, starting interpreters would take most of the time of a small order. A script is also started normally if its #! line has
+interpreter options, or if the fork server does not answer.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _PYTHON = re.compile(rb"#!\s*(/\S*/env\s+)?(\S*python[\d.]*)\s*$")
 
 
 class Running(Protocol):
-    """A process that was started."""
+    """A started process: the part of subprocess.Popen that is needed here."""
 
     pid: int
 
@@ -35,13 +35,13 @@ class Running(Protocol):
 
 
 class _Fork:
-    """A process that is not our child; nobody has to wait for it."""
+    """A process started by the fork server. It is not our child, so it need not be reaped."""
 
     def __init__(self, pid: int) -> None:
         self.pid = pid
 
     def poll(self) -> int | None:
-        """None while it runs."""
+        """Return None while the process is running."""
         try:
             os.kill(self.pid, 0)
         except ProcessLookupError:
@@ -49,7 +49,7 @@ class _Fork:
         return None
 
     def wait(self) -> int:
-        """Its exit code is not known."""
+        """Return 0: the real exit code is not available."""
         return 0
 
 
@@ -58,7 +58,7 @@ class Starter:
 
     def __init__(self, argv: Sequence[str]) -> None:
         self.argv = list(argv)
-        self.restless = False  # never asleep for long
+        self.restless = False  # set once the program has failed to become idle in time
         self._door: socket.socket | None = None
         self._warm: subprocess.Popen[bytes] | None = None
         if python := interpreter(argv[0]):
@@ -70,7 +70,7 @@ class Starter:
                 self._warm = subprocess.Popen(command, stdin=theirs.fileno(), stdout=nowhere, stderr=nowhere, env=_same_each_time())
 
     def start(self, folder: Path, stdin: int, stdout: int, stderr: int) -> Running:
-        """A new process in this folder."""
+        """Start a process in this folder with these file descriptors."""
         if self._door is not None:
             asked = msgspec.json.encode({"folder": str(folder), "arguments": self.argv[1:]})
             with contextlib.suppress(OSError, ValueError):
@@ -83,7 +83,7 @@ class Starter:
         )
 
     def close(self) -> None:
-        """End the warm interpreter."""
+        """Stop the fork server."""
         if self._door is not None and self._warm is not None:
             self._door.close()
             self._door = None
@@ -92,18 +92,18 @@ class Starter:
 
 
 def _same_each_time() -> dict[str, str]:
-    """The environment in which Python's sets have the same order in each process."""
+    """Return an environment in which Python's sets iterate in the same order in every process."""
     return {"PYTHONHASHSEED": "0", **os.environ}
 
 
 def interpreter(program: str) -> str:
-    """The Python that runs this script; "" if it is none, or has options."""
+    """Return the path of the Python that runs this script, or "" if it is not a Python script or its #! line has options."""
     with open(program, "rb") as file:
         found = _PYTHON.match(file.readline(256).rstrip())
     if found is None:
         return ""
     name = found[2].decode()
-    with contextlib.suppress(OSError, subprocess.SubprocessError):  # it may be a script that looks for the real one
+    with contextlib.suppress(OSError, subprocess.SubprocessError):  # `name` may be a shim for the real interpreter
         done = subprocess.run([name, "-c", "import sys; print(sys.executable)"], capture_output=True, text=True, timeout=ANSWER_S)
         return done.stdout.strip()
     return ""

@@ -1,11 +1,10 @@
-"""Starts a Python script again and again, each time in a fork of an interpreter that has already loaded what it imports.
+"""A fork server for Python nodes: starts a script repeatedly, each time in a fork of an interpreter that has preloaded its imports.
 
-Why it exists  starting Python takes longer than a whole order of messages.
-Relies on      the script's own interpreter, which runs this file. Only modules of the standard library are loaded beforehand; everything of
-               the script itself is run anew in each process.
+Starting Python takes longer than playing a whole order. This file is a standalone program, run by the script's own interpreter with the
+script as its argument. Only standard library modules are preloaded; the script's own code runs anew in each process.
 
-A program of its own: `python warm.py SCRIPT`. Each message on the socket that is its stdin is JSON, {"folder", "arguments"}, and brings
-three files: stdin, stdout and stderr. The answer is the process's number.
+Its stdin is a socket. Each request is JSON with "folder" and "arguments", and carries three file descriptors: stdin, stdout and stderr. The
+reply is the new process's pid.
 """
 
 import array
@@ -21,11 +20,11 @@ from typing import Any, NoReturn
 
 
 def main() -> None:
-    """Fork until the socket closes."""
+    """Serve fork requests until the socket closes."""
     script = sys.argv[1]
     with open(script, "rb") as text:
         load(text.read())
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # ended children leave nothing to wait for
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # children are reaped automatically
     door = socket.socket(fileno=os.dup(0))
     while True:
         asked, extra, _, _ = door.recvmsg(1 << 16, socket.CMSG_SPACE(12))
@@ -44,11 +43,11 @@ def main() -> None:
 
 
 def load(text: bytes) -> None:
-    """Load the modules of the standard library that a script names."""
+    """Import the standard library modules that the script's source imports."""
     try:
         tree = ast.parse(text)
     except (SyntaxError, ValueError):
-        return  # it will say so itself
+        return  # the script reports the error when it runs
     for node in ast.walk(tree):
         names = [each.name for each in node.names] if isinstance(node, ast.Import) else []
         if isinstance(node, ast.ImportFrom) and node.module and not node.level:
@@ -58,11 +57,11 @@ def load(text: bytes) -> None:
                 try:
                     importlib.import_module(name)
                 except Exception:
-                    continue  # the same
+                    continue  # the script reports the error when it runs
 
 
 def become(script: str, asked: "dict[str, Any]", files: "array.array[int]") -> NoReturn:
-    """Run the script in this process, as the interpreter would."""
+    """Run the script in this forked process, as the interpreter would, and exit."""
     os.setsid()
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     for number, file in enumerate(files):

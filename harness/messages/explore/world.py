@@ -1,8 +1,15 @@
-"""One order of messages: the nodes' real programs in simulated time, with clients and services.
+"""A discrete-event simulation that plays one order with the nodes' real programs, the workload's clients and the built-in services.
 
-Why it exists  a second of a test becomes some milliseconds, and the same order gives the same history, as far as the programs allow.
-Relies on      program.py for when a node has finished with a message. Only if nothing else is left to do are nodes that sleep for a while
-               waited for in real time. Answers to clients take no time, as in network.py.
+All pending messages and client timeouts are in one heap, ordered by simulated time and then by sequence number. The loop takes whichever
+comes first, the next operation or the next event, and sets the clock to its time. Delivering a message blocks until the node is idle
+(`program.py`), and its output is queued with delays from `order.py`. Client code is a coroutine that is stepped by hand, without an event
+loop. Messages to and from clients take no time, as in `network.py`.
+
+Invariant: the clock never goes back, and between events every node is idle unless it has timers of its own. So a second of a test takes
+milliseconds, and the same order gives the same history, as far as the programs are deterministic.
+
+Example: at 0 ms c1 sends a write to n1, which sends a message to n2 that is lost. The only remaining event is c1's timeout. If n1 sleeps
+with a timeout, it may retry, so the simulation first waits for it in real time. Otherwise the clock jumps straight to the timeout.
 """
 
 from __future__ import annotations
@@ -28,19 +35,21 @@ from splitbrain.harness.op import FAIL, INFO, INVOKE, OK, Op
 from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.target import Access, Node
 
-PATIENCE_S, LEARNED_S = 1.0, 4.0  # in real time, for nodes that may act by themselves; after so long in vain they count as ones that do not
-UNREADY_S = 0.25  # before the next request, after one that a node could not serve yet
-MOST_WAITING_S = 5.0
-MOST_MESSAGES = 5000  # of one order, and then again of its end
+PATIENCE_S, LEARNED_S = 1.0, 4.0  # real time: the longest wait before a timeout, and the futile waiting after which nodes count as passive
+UNREADY_S = 0.25  # real-time wait after a node answered that it is temporarily unavailable
+MOST_WAITING_S = 5.0  # total real-time waiting per order
+MOST_MESSAGES = 5000  # per phase of an order, since nodes may never stop sending
 RUN, NOT_YET = "x", NAMES[11]
 
 
 class Played(NamedTuple):
-    """What came of an order.
+    """The record of one played order.
 
-    messages  as MessageJournal.record takes them; names: their names, "" for those with clients
-    says      what nodes did wrong: (node, kind, sentence)
-    logs      what each node wrote to stderr
+    messages  tuples of the arguments of `MessageJournal.record`
+    names     each message's name, or "" for messages to and from clients
+    planned   the operations of the load, for replaying and shrinking
+    says      protocol violations, as (node, kind, description)
+    logs      each node's stderr
     """
 
     ops: list[Op]
@@ -53,18 +62,19 @@ class Played(NamedTuple):
 
 
 class Habits:
-    """What has been learned about these programs: whether they act by themselves."""
+    """Tracks across orders whether the programs ever send messages on their own, to avoid waiting for those that never do."""
 
     def __init__(self) -> None:
         self.vain_s, self.woke = 0.0, 0
 
     @property
     def passive(self) -> bool:
+        """Whether enough real time was spent waiting, without any node waking up, to conclude that none will."""
         return self.vain_s > LEARNED_S and not self.woke
 
 
 class _Answer:
-    """What a client waits for, without an event loop."""
+    """A minimal future for a client's reply, which needs no event loop."""
 
     def __init__(self) -> None:
         self._there, self._value = False, b""
@@ -82,7 +92,7 @@ class _Answer:
 
 
 class _Event(NamedTuple):
-    """A message on its way, or the end of a call's time (`call`)."""
+    """A message in transit or, if `call` is set, the timeout of that call. `n` breaks ties between equal times."""
 
     at: int
     n: int
@@ -97,14 +107,14 @@ class _Event(NamedTuple):
 
 
 class _Call:
-    """An operation under way."""
+    """An operation in progress. `steps` is the iterator of its client coroutine."""
 
     def __init__(self, op: Op, thread: int, steps: Any) -> None:
         self.op, self.thread, self.steps, self.ended = op, thread, steps, False
 
 
 class World:
-    """harness.messages.caller.Net; use `play`, then `close`."""
+    """The simulation of one order. Call `play`, then `close`. It implements the `Net` protocol for its clients."""
 
     def __init__(self, setup: Setup, order: Order, folder: Path, habits: Habits, starter: Starter) -> None:
         self.setup, self.order, self.habits = setup, order, habits
@@ -118,7 +128,7 @@ class World:
         self._waited_s, self._unready = 0.0, False
         self._timeout_ns = int(setup.plan.op_timeout * 1e9)
         self._calls: dict[int, _Call] = {}
-        self._open: dict[int, tuple[str, Any]] = {}  # thread -> its client and that one's node
+        self._open: dict[int, tuple[str, Any]] = {}  # thread -> (node, client connected to it)
         self.workload = setup.make_workload(self.names, RUN)
         threads: tuple[Thread, ...] = tuple(range(self.workload.context.concurrency))
         self._process_of: dict[Thread, int | str] = {thread: thread for thread in threads}
@@ -127,13 +137,13 @@ class World:
         self.programs = {name: Program(name, starter, folder) for name in self.names}
 
     def close(self) -> None:
-        """End the programs, and keep what they wrote to stderr."""
+        """Kill the programs and save their stderr."""
         for name, program in self.programs.items():
             program.end()
             self.played.logs[name] = program.log()
 
     def play(self) -> Played:
-        """The whole order: start, load, end of all losses, final reads."""
+        """Play the whole order: initialize the nodes, run the load, deliver what remains without further loss, and do the final reads."""
         self._greet()
         self.greeted, began = len(self.played.messages), self.now
         self._run(self._script() if self.order.planned is not None else self.workload.load(), self.order.operations)
@@ -145,8 +155,9 @@ class World:
         return self.played
 
     def read_again(self) -> None:
-        """The final reads; the last ones count."""
+        """Do the final reads. If this is called again, the later reads count."""
         start = self.played.phases[0].end
+        # Skip ahead, so that seq-kv treats the final reads as late requests, as it would after settling in real time.
         self.now += int(2 * OLD_S * 1e9)
         final = self.workload.final()
         if final is not None:
@@ -155,11 +166,14 @@ class World:
 
     @property
     def spreads(self) -> bool:
-        """Whether nodes may have the data later than their answer: its final reads are judged, and not each read."""
+        """Whether nodes may replicate data after answering, so that only the final reads are checked."""
         return self.setup.target.settle_s > 0
 
     def wait_quietly(self, limit: float, pause_s: float) -> bool:
-        """Let nodes that may act by themselves do so for a while, in real time; False if none does before the limit."""
+        """Let nodes with timers run in real time, and deliver their messages. Return False if none sends anything before `limit`.
+
+        Once a node has sent something, stop when `pause_s` has passed since the call.
+        """
         until, woke = min(limit, time.monotonic() + pause_s), False
         while time.monotonic() < (until if woke else limit):
             if not any(program.may_wake() for program in self.programs.values() if not program.ended):
@@ -169,7 +183,7 @@ class World:
         return woke
 
     def _greet(self) -> None:
-        """What nodes are told before the first request, each once all have answered the one before it."""
+        """Send the initialization messages. Each round starts when all nodes have answered the previous one."""
         greetings = [self.setup.target.greetings(name, self.names) for name in self.names]  # type: ignore[attr-defined]
         for turn in zip(*greetings, strict=True):
             asked = []
@@ -200,7 +214,7 @@ class World:
             program.meet_family()
 
     def _run(self, load: Any, limit: int) -> None:
-        """Take operations from the load, and let messages arrive, until nothing is left to do."""
+        """Take up to `limit` operations from the generator `load`, and process events until nothing is left to do."""
         self._load = lift(load) if load is not None else None
         taken, next_at, begun = 0, self.now, self._number
         while True:
@@ -208,20 +222,23 @@ class World:
                 self._unready = False
                 self._wake(UNREADY_S)
             due = self._events[0].at if self._events else None
+            # The next operation is due no later than the next event, so it goes first.
             if self._load is not None and taken < limit and (due is None or next_at <= due):
                 self._ctx.time = self.now = max(self.now, next_at)
                 op, following = self._load.op(self._ctx)
                 if op is None:
                     self._load = None
                 elif op is not PENDING and op.time > self.now:
+                    # The operation lies in the future. Keep the old generator state and ask again at that time.
                     next_at = op.time
                 elif op is not PENDING:
                     self._load, taken = lift(following), taken + 1
                     self._invoke(op)
                     next_at = self.now + (0 if self.fates.calm_all else self.fates.gap(taken))
                 elif due is None:
-                    return  # nobody is free, and nothing can change that
+                    return  # the generator is waiting, and no event is left that could unblock it
                 else:
+                    # The generator is waiting, for example for a free thread. Ask again after the next event.
                     next_at = due + 1
                 continue
             if due is None or self._number - begun > MOST_MESSAGES or (limit and self._load is None and not self._calls):
@@ -230,6 +247,8 @@ class World:
             if event.call is None:
                 self._deliver(event)
             elif not event.call.ended:
+                # Jumping to a timeout would skip the nodes' own timers, such as retries. Give them real time first. If a node
+                # sends something, put the timeout back and process its messages.
                 if self.now >= event.at or not self._wake(min(PATIENCE_S, (event.at - self.now) / 1e9)):
                     self.now = max(self.now, event.at)
                     self._end(event.call, self._failed(event.call.op, Indefinite("timeout")))
@@ -237,7 +256,7 @@ class World:
                     heapq.heappush(self._events, event)
 
     def _wake(self, limit_s: float) -> bool:
-        """Wait in real time for nodes that may act by themselves; False if none does, or if this order has waited enough."""
+        """Wait in real time for a node with timers to send something. Return False if none does, or if waiting is pointless or over budget."""
         if (
             self.habits.passive
             or self._waited_s > MOST_WAITING_S
@@ -247,7 +266,7 @@ class World:
         return self.wait(limit_s)
 
     def wait(self, limit_s: float) -> bool:
-        """Wait in real time for any message; False if none comes."""
+        """Wait in real time for any node to write, advancing the simulated clock as much. Return False on timeout."""
         start = time.monotonic()
         came = wait_for_any(list(self.programs.values()), limit_s)
         self._waited_s += time.monotonic() - start
@@ -259,6 +278,7 @@ class World:
         return came
 
     def _invoke(self, op: Op) -> None:
+        """Record the invocation, schedule its timeout, and start its client coroutine."""
         thread = int(self._ctx.thread_of(op))
         node = op.node or self.names[thread % len(self.names)]
         op.time, op.index, op.node = self.now, len(self.played.ops), op.node or node
@@ -281,7 +301,7 @@ class World:
         self._step(call)
 
     def _step(self, call: _Call) -> None:
-        """Let a client go on until it waits for an answer, or has one."""
+        """Advance a client coroutine until it waits for a reply or finishes."""
         op = call.op
         try:
             next(call.steps)
@@ -290,7 +310,7 @@ class World:
             answer, ext = end.value if isinstance(end.value, Result) else (end.value, op.ext)
             done = self.workload.complete(op, answer)
             ended = Op(-1, 0, op.process, done.type, op.f, done.value, done.error, op.node, done.ext if done.ext is not None else ext)
-        except Exception as error:  # as with any client: what it proves decides
+        except Exception as error:  # as for any client, the exception decides between fail and info
             ended = self._failed(op, error)
         self._end(call, ended)
 
@@ -299,6 +319,7 @@ class World:
         return Op(-1, 0, op.process, FAIL if certain else INFO, op.f, op.value, short(error), op.node, op.ext)
 
     def _end(self, call: _Call, done: Op) -> None:
+        """Record a call's completion and free its thread."""
         call.ended = True
         thread = call.thread
         self._calls.pop(thread, None)
@@ -310,17 +331,19 @@ class World:
         if done.type != OK:
             self._open.pop(thread, None)
             self._unready = NOT_YET in str(done.error) and not self.fates.calm_all
+        # The operation may still take effect, so its thread continues as a new process.
         if done.type == INFO:
             self._process_of[thread] = int(done.process) + self._ctx.clients
 
     def _take(self, node: str, lines: Sequence[bytes]) -> None:
+        """Route the lines that a node wrote, and record protocol violations."""
         for line in lines:
             try:
                 message = parse(line)
             except BadLine as error:
                 self.problem(node, "no-message", str(error))
                 continue
-            ends = (message.src, message.dest)  # src may be another's name, if a request is passed on
+            ends = (message.src, message.dest)  # src may be another participant if the node forwards a request
             if not all(name in self.programs or name in self.services or is_client(name) for name in ends):
                 self.problem(node, "wrong-address", f"sent a message from {message.src!r} to {message.dest!r}")
                 continue
@@ -347,7 +370,7 @@ class World:
             self.send(event.dest, event.src, envelope(event.dest, event.src, answer), answer)
 
     def send(self, src: str, dest: str, line: bytes, body: bytes) -> None:
-        """A message sets out. Those of clients arrive at once."""
+        """Send a message. Messages to and from clients arrive immediately."""
         self._number += 1
         if is_client(src):
             heapq.heappush(self._events, _Event(self.now, self._number, self.now, src, dest, line, body))
@@ -370,17 +393,17 @@ class World:
             self._step(call)
 
     def new_client(self, on_answer: Callable[[bytes], None]) -> str:
-        """The name of a new client."""
+        """Register a client and return its name."""
         self._client += 1
         self.clients[f"c{self._client}"] = on_answer
         return f"c{self._client}"
 
     def new_answer(self) -> Any:
-        """Something to wait for."""
+        """Return a future for a reply."""
         return _Answer()
 
     def problem(self, node: str, kind: str, says: str) -> None:
-        """A node broke the protocol."""
+        """Record a node's first protocol violation of each kind."""
         if not any(who == node and known == kind for who, known, _ in self.played.says):
             said = self.programs[node].said()
             self.played.says.append((node, kind, f"{node} {says}{f'; it said last: {said}' if said else ''}"))
@@ -390,7 +413,7 @@ class World:
 
 
 class _Script(Generator):
-    """Operations that are already known, each on its thread and not before its time."""
+    """A generator that replays a fixed list of operations, each on its original thread and not before its original time."""
 
     __slots__ = ("left",)
 
