@@ -1,5 +1,16 @@
-"""The fault agent: runs beside the nodes, makes faults there, and heals all of them when the harness is silent.
+"""The fault agent: a process that runs beside the nodes, injects faults there, and undoes them all if the harness goes silent.
 
-Why it exists  faults must be undone even if everything that asked for them is dead; so the agent does that, not the harness.
-Relies on      the standard library of Python 3.9 alone; `nft` where it exists. Runs as a folder or as a zip: `python3 -I -u nemeses/agent`.
+Faults must be undone even if the harness that requested them is dead, so undoing them is the agent's job. The agent needs only the standard
+library of Python 3.9, and uses `nft` where it is installed. It runs as a folder or as a zip file: `python3 -I -u nemeses/agent`.
+
+These terms come from the JSON messages between harness and agent, and are used throughout the package:
+
+    token       the id of one injected fault
+    place       where a node runs: a dict with its pids, network namespace, addresses and data folder
+    evidence    the dict that a command returns to report what it did and measured
+    in_place    the effect (or, after an undo, its removal) was verified
+    exercised   the fault affected the node's own work while it lasted
+    why, mend   the reason for a failure, and a hint on how to fix it
+    cut         a blocked link
+    shape       a degraded link (delay, loss, ...)
 """

@@ -1,6 +1,7 @@
-"""The agent's entry point: as a folder, as a zip, or as `python -m splitbrain.nemeses.agent`.
+"""Entry point of the agent, which runs as a folder, as a zip file, or as `python -m splitbrain.nemeses.agent`.
 
-Why it exists  a folder or zip that is run as a program has no package, but its modules import each other relatively; so one is made here.
+A folder or zip file that is run as a program is not a package, but the agent's modules use relative imports. In that case this module
+creates a package for them.
 """
 
 from __future__ import annotations

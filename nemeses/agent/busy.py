@@ -1,7 +1,7 @@
-"""The factor by which the agent's time limits and leases are longer on a busy machine.
+"""Scaling of the agent's timeouts and leases on a busy machine.
 
-Why it exists  a helper program that gets little CPU must not count as failed, nor a slow agent as hung.
-Relies on      the harness measuring the load, and sending the factor with `open`. Limits grow with the lease, so they stay shorter than it.
+A helper program that gets little CPU must not count as failed, nor a slow agent as hung. The harness measures the load and sends the
+slowdown factor with the `open` command. Timeouts and leases grow by the same factor, so timeouts stay shorter than a lease.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ _slowdown = 1.0
 
 
 def set_slowdown(factor: float) -> None:
-    """Set the factor for this process."""
+    """Set the slowdown factor for this process, clamped to the range from 1 to MAX_SLOWDOWN."""
     global _slowdown
     _slowdown = min(MAX_SLOWDOWN, max(1.0, factor))
 
 
 def stretch(limit_s: float) -> float:
-    """A time limit at the load that the harness measured."""
+    """Return the timeout multiplied by the slowdown factor."""
     return limit_s * _slowdown

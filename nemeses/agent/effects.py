@@ -1,11 +1,8 @@
-"""All effects that one agent holds: their kinds, which of them a command is for, and how all end.
+"""Routes the agent's commands to the managers of its effects, and undoes faults across all of them.
 
-Why it exists  each kind of effect has one file with one holder; the agent's loop (serve) treats all holders alike.
-Relies on      each holder noting in the ledger what must be undone, before it changes anything (the watchdog undoes what is noted), and
-               undoing being idempotent.
-
-A holder has `tokens`, `undo(token)` -> {"exercised", "in_place" (undone, confirmed by a probe), ...figures}, `traces()` and
-`each_second()`.
+Each kind of effect (pauses, clocks, blocked links, ...) has one manager, in a module of its own. All managers implement EffectManager, so
+the main loop (`serve.py`) treats them alike. A manager records each change in the ledger before making it, so that the watchdog can undo
+it.
 """
 
 from __future__ import annotations
@@ -48,37 +45,40 @@ from .undo.ledger import Ledger
 if TYPE_CHECKING:
     from .links.cuts import Mechanism
 
-DOWN = "down"  # under this key a harness announces the containers that it has killed or stopped
+DOWN = "down"  # the topic under which a harness announces the containers that it has killed or stopped
 Command = Callable[[dict[str, Any]], dict[str, Any]]
 
 
 class Holder(Protocol):
-    """All effects of one kind."""
+    """Manages all active effects of one kind."""
 
     @property
     def tokens(self) -> Sequence[str]:
-        """Tokens whose effects are in place."""
+        """The ids of the active faults."""
         ...
 
     def undo(self, token: str) -> dict[str, Any]:
-        """End one token's effects; may be called twice."""
+        """Undo the effects of the fault with id `token`. This must be idempotent.
+
+        Return the evidence: "exercised", "in_place" (a probe confirmed that the effects are gone), and any measurements.
+        """
         ...
 
     def traces(self) -> list[str]:
-        """Which of our effects are in place, in words."""
+        """Return a description of each active effect."""
         ...
 
     def each_second(self) -> None:
-        """Renew leases, and check the effects."""
+        """Renew leases and check the effects. Called every second."""
         ...
 
     def renew(self, places: dict[str, Any]) -> None:
-        """These nodes were started again (new pids, new namespace, perhaps another address): apply the effects there too."""
+        """Apply the active effects to restarted nodes, which have new pids, a new namespace and possibly a new address."""
         ...
 
 
 class Effects:
-    """The holders of one run's agent."""
+    """The effect managers of one agent, and the table of their commands."""
 
     def __init__(self, ledger: Ledger) -> None:
         self.ledger = ledger
@@ -87,14 +87,14 @@ class Effects:
         self.shapes: Shapes | None = None
         self.flaps: Flaps | None = None
         self.host_probes = HostProbes()
-        self.kept: list[Connection] = []  # on an ssh host: the controller's connections, which no fault may affect
+        self.kept: list[Connection] = []  # on an ssh host: the harness's own connections, which no fault may affect
         self.real = RealClock(ledger)
         self.dns = Dns(ledger)
         self.disks = Disks(ledger, self.pauses)
         cpu = Cpu(ledger)
         self.limits = Limits(ledger, [cpu, Memory(ledger), Fds(ledger), Scheduling(ledger)])
         self.pauses.exempt = cpu.throttle.exempt
-        self._troubles: dict[str, str] = {}  # token -> the first error in its periodic work
+        self._troubles: dict[str, str] = {}  # fault id -> the first error in its periodic work
         self.holders: list[Holder] = [self.pauses, self.clocks, self.real, self.limits, self.disks, self.dns]
         self.commands: dict[str, Command] = {
             "cut": self._cut,
@@ -121,7 +121,7 @@ class Effects:
         }
 
     def open(self, run: str, lease_s: float, ask: dict[str, Any]) -> dict[str, dict[str, Any]]:
-        """Find out what can be made here: effect -> {"name" of the mechanism, "works", "why", "mend"}."""
+        """Detect which effects work on this machine. Return effect -> {"name" of its mechanism, "works", "why", "mend"}."""
         found: dict[str, dict[str, Any]] = {"pause": pause_mechanism(), "process": {"name": "signals, by the cluster", "works": True}}
         found["command"] = {"name": "a shell, by the cluster", "works": True}
         if ask.get("links", True):
@@ -133,7 +133,7 @@ class Effects:
             if way is not None:
                 self.cuts = Cuts(self.ledger, way)
                 self.flaps = Flaps(self.cuts)
-                self.holders[:0] = [self.flaps, self.cuts]  # first, since flapping must end before its cut
+                self.holders[:0] = [self.flaps, self.cuts]  # first, because flapping must stop before its links are unblocked
                 self._open_shapes(run, lease_s, ask, found)
             found["flap"] = {"name": f"{way.mechanism}, on and off" if way else "", "works": way is not None, "why": refused}
             found["links"] = {"name": way.mechanism if way else "", "works": way is not None, "why": refused}
@@ -152,7 +152,7 @@ class Effects:
         return dict(self.cuts.cut(ask["token"], [(a, b) for a, b in ask["pairs"]], ask["nodes"]))
 
     def _down(self, ask: dict[str, Any]) -> dict[str, Any]:
-        """Announce the containers that our harness holds down; returns those of others: name -> run."""
+        """Announce the containers that this run keeps down, and return those that other runs keep down (name -> run id)."""
         self.ledger.claims.announce(DOWN, ask["names"])
         return {"others": {name: run for run, names in self.ledger.claims.announced(DOWN).items() for name in names}}
 
@@ -162,7 +162,7 @@ class Effects:
         return Resets(degraded, lambda pairs: others.who(pairs, CUT)).reset([(a, b) for a, b in ask["pairs"]], ask["nodes"])
 
     def _open_shapes(self, run: str, lease_s: float, ask: dict[str, Any], found: dict[str, dict[str, Any]]) -> None:
-        """Prepare degraded links, and let cuts and degraded links know of each other."""
+        """Choose a mechanism for degrading links, and let the managers of blocked and degraded links see each other's state."""
         cuts = self.cuts
         assert cuts is not None
         if ask.get("links") == "receiver":
@@ -175,7 +175,7 @@ class Effects:
         if self.shapes is not None:
             shapes = self.shapes
             cuts.degraded = lambda: shapes.now
-            if cuts.on_bridge:  # elsewhere links are cut at the receiver, after our delivery
+            if cuts.on_bridge:  # otherwise links are blocked at the receiver, after our forwarder has delivered
                 cuts.on_change = shapes.cut
             self.holders.insert(0, shapes)
 
@@ -204,7 +204,7 @@ class Effects:
         return {}
 
     def _look_after(self, holder: Holder, act: Callable[[], None]) -> None:
-        """One holder's periodic work. An error ends neither the agent nor other effects, and is reported with the token's figures."""
+        """Run a manager's periodic work. An error affects neither the agent nor other managers; it is reported when the fault ends."""
         try:
             act()
         except Exception as error:
@@ -215,21 +215,21 @@ class Effects:
 
     @property
     def busy(self) -> bool:
-        """True while sweeps are needed."""
+        """Whether `sweep` needs to be called."""
         return self.clocks.busy or self.limits.busy or bool(self.shapes is not None and self.shapes.tokens)
 
     @property
     def due(self) -> float:
-        """When `turn` must be called next (time.monotonic)."""
+        """The time (time.monotonic) at which `run_due` must next be called."""
         return self.flaps.due if self.flaps is not None else math.inf
 
     def turn(self) -> None:
-        """Work that is due at a certain time."""
+        """Do the work that is scheduled for an exact time: toggle flapping links."""
         if self.flaps is not None:
             self._look_after(self.flaps, self.flaps.turn)
 
     def sweep(self) -> None:
-        """Work that is due more often than each second."""
+        """Do the periodic work that is needed more often than once a second."""
         self._look_after(self.clocks, self.clocks.sweep)
         self._look_after(self.limits, self.limits.sweep)
         if self.shapes is not None and self.shapes.tokens:
@@ -237,31 +237,34 @@ class Effects:
 
     @property
     def tokens(self) -> list[str]:
-        """Tokens of all holders."""
+        """The ids of all active faults."""
         return list(dict.fromkeys(token for holder in self.holders for token in holder.tokens))
 
     def undo(self, token: str) -> dict[str, Any]:
-        """End one token's effects: exercised if any was, in_place (undone) if all are."""
+        """Undo the fault with id `token` in every manager, and return the merged evidence.
+
+        The fault was exercised if any of its effects was. It is undone ("in_place") only if all of them are.
+        """
         merged: dict[str, Any] = {"exercised": False, "in_place": True}
         for holder in self.holders:
             if token in holder.tokens:
                 try:
                     figures = holder.undo(token)
-                except Exception as error:  # the other holders still undo their part
+                except Exception as error:  # the other managers must still undo their part
                     figures = {"exercised": False, "in_place": False, "why": describe(error)}
                 exercised, in_place = merged["exercised"] or figures["exercised"], merged["in_place"] and figures["in_place"]
                 merged.update(figures, exercised=exercised, in_place=in_place)
-        if merged.pop("void", False):  # a link that never came up was only cut
+        if merged.pop("void", False):  # a flapping link that never came up was merely blocked
             merged["exercised"] = False
         if trouble := self._troubles.pop(token, ""):
             merged["why"] = "; ".join(filter(None, [merged.get("why"), f"an error interrupted it: {trouble}"]))
         return merged
 
     def traces(self) -> list[str]:
-        """Which of our effects are in place, in words."""
+        """Return a description of each active effect."""
         return [trace for holder in self.holders for trace in holder.traces()]
 
     def each_second(self) -> None:
-        """Renew leases, and check the effects."""
+        """Let every manager renew its leases and check its effects. Called every second."""
         for holder in self.holders:
             self._look_after(holder, holder.each_second)

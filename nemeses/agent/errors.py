@@ -1,6 +1,6 @@
-"""Errors as one line of text: what the system refused, or a bug of ours with the place where it happened.
+"""Formats the agent's errors as single lines.
 
-Why it exists  a command that fails must not end the agent or the other faults that it holds, and must not go unnoticed.
+A failed command must not end the agent or its other faults, and must not go unnoticed. So errors are sent to the harness as text.
 """
 
 from __future__ import annotations
@@ -10,11 +10,11 @@ import traceback
 
 
 class Refused(Exception):
-    """The machine refused something; the text says what."""
+    """The machine refused an operation. The message says which."""
 
 
 def describe(error: BaseException) -> str:
-    """An error in one line."""
+    """Return the error as one line. Anything but OSError and Refused is reported as a bug of the agent, with its location."""
     if isinstance(error, (OSError, Refused)):
         return str(error) or type(error).__name__
     frames = traceback.extract_tb(error.__traceback__)

@@ -1,7 +1,7 @@
-"""What other harnesses do to our nodes now, in words.
+"""Describes the faults that other harnesses are currently injecting into this run's nodes.
 
-Why it exists  if a node does not serve or answers late because another harness breaks it, that is no finding.
-Relies on      the record that all harnesses share.
+If a node is unavailable or slow because of another harness, that is not a finding. The information comes from the record that all harnesses
+share.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ LIMITS = "limits what it may use:"
 
 
 def interference(claims: Claims, places: dict[str, dict[str, Any]]) -> list[str]:
-    """One sentence for each fault of another harness on one of our nodes."""
+    """Return one sentence for each fault of another harness on one of these nodes."""
     said: dict[str, None] = {}
     links = OtherHarnesses(claims)
     for node, place in places.items():
@@ -35,7 +35,7 @@ def interference(claims: Claims, places: dict[str, dict[str, Any]]) -> list[str]
 
 
 def _in_group(pid: int, where: str) -> bool:
-    """True if a claim is on the control group that the process is in."""
+    """Return True if the claim key `where` names the control group of this process."""
     controller, colon, rest = where.partition(":")
     found = tree(controller) if colon and not controller.isdigit() else None
     if found is None:

@@ -1,7 +1,7 @@
-"""Removes what a dead run left where none of its agents lives any more.
+"""Removes what a dead run left behind after both its agent and its watchdog were killed.
 
-Why it exists  agent and watchdog can both be killed; then `splitbrain heal`, or the next run, removes the rest by the run's name.
-Relies on      the run's name in its tables, the record of claims, and the nodes' pids for what is in no record.
+`splitbrain heal` or the next run calls this. Leftovers are found by the run id in the names of nft tables, through the record of claims
+and, for anything that is in no record, through the nodes' pids.
 """
 
 from __future__ import annotations
@@ -25,18 +25,18 @@ from .quality.leftovers import heal_links
 from .undo.claims import Claims
 from .undo.shared_record import HOST
 
-CLAIMED = (clocks, cpu_turns, group_values, machine, pauses, rlimits, scheduling)  # once imported, their claims can be given back
+CLAIMED = (clocks, cpu_turns, group_values, machine, pauses, rlimits, scheduling)  # importing these registers their kinds
 
 
 def heal(run: str, pids: list[int]) -> tuple[list[str], list[str]]:
-    """(what was removed, what could not be), in words. No-op if nothing is left."""
+    """Remove a dead run's effects and volumes, if any. Return descriptions of (what was removed, what could not be)."""
     done, left = undo_effects(run, pids)
     removed, kept = volumes.drop(run)
     return done + removed, left + kept
 
 
 def undo_effects(run: str, pids: list[int], place: str = "") -> tuple[list[str], list[str]]:
-    """The same without the nodes' own disks, for a run that still lives. place: of the shared record, "" for the usual one."""
+    """Like `heal`, but keep the nodes' volumes, for a run that is still alive. `place` locates the record ("" for the default)."""
     done: list[str] = []
     left: list[str] = []
     for table in (BridgeTable(run, 0), InetTable(run, 0)):
@@ -45,7 +45,7 @@ def undo_effects(run: str, pids: list[int], place: str = "") -> tuple[list[str],
                 table.remove()
                 done.append(f"the table {table.name}")
         except NftError as error:
-            if "not there" not in str(error):  # without nft we have no table
+            if "not there" not in str(error):  # if nft is not installed, there is no table either
                 left.append(f"the table {table.name}: {error}")
     removed, kept = heal_links(run, pids)
     done += removed
@@ -74,7 +74,7 @@ def _claims(run: str, place: str) -> Claims:
 
 
 def _rules(run: str, pids: list[int], place: str) -> tuple[list[str], list[str]]:
-    """Remove the rules that cut links without nft, from our namespace and the nodes'."""
+    """Remove the routing rules that block links where nft is unavailable, from our network namespace and those of the nodes."""
     done: list[str] = []
     left: list[str] = []
     of_others = {pair for each in {place, "", HOST} for pair in OtherHarnesses(_claims(run, each)).cut}
@@ -88,13 +88,13 @@ def _rules(run: str, pids: list[int], place: str) -> tuple[list[str], list[str]]
 
 
 def _unclaimed(process: Process, every: list[Claims]) -> list[str]:
-    """Whatever the record has lost: stops and wrong clocks of a node's process that nobody claims."""
+    """Resume a process and unpatch its clock unless another run claims that state. This covers entries that the record has lost."""
     done = []
     where = where_of(process)
     if halted(process.pid) and not any(claims.others("stop", where) for claims in every):
         os.kill(process.pid, signal.SIGCONT)
         done.append(f"process {process.pid} was stopped")
-    with contextlib.suppress(OSError, vdso.Unpatchable):  # not ours to read, or gone
+    with contextlib.suppress(OSError, vdso.Unpatchable):  # we may not read the process, or it has exited
         if not any(claims.others("clock", where) for claims in every) and vdso.remove(process.pid):
             done.append(f"the clock of process {process.pid} was wrong")
     return done

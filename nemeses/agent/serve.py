@@ -1,10 +1,10 @@
-"""The agent's loop: commands as JSON lines on stdin, answers on stdout; all faults end when the harness is silent.
+"""The agent's main loop: it reads commands as JSON lines on stdin, replies on stdout, and undoes all faults if the harness goes silent.
 
-Why it exists  one thread does everything in turn, so that no command overlaps a heal, and ptrace is always called from the same thread.
-Relies on      its stdin ending when the harness is gone (then it heals at once), or being silent (after `silence_s`); the watchdog in case
-               the agent itself is killed.
+One thread does everything, so that no command overlaps a heal and ptrace is always called from the same thread. The agent undoes its faults
+at once when stdin closes, and after `silence_s` seconds without input. If the agent itself is killed, its watchdog undoes them.
 
-A command: {"id": 7, "do": "cut", ...}; its answer: {"id": 7, "ok": {...}} or {"id": 7, "error": "..."}. {"do": "beat"} has no answer.
+A command looks like {"id": 7, "do": "cut", ...}, and its reply like {"id": 7, "ok": {...}} or {"id": 7, "error": "..."}. The heartbeat
+{"do": "beat"} gets no reply.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ STDIN = 0
 
 
 class Agent:
-    """One run's agent."""
+    """Dispatches the commands of one run."""
 
     def __init__(self, ledger: Ledger) -> None:
         self.ledger = ledger
@@ -48,29 +48,31 @@ class Agent:
         }
 
     def open(self, ask: dict[str, Any]) -> dict[str, Any]:
-        """Begin a run, and say which mechanisms work here.
+        """Begin a run, and report which fault mechanisms work on this machine.
 
-        sweep: node -> pids, after an agent that died. record: where original values are kept, if no other harness breaks these nodes.
-        slowdown: the factor for time limits on a busy machine.
+        Optional keys of the request:
+            sweep      node -> pids to clean up first, if a previous agent of this run died
+            record     a private location for the record of claims, if no other harness injects faults into these nodes
+            slowdown   the factor for timeouts on a busy machine
         """
         set_slowdown(float(ask.get("slowdown", 1.0)))
         lease_s = float(ask.get("lease_s", stretch(LEASE_S)))
         place = str(ask.get("record") or "")
         self.ledger.note("run", ask["run"], lease_s, place)
         self.silence_s = float(ask.get("silence_s", stretch(SILENCE_S)))
-        if ask.get("sweep"):  # its watchdog may be dead too, and processes still stopped
+        if ask.get("sweep"):  # the previous watchdog may have died too, leaving processes stopped
             undo_effects(ask["run"], [pid for pids in ask["sweep"].values() for pid in pids], place)
         mechanisms = self.effects.open(ask["run"], lease_s, ask)
         return {"mechanisms": mechanisms, "pid": os.getpid(), "watchdog": os.getppid(), "ssh": own_connection()}
 
     def heal(self, ask: dict[str, Any]) -> dict[str, Any]:
-        """Undo every token, with its figures; then check what is left."""
+        """Undo all faults. Return the evidence for each, and any effects that remain."""
         figures = {token: self.effects.undo(token) for token in self.effects.tokens}
         left = self.effects.traces()
         return {"healed": not left, "left": left, "tokens": figures}
 
     def answer(self, line: bytes) -> None:
-        """Carry out one command and answer it. Errors are answered too: if the agent ended, so would all its other faults."""
+        """Execute one command and write the reply. An error becomes a reply too, because exiting would end all other faults."""
         ask = json.loads(line)
         if ask["do"] == "beat":
             return
@@ -81,7 +83,7 @@ class Agent:
         os.write(1, reply.encode() + b"\n")
 
     def each_second(self) -> None:
-        """Renew leases, check the effects, and tell the watchdog that the agent lives."""
+        """Send the watchdog a heartbeat, renew leases and check the active effects. Called every second."""
         self.ledger.alive()
         try:
             self.ledger.claims.renew()
@@ -91,7 +93,7 @@ class Agent:
 
 
 def serve(agent: Agent, life: int) -> str:
-    """Runs until stdin ends or is silent, or the watchdog is gone; returns which of these."""
+    """Handle commands until stdin closes or goes silent, or the pipe `life` shows that the watchdog has died. Return the reason."""
     now = time.monotonic()
     heard, due, sweep, rest = now, now, now, b""
     while True:
@@ -124,7 +126,7 @@ def serve(agent: Agent, life: int) -> str:
 
 
 class _Ended(BaseException):
-    """SIGTERM: heal and end."""
+    """Raised on SIGTERM to make the agent undo its faults and exit."""
 
 
 def _terminate(*_: object) -> None:
@@ -132,12 +134,13 @@ def _terminate(*_: object) -> None:
 
 
 def main(arguments: list[str]) -> int:
-    """Run the agent, or one of its commands:
+    """Run the agent or one of its subcommands, and return the exit code.
 
-    of RUN, inside PID    serve; RUN is only there to be found by leftovers; with PID, in the mount namespace of that process
-    heal RUN PID...       remove what a dead run left among these processes
-    down RUN              containers that other live runs hold down
-    volume ...            the nodes' own disks (disks.volume_command)
+    of RUN            serve; RUN is on the command line only so that cleanup can find the process
+    inside PID        serve in the mount namespace of that process
+    heal RUN PID...   remove what a dead run left behind, also in these processes
+    down RUN          list the containers that other live runs have killed or stopped
+    volume ...        manage the nodes' own disks (`volume_command.py`)
     """
     if arguments[:1] == ["volume"]:
         from .disks.volume_command import main as volume
@@ -176,7 +179,7 @@ def main(arguments: list[str]) -> int:
 
 
 def heal_leftovers(run: str, pids: list[int]) -> int:
-    """Undo what a dead run left, and print what was done. 1 if anything is left."""
+    """Undo what a dead run left behind and print the result as JSON. Return 1 if anything remains, else 0."""
     from .leftovers import heal
 
     done, left = heal(run, pids)

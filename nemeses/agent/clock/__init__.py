@@ -1,1 +1,4 @@
-"""Wrong clocks: of a node's processes, by a patch of their vDSO, and of a machine; what a clock shows."""
+"""Clock faults: skew the wall clock of single processes by patching their vDSO, or set the clock of a whole machine.
+
+`vdso.py` explains how the patch works; start there.
+"""

@@ -1,9 +1,11 @@
-"""Wrong wall clocks, by token: each node's processes see the sum of what all tokens of all harnesses ask for, from their start on.
+"""Tracks clock faults, and keeps every process of a selected node patched with the sum of them.
 
-Why it exists  faults overlap, processes fork and are restarted; all must see the same wrong time while a token lasts, and the true time
-               right after it.
-Relies on      vdso for the patch, observe for the proof, a sweep every 50 ms for new processes; the record of claims for what other
-               harnesses ask of the same process.
+Faults overlap, and processes fork and restart. All processes of a node must see the same skewed time while a fault lasts, and the true time
+right after it. So each fault is stored as a Change, and the patch is always computed from the full list of changes, including those that
+other harnesses claim on the same process (`claims.py`). For example, a bump of +5 s and a drift at rate 1.1 that began 10 s ago combine to
+an offset of 6 s and the rate 1.1. When the drift ends, only the 5 s remain.
+
+`vdso.py` applies the patch and `observe.py` verifies it. A sweep every 50 ms patches new processes.
 """
 
 from __future__ import annotations
@@ -21,13 +23,13 @@ from . import vdso
 from .observe import Seen, observe
 from .vdso import Params, Unpatchable
 
-READ_BACK_NS = 50_000_000  # tolerance between the time that was asked for and the time that is read
-PATCHED = 1  # marks our patches; the shared record tells whose they are
-OBSERVE_TRIES = 3  # a read across an edge of the strobe proves nothing
+READ_BACK_NS = 50_000_000  # allowed difference between the requested time and the time read back
+PATCHED = 1  # owner mark of all our patches; the shared record says which runs requested them
+OBSERVE_TRIES = 3  # a reading that straddles an edge of the strobe may look wrong
 
 
 def is_patched(pid: int) -> bool:
-    """True if this process's clock is patched, by any run. OSError if it cannot be read."""
+    """Return True if any run has patched the clock of this process. Raise OSError if the process cannot be read."""
     try:
         return vdso.patched_by(pid) != 0
     except Unpatchable:
@@ -35,35 +37,40 @@ def is_patched(pid: int) -> bool:
 
 
 class Change(NamedTuple):
-    """What one token asks of one node, and since when (true wall clock, ns)."""
+    """The clock change that one fault requests for one node.
+
+    `since` is the true wall-clock time at which it began. A strobe adds `amplitude` in every other interval of length `slice`. Times are in
+    nanoseconds.
+    """
 
     since: int
     offset: int
-    rate: int  # (rate - 1) in 2^-32
+    rate: int  # clock speed minus 1, in units of 2^-32
     amplitude: int
     slice: int
 
 
 def combine(changes: list[Change], now: int) -> Params:
-    """The sum of several changes, starting now, without a jump that nobody asked for. Of several strobes the last is used."""
+    """Return patch parameters for the sum of the changes, with `now` as the reference time. Of several strobes, the last one is used."""
+    # The drift accumulated so far moves into the offset, so that the new reference time does not make the clock jump.
     offset = sum(change.offset + (((now - change.since) * change.rate) >> 32) for change in changes)
     wave = next((change for change in reversed(changes) if change.slice), None)
     return Params(now, sum(change.rate for change in changes), offset, wave.slice if wave else 0, wave.amplitude if wave else 0)
 
 
 class WrongClock(ProcessValue):
-    """The parameters of a process's clock, [] for the true time. Wanted: a list of changes."""
+    """The clock parameters of a process as a claimable value; [] means the true time. Each claim requests a list of changes."""
 
     name = "clock"
     watched = False
 
     def read(self, where: str) -> Any:
-        """The parameters in its patch."""
+        """Return the parameters of the process's patch, or [] if it is not patched."""
         params = vdso.read_params(process_at(where).pid)
         return [] if params is None else list(params)
 
     def write(self, where: str, value: Any) -> None:
-        """Patch it, or restore its own code."""
+        """Patch the process with these parameters, or remove the patch if `value` is empty."""
         pid = process_at(where).pid
         if value:
             vdso.apply(pid, Params(*value), PATCHED)
@@ -71,15 +78,15 @@ class WrongClock(ProcessValue):
             vdso.remove(pid)
 
     def combine(self, was: Any, wants: list[Any]) -> Any:
-        """The sum of all claimants' changes."""
+        """Return the parameters for the sum of all claimants' changes."""
         return list(combine(sorted(Change(*each) for want in wants for each in want), time.time_ns()))
 
     def original(self, where: str, now: Any, entries: Any) -> Any:
-        """[], because every process starts with the true time."""
+        """Return [], because the original of every clock is the true time."""
         return []
 
     def inherited(self, process: Process, now: Any, entry: Entry) -> bool:
-        """A patch that nobody claims was inherited."""
+        """Return True if the process is patched: a patch that nobody claims was inherited through fork."""
         return bool(now)
 
 
@@ -87,7 +94,7 @@ register(WrongClock())
 
 
 class Clocks:
-    """All wrong clocks of the run."""
+    """Manages the clock faults of one run."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._claims = ledger.claims
@@ -98,7 +105,7 @@ class Clocks:
         self._refused: dict[str, str] = {}
 
     def skew(self, token: str, clocks: dict[str, dict[str, Any]], places: dict[str, dict[str, Any]]) -> dict[str, Any]:
-        """Change these nodes' clocks, on top of what other tokens ask for."""
+        """Skew the clocks of these nodes, in addition to other active faults, and return the evidence."""
         start, now = time.monotonic(), time.time_ns()
         self._tokens[token] = {node: _change(asked, now) for node, asked in clocks.items()}
         self._began[token] = start
@@ -112,7 +119,7 @@ class Clocks:
         return {**evidence, **({"why": "; ".join(whys)} if whys else {})}
 
     def undo(self, token: str) -> dict[str, Any]:
-        """End one token's change. exercised: processes still had the wrong clock at the end."""
+        """End the fault with id `token` and return the evidence. It counts as exercised if a process was still skewed at the end."""
         changes = self._tokens.pop(token, None)
         if changes is None:
             return {"exercised": False, "in_place": True, "nodes": {}}
@@ -136,38 +143,39 @@ class Clocks:
         return {**evidence, **({"why": "; ".join(left)} if left else {})}
 
     def _release(self, node: str) -> tuple[list[str], list[str]]:
-        """Set the clocks of a node that lost a token to what is left, or to the true time: (what failed, notes)."""
+        """Set a node's clocks to the sum of its remaining faults, or to the true time. Return (failures, notes)."""
         if self._wants(node):
             self._sweep(node)
             return [], []
         place = self._places.pop(node)
+        # Include the current processes: a child forked since the last sweep has inherited the patch.
         known = self._patched.pop(node, set()) | set(members(place["pids"], place["netns"]))
         left, notes = released(node, self._claims.drop("clock", map(where_of, known)), still="changes its clock")
         return left, notes
 
     def renew(self, places: dict[str, Any]) -> None:
-        """Patch nodes that were started again (new pids, new namespace)."""
+        """Patch nodes that were restarted and so have new pids and a new namespace."""
         for node, place in places.items():
             if node in self._places:
                 self._places[node] = place
                 self._sweep(node)
 
     def each_second(self) -> None:
-        """No-op: sweeps come more often."""
+        """Do nothing: `sweep` runs more often and does the periodic work."""
 
     def sweep(self) -> None:
-        """Every 50 ms: patch children that lost the patch by exec, and processes that were started since."""
+        """Patch new processes, and processes that lost the patch through exec. Called every 50 ms."""
         for node in list(self._places):
             self._sweep(node)
 
     @property
     def busy(self) -> bool:
-        """True while sweeps are needed."""
+        """Whether `sweep` needs to be called."""
         return bool(self._places)
 
     @property
     def tokens(self) -> list[str]:
-        """Tokens whose clocks are in effect."""
+        """The ids of the active clock faults."""
         return list(self._tokens)
 
     def _wants(self, node: str) -> list[list[int]]:
@@ -188,7 +196,7 @@ class Clocks:
         return {places[where]: each for where, each in self._claims.take("clock", dict.fromkeys(places, wants)).items()}
 
     def _proof(self, node: str) -> dict[str, Any]:
-        """Run each process's clock code and compare; all live processes of the node must agree."""
+        """Run the clock code of each of the node's processes, check that all show the requested time, and return the evidence."""
         place = self._places[node]
         found = members(place["pids"], place["netns"])
         pids = [process.pid for process in found]
@@ -208,7 +216,7 @@ class Clocks:
         return {**shown, "why": refused or f"{node}: {wrong}"} if wrong else shown
 
     def traces(self) -> list[str]:
-        """Processes whose clocks are wrong because of us."""
+        """Return a description of each process whose clock this run has skewed."""
         return [f"the clock of process {process_at(where).pid} is wrong" for _, where, _ in self._claims.mine("clock")]
 
 
@@ -231,18 +239,19 @@ def _is_wrong(pid: int) -> bool:
 
 
 def _compare(wanted: dict[int, Params], pids: list[int]) -> tuple[str, dict[int, Seen]]:
-    """(how a process's clock differs from what it should show, "" if none does; what each showed)"""
+    """Compare each process's clock with its expected parameters. Return (the first mismatch or "", the readings by pid)."""
     images = {}
     for pid in pids:
         try:
             images[pid] = vdso.read_whole(pid)
         except (OSError, Unpatchable):
-            continue  # it has ended or is a 32-bit process: reported below
+            continue  # the process has exited or is 32-bit; reported below
     seen = observe(images)
     for pid in pids:
         if pid not in seen or pid not in wanted:
             return f"the clock of process {pid} could not be read", seen
         (before, shown, after), params = seen[pid], wanted[pid]
+        # The reading was taken at some true time between `before` and `after`. A strobe edge can put `low` above `high`.
         low, high = params.shown(before) - READ_BACK_NS, params.shown(after) + READ_BACK_NS
         if not min(low, high) <= shown <= max(low, high):
             return f"process {pid} should see {(params.shown(before) - before) / 1e9:.3f} s, it sees {(shown - before) / 1e9:.3f} s", seen

@@ -1,9 +1,11 @@
-"""The machine's own clock is set: only on a host of its own, and only when asked for. Everything on the host sees it, kernel timers too.
+"""Sets the machine's real clock. This is done only on request, and only on a host that shares its clock with no other system.
 
-Why it exists  a patched vDSO does not reach raw system calls, file times, and programs that we did not start.
-Relies on      clock_settime (CAP_SYS_TIME), and the monotonic clock, which cannot be set: the true time is the wall clock's before the
-               first change of any harness, plus the time since then. If NTP sets the clock meanwhile, the clock reads back wrong, and the
-               fault says so. Refused in containers, which share their host's clock.
+A vDSO patch does not reach raw system calls, file timestamps or programs that we did not start. Setting the real clock affects everything
+on the host, including Linux timers. It needs clock_settime (CAP_SYS_TIME), and is refused in containers, which share their host's clock.
+
+The value that is claimed and restored is the wall clock minus the monotonic clock. The monotonic clock cannot be set, so restoring the
+difference from before the first change of any harness restores the true time. If NTP sets the clock during a fault, the clock reads back
+wrong and the evidence says so.
 """
 
 from __future__ import annotations
@@ -17,13 +19,13 @@ from ..undo.kinds import Kind, register
 from ..undo.ledger import Ledger
 
 READ_BACK_NS = 50_000_000
-FIRST_PIDS = 4026531836  # inode of the first pid namespace (PROC_PID_INIT_INO); containers have others
+FIRST_PIDS = 4026531836  # inode of the initial pid namespace (PROC_PID_INIT_INO); containers have others
 MARKERS = ("/.dockerenv", "/run/.containerenv", "/run/systemd/container")
-HOST = "host"  # the one place where there is such a clock
+HOST = "host"  # the claim key: a machine has only one real clock
 
 
 class Held(NamedTuple):
-    """One token's change: which nodes (of this host), by how much, since when."""
+    """One fault's change: the selected nodes on this host, the offset, and the start time (time.monotonic)."""
 
     nodes: list[str]
     offset_ns: int
@@ -31,7 +33,7 @@ class Held(NamedTuple):
 
 
 def why_shared(root: str = "") -> str:
-    """Why the machine's clock is shared with other systems; "" if it is not. root: prefix of the paths that are looked at."""
+    """Return the reason why other systems may share this machine's clock, or "". `root` is prefixed to the paths that are examined."""
     for marker in MARKERS:
         if os.path.exists(root + marker):
             return f"it is a container ({marker}): its clock is its host's"
@@ -47,7 +49,7 @@ def why_shared(root: str = "") -> str:
 
 
 def real_clock_mechanism() -> dict[str, Any]:
-    """Whether the clock could be set, found without setting it, since that would affect the whole host."""
+    """Report whether the real clock could be set. This does not try it, because that would affect the whole host."""
     if why := why_shared():
         return {"works": False, "why": why, "mend": "leave real = true out: the clocks of the node's processes can be wrong"}
     try:
@@ -55,30 +57,30 @@ def real_clock_mechanism() -> dict[str, Any]:
             capabilities = next(int(line.split()[1], 16) for line in file if line.startswith("CapEff"))
     except (OSError, StopIteration):
         capabilities = 0
-    if not capabilities >> 25 & 1:
+    if not capabilities >> 25 & 1:  # bit 25 is CAP_SYS_TIME
         return {"works": False, "why": "the agent lacks CAP_SYS_TIME", "mend": "run it as root"}
     return {"name": "clock_settime", "works": True}
 
 
 def clock_difference() -> int:
-    """Wall clock minus monotonic clock, in ns."""
+    """Return the wall clock minus the monotonic clock, in nanoseconds."""
     before, wall, after = time.clock_gettime_ns(time.CLOCK_MONOTONIC), time.time_ns(), time.clock_gettime_ns(time.CLOCK_MONOTONIC)
     return wall - (before + after) // 2
 
 
 def set_clock_difference(nanoseconds: int) -> None:
-    """Set the wall clock to the monotonic one plus this difference. Raises OSError."""
+    """Set the wall clock to the monotonic clock plus this difference. Raise OSError on failure."""
     time.clock_settime_ns(time.CLOCK_REALTIME, time.clock_gettime_ns(time.CLOCK_MONOTONIC) + nanoseconds)
 
 
 class MachineClock(Kind):
-    """The wall clock against the monotonic one, in ns. Wanted: how far it is to be off. Changes of several harnesses add up."""
+    """The wall clock minus the monotonic clock (ns) as a claimable value. Each claim requests an offset, and offsets add up."""
 
     name = "real-clock"
-    watched = False  # NTP moves it a little all the time
+    watched = False  # NTP adjusts it slightly all the time
 
     def read(self, where: str) -> Any:
-        """The difference now."""
+        """Return the current difference."""
         return clock_difference()
 
     def write(self, where: str, value: Any) -> None:
@@ -86,11 +88,11 @@ class MachineClock(Kind):
         set_clock_difference(int(value))
 
     def combine(self, was: Any, wants: list[Any]) -> Any:
-        """The sum of all changes."""
+        """Return the original difference plus all requested offsets."""
         return was + sum(wants)
 
     def describe(self, where: str) -> str:
-        """The value's name, for messages."""
+        """Return the value's name for messages."""
         return "the machine's own clock"
 
 
@@ -98,14 +100,14 @@ register(MachineClock())
 
 
 class RealClock:
-    """All changes of this machine's clock."""
+    """Manages one run's changes to this machine's real clock."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._claims = ledger.claims
         self._tokens: dict[str, Held] = {}
 
     def bump(self, token: str, clocks: dict[str, dict[str, Any]]) -> dict[str, Any]:
-        """Set the machine's clock forward or back. Evidence as for a patched clock."""
+        """Set the machine's clock forward or back, and return evidence in the same format as for a patched clock."""
         start = time.monotonic()
         offsets = {int(asked.get("offset_ns") or 0) for asked in clocks.values()}
         other = any(asked.get("rate", 1.0) != 1.0 or asked.get("strobe_ns") for asked in clocks.values())
@@ -135,7 +137,7 @@ class RealClock:
         return {"in_place": good, "nodes": {node: dict(shown) for node in nodes}, **why}
 
     def undo(self, token: str) -> dict[str, Any]:
-        """End one token's change. exercised: the clock was still wrong at the end."""
+        """End the fault with id `token` and return the evidence. It counts as exercised if the clock was still skewed at the end."""
         held = self._tokens.pop(token, None)
         if held is None:
             return {"exercised": False, "in_place": True, "nodes": {}}
@@ -150,16 +152,16 @@ class RealClock:
         return {**proof, "exercised": exercised, "lasted_s": round(time.monotonic() - held.since, 3)}
 
     def renew(self, places: dict[str, Any]) -> None:
-        """No-op: restarting a service does not change the machine's clock."""
+        """Do nothing: restarting a service does not change the machine's clock."""
 
     def each_second(self) -> None:
-        """No-op: the clock stays as it was set."""
+        """Do nothing: the clock stays as it was set."""
 
     @property
     def tokens(self) -> list[str]:
-        """Tokens whose changes are in effect."""
+        """The ids of the active faults."""
         return list(self._tokens)
 
     def traces(self) -> list[str]:
-        """Whether the clock is wrong because of us."""
+        """Return a description of the clock change, if this run has one active."""
         return ["the machine's own clock is wrong"] if self._tokens else []

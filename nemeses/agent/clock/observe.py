@@ -1,9 +1,11 @@
-"""What a process's clock shows: its patched vDSO is written into a child of the agent and executed there.
+"""Measures the time that a patched process sees, by running a copy of its vDSO in a child of the agent.
 
-Why it exists  reading the patch's parameters back proves only what was written. The copy runs the same code on the same kernel clock, so
-               its answer is what the process itself would read.
-Relies on      all processes of a machine having the same vDSO image and the same clock pages; the child has one thread and ends soon. The
-               agent writes into the child as it does into nodes' processes, since a process may be forbidden to change its own code.
+Reading the patch's parameters back would only prove what was written. The copy runs the same code against the same Linux clock, so it
+returns what the process itself would read. This works because all processes of a machine have the same vDSO image and the same clock data
+pages.
+
+The child is single-threaded and short-lived. The agent writes into it from outside, as it does with nodes' processes, because a process may
+be forbidden to change its own code.
 """
 
 from __future__ import annotations
@@ -16,12 +18,12 @@ from typing import NamedTuple
 
 from .vdso import Memory, base_of, image
 
-CLOCK_GETTIME = {"x86_64": 228, "aarch64": 113}.get(os.uname().machine, 228)
+CLOCK_GETTIME = {"x86_64": 228, "aarch64": 113}.get(os.uname().machine, 228)  # system call number
 ANSWER = struct.Struct("<qqq")
 
 
 class Seen(NamedTuple):
-    """One reading: the kernel's time just before, the time that the code returned, the kernel's time just after (ns)."""
+    """One clock reading in nanoseconds: the time that the vDSO returned (`shown`), and the true time just before and after."""
 
     before: int
     shown: int
@@ -29,7 +31,10 @@ class Seen(NamedTuple):
 
 
 def observe(images: dict[int, bytes]) -> dict[int, Seen]:
-    """pid -> what its vDSO returns; code that could not be run is left out. Costs one fork, and 0.1 ms for each image."""
+    """Run each vDSO image and return the readings by pid, omitting images that could not be run.
+
+    This costs one fork, plus 0.1 ms for each image.
+    """
     entry = image().clock_gettime
     (orders, order), (reading, writing) = os.pipe(), os.pipe()
     child = os.fork()
@@ -38,6 +43,7 @@ def observe(images: dict[int, bytes]) -> dict[int, Seen]:
         try:
             os.close(order)
             os.close(reading)
+            # Take one reading for each byte that the parent sends, until it closes the pipe.
             while os.read(orders, 1):
                 os.write(writing, ANSWER.pack(*_run(entry)))
             code = 0
@@ -47,8 +53,9 @@ def observe(images: dict[int, bytes]) -> dict[int, Seen]:
     os.close(writing)
     seen = {}
     try:
-        with contextlib.suppress(OSError, struct.error), Memory(child) as memory:  # the child cannot be written, or crashed
+        with contextlib.suppress(OSError, struct.error), Memory(child) as memory:  # the child is not writable, or crashed
             for pid, code_of in images.items():
+                # The child is waiting on the pipe, so it is not executing the vDSO that is being replaced.
                 memory.write(0, code_of)
                 os.write(order, b".")
                 seen[pid] = Seen(*ANSWER.unpack(os.read(reading, ANSWER.size)))
@@ -60,6 +67,7 @@ def observe(images: dict[int, bytes]) -> dict[int, Seen]:
 
 
 def _run(entry: int) -> Seen:
+    """Call clock_gettime at offset `entry` of this process's vDSO, between two system calls that read the true time."""
     base = base_of("self")
     shown = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_int, ctypes.c_void_p)(base + entry)
     libc = ctypes.CDLL(None)

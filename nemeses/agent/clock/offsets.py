@@ -1,8 +1,7 @@
-"""How far the nodes' wall clocks are from this machine's; nothing is changed.
+"""Measures how far the nodes' wall clocks are from this machine's, without changing anything.
 
-Why it exists  a run's report shows how far each clock was off, measured in the same way as a clock fault is proved.
-Relies on      observe, if a process's clock code differs from the machine's own; one live process stands for its whole node, since a patch
-               is applied to all of them.
+A run's report shows each clock's offset, measured in the same way as a clock fault is verified: a vDSO that differs from the machine's own
+is run by `observe.py`. One live process represents its node, because a patch is applied to all of a node's processes.
 """
 
 from __future__ import annotations
@@ -17,9 +16,11 @@ from .vdso import Unpatchable, image, read_whole
 
 
 def offsets(nodes: Mapping[str, Sequence[int]]) -> dict[str, Any]:
-    """For each node (given its pids): {"low", "high"}, bounds in ns of how far its clock is ahead of this machine's; or {"why"}: not read.
+    """Return the clock offset of each node, given its pids.
 
-    now: this machine's clock when it was read; boot: id of the machine. Costs 0.1 ms for each node, and a fork if any code is patched.
+    A node's result has "low" and "high", bounds in nanoseconds on how far its clock is ahead of this machine's; "now", this machine's time
+    at the reading; and "boot", the machine's boot id. If the clock could not be read, it has only "why". This costs 0.1 ms for each node,
+    plus a fork if any is patched.
     """
     found = {node: _code(pids) for node, pids in nodes.items()}
     changed = {number: code for number, code in enumerate(found.values()) if isinstance(code, bytes) and code != image().pristine}
@@ -29,7 +30,7 @@ def offsets(nodes: Mapping[str, Sequence[int]]) -> dict[str, Any]:
     for number, (node, code) in enumerate(found.items()):
         if isinstance(code, str):
             shown[node] = {"why": code}
-        elif number not in changed:  # the same code and the same kernel clock as our own
+        elif number not in changed:  # an unpatched vDSO shows the same time as ours
             shown[node] = {"low": 0, "high": 0, **about}
         elif number in seen:
             shown[node] = {"low": seen[number].shown - seen[number].after, "high": seen[number].shown - seen[number].before, **about}
@@ -39,7 +40,7 @@ def offsets(nodes: Mapping[str, Sequence[int]]) -> dict[str, Any]:
 
 
 def _code(pids: Sequence[int]) -> bytes | str:
-    """The clock code of the first of these processes that can be read; or why none can."""
+    """Return the vDSO of the first of these processes that can be read, or a string that says why none can."""
     why = "it has no process"
     for pid in pids:
         try:

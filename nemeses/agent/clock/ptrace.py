@@ -1,8 +1,12 @@
-"""All threads of a process are stopped for less than a millisecond, so that its code can be changed.
+"""Stops all threads of a process, usually for less than a millisecond, so that its code can be changed safely.
 
-Why it exists  changing the first five bytes of a function while a thread runs them ends in a segfault (this was measured).
-Relies on      PTRACE_SEIZE and PTRACE_INTERRUPT: the process and its parent see no SIGSTOP, it works on pid 1 of a container, and the
-               kernel lets the threads continue if the tracer dies. All calls come from one thread, as ptrace requires.
+Overwriting the first five bytes of a function while a thread executes them causes a segfault (this was measured). So the threads are
+stopped one by one, and /proc/PID/task is listed again until it shows no new thread. The invariant is that a stopped thread cannot start
+another: once a listing shows only threads that were already handled, nothing in the process is running. For example, if thread 11 starts
+thread 12 while 10 is being stopped, the first pass stops 10 and 11, the second stops 12, and the third finds nothing new.
+
+PTRACE_SEIZE and PTRACE_INTERRUPT (see ptrace(2)) are used instead of SIGSTOP: neither the process nor its parent sees a signal, they work
+on pid 1 of a container, and Linux resumes the threads if the tracer dies. All calls must come from one thread, as ptrace requires.
 """
 
 from __future__ import annotations
@@ -18,10 +22,10 @@ from ..busy import stretch
 from ..processes.process import stat
 
 PEEK, POKE, DETACH, GETREGSET, SEIZE, INTERRUPT = 2, 5, 17, 0x4204, 0x4206, 0x4207
-WALL = 0x40000000  # wait for threads too
+WALL = 0x40000000  # __WALL: waitpid also reports threads
 NT_PRSTATUS = 1
 STOP_LIMIT_S = 3.0  # 23 JVM threads on two busy CPUs took 0.44 s; a thread in uninterruptible sleep never stops
-PC_AT = 256 if platform.machine() in ("aarch64", "arm64") else 128  # of the program counter in the kernel's register set
+PC_AT = 256 if platform.machine() in ("aarch64", "arm64") else 128  # offset of the program counter in the register set
 
 _libc = ctypes.CDLL(None, use_errno=True)
 _libc.ptrace.restype = ctypes.c_long
@@ -29,6 +33,7 @@ _libc.ptrace.argtypes = [ctypes.c_long, ctypes.c_long, ctypes.c_void_p, ctypes.c
 
 
 def _ptrace(request: int, tid: int, address: int = 0, data: int = 0) -> int:
+    # PEEK can return -1 as valid data, so only errno identifies a failure.
     ctypes.set_errno(0)
     result = _libc.ptrace(request, tid, address, data)
     code = ctypes.get_errno()
@@ -38,16 +43,16 @@ def _ptrace(request: int, tid: int, address: int = 0, data: int = 0) -> int:
 
 
 class Stopped:
-    """All threads of a process, stopped while this context is open; a signal that arrives meanwhile is delivered afterwards."""
+    """A context manager that keeps all threads of a process stopped. Signals that arrive meanwhile are delivered afterwards."""
 
     def __init__(self, pid: int) -> None:
         self.pid = pid
-        self._threads: dict[int, int] = {}  # thread -> signal to hand over when it goes on
+        self._threads: dict[int, int] = {}  # thread id -> signal to deliver on resuming (0: none), or -1 if the thread has exited
 
     def __enter__(self) -> Stopped:
         try:
             deadline = time.monotonic() + stretch(STOP_LIMIT_S)
-            while True:  # a thread that starts while we stop others is found by the next look
+            while True:  # a thread that starts while others are being stopped is found by the next pass
                 fresh = [tid for tid in self._listed() if tid not in self._threads]
                 if not fresh:
                     if not self._held():
@@ -69,22 +74,25 @@ class Stopped:
             raise self._gone() from None
 
     def _held(self) -> list[int]:
-        """The threads that are stopped; those that have ended meanwhile are not."""
+        """Return the ids of the stopped threads, excluding those that have exited."""
         return [tid for tid, signal in self._threads.items() if signal >= 0]
 
     def _gone(self) -> ProcessLookupError:
         return ProcessLookupError(errno.ESRCH, f"process {self.pid} is gone")
 
     def _seize(self, tid: int, deadline: float) -> None:
+        """Attach to a thread and wait until it has stopped or exited."""
         try:
             _ptrace(SEIZE, tid)
         except (ProcessLookupError, PermissionError) as error:
+            # Linux also answers EPERM for a thread that has exited but has not been reaped (state Z or X). Only for a live
+            # thread does it mean that we lack permission.
             found = stat(self.pid, tid)
             if isinstance(error, PermissionError) and found is not None and found.state not in "ZX":
                 raise
-            self._threads[tid] = -1  # the kernel refuses who has ended, and waits for its parent, as if it were another user's
+            self._threads[tid] = -1
             return
-        self._threads[tid] = 0
+        self._threads[tid] = 0  # recorded before the wait, so that `_detach` also covers it after a timeout
         try:
             _ptrace(INTERRUPT, tid)
             self._threads[tid] = self._wait(tid, deadline)
@@ -92,12 +100,14 @@ class Stopped:
             self._threads[tid] = -1
 
     def _wait(self, tid: int, deadline: float) -> int:
-        """Wait until the thread has stopped: the signal it stopped for (0: our interrupt or a group stop), -1 if it ended."""
+        """Wait until the thread stops. Return the signal that it stopped for, 0 for our interrupt or a group stop, or -1 if it exited."""
         while True:
             found, status = os.waitpid(tid, WALL | os.WNOHANG)
             if found == tid:
                 if not os.WIFSTOPPED(status):
                     return -1
+                # Bits 16 and up hold a ptrace event. Without one, the thread was about to receive a signal, which would be lost
+                # unless `_detach` passes it on.
                 return os.WSTOPSIG(status) if status >> 16 == 0 else 0
             if time.monotonic() > deadline:
                 raise TimeoutError(errno.ETIMEDOUT, f"thread {tid} of process {self.pid} did not stop within {stretch(STOP_LIMIT_S):g} s")
@@ -113,12 +123,13 @@ class Stopped:
         self._threads.clear()
 
     def counters(self) -> list[int]:
-        """Each stopped thread's program counter."""
+        """Return the program counter of each stopped thread."""
         return [counter for tid in self._held() for counter in self._counter(tid)]
 
     def _counter(self, tid: int) -> list[int]:
+        """Return the thread's program counter as a one-element list, or [] if the thread is gone."""
         registers = ctypes.create_string_buffer(1024)
-        vector = struct.pack("QQ", ctypes.addressof(registers), len(registers))
+        vector = struct.pack("QQ", ctypes.addressof(registers), len(registers))  # struct iovec
         holder = ctypes.create_string_buffer(vector, len(vector))
         try:
             _ptrace(GETREGSET, tid, NT_PRSTATUS, ctypes.addressof(holder))
@@ -127,8 +138,9 @@ class Stopped:
         return [int(struct.unpack_from("<Q", registers.raw, PC_AT)[0])]
 
     def poke(self, address: int, data: bytes) -> None:
-        """Write through ptrace, word by word: for kernels where /proc/PID/mem may not be written."""
+        """Write to the process's memory through ptrace, for systems that forbid writing to /proc/PID/mem."""
         tid = self._held()[0]
+        # ptrace transfers whole 8-byte words, so read the words that cover the range, modify them and write them back.
         start, end = address & ~7, (address + len(data) + 7) & ~7
         words = bytearray()
         for at in range(start, end, 8):

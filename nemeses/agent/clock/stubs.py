@@ -1,7 +1,14 @@
-"""The machine code of the clock stubs, assembled from stub_x86_64.s and stub_aarch64.s. A test assembles them again and compares.
+"""The machine code of the clock stubs, assembled from stub_x86_64.s and stub_aarch64.s.
 
-Why it exists  hosts have no assembler. The test is there because a constant that was copied by hand once had a flipped bit.
-Relies on      the layout that both sources describe at their start.
+The bytes are stored here because hosts may have no assembler. A test assembles the sources and compares, so that a copying error cannot go
+unnoticed. Read the sources to see what the code does. Both stubs begin with the same data:
+
+    0x00  magic     "SBCLOCK1", which identifies a stub
+    0x08  live      which parameter bank is in use, 0 or 1
+    0x0C  mask      one bit for each clock id that is skewed
+    0x10  owner     a nonzero mark, set by whoever installs the stub
+    0x18  bank 0    t0, rate, offset, slice, amplitude (see `Params` in `vdso.py`)
+    0x40  bank 1    the same
 """
 
 from __future__ import annotations
@@ -11,7 +18,7 @@ from typing import NamedTuple
 
 
 class Stub(NamedTuple):
-    """Code and the offsets of its entries. `moved` is where the original function's first instructions go."""
+    """A stub's machine code and the offsets of its entry points. `moved` is the offset of the trampoline to the original function."""
 
     code: bytes
     clock_gettime: int
@@ -55,5 +62,5 @@ AARCH64 = Stub(
 
 
 def native() -> Stub | None:
-    """The stub of this machine, or None where there is none."""
+    """Return the stub for this machine's architecture, or None if there is none."""
     return {"x86_64": X86_64, "amd64": X86_64, "aarch64": AARCH64, "arm64": AARCH64}.get(platform.machine().lower())

@@ -1,4 +1,4 @@
-"""Can clocks be changed here? Tried on a child of the agent's own."""
+"""Checks whether clocks can be patched on this machine, by trying it on a child of the agent."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from .observe import observe
 
 YAMA = "/proc/sys/kernel/yama/ptrace_scope"
 SHIFT_NS = 3_600_000_000_000
-TRIES = 3  # a child that has just begun may not be stopped in time on a busy machine
+TRIES = 3  # on a busy machine, a child that has just started may not stop in time
 
 
 def clock_mechanism() -> dict[str, Any]:
-    """Shift a child's clock by an hour, read it by running its code, and restore it."""
+    """Shift a child's clock by an hour, read it back and restore it. Return the mechanism's name, or why it does not work."""
     try:
         plan = vdso.image()
         with child() as pid:
@@ -34,6 +34,7 @@ def clock_mechanism() -> dict[str, Any]:
 
 
 def _mend(error: Exception) -> str:
+    """Return a hint for fixing a permission error, or "" for any other error."""
     if not isinstance(error, PermissionError):
         return ""
     with contextlib.suppress(OSError), open(YAMA) as file:

@@ -1,9 +1,24 @@
-"""The vDSO of a live process: patched so that its clock functions run our stub, or restored.
+"""Skews the wall clock of one running process by patching its vDSO, and removes the patch again.
 
-Why it exists  programs in any language read the wall clock through the vDSO, so one process can get a wrong clock without a preloaded
-               library, a restart or another image. The mapping is private, so a patch affects this process alone.
-Relies on      the original being the same as the agent's own vDSO (same kernel), so that healing needs no stored state; zeros at the end of
-               the image, where the stub is placed. Not reached: raw system calls, kernel timers, file times, 32-bit processes.
+Idea. Programs in any language read the time through the vDSO, a small library that Linux maps into every process (see vdso(7)). The mapping
+is private, so writing to it affects that process alone, and needs no preloaded library, restart or special image. We write a stub
+(`stubs.py`) into unused space at the end of the vDSO, and overwrite the start of clock_gettime, gettimeofday and time with jumps to it. The
+stub gets the true time from the original clock_gettime, through a trampoline (`relocate.py`), and applies the Params. Chaos Mesh's
+TimeChaos also skews a process by rewriting its vDSO through ptrace.
+
+Invariants:
+- The jumps are written or removed only while all threads are stopped (`ptrace.py`) and none is partway through the affected bytes.
+- The stub has two banks of parameters. An update fills the idle bank and then switches to it, so it need not stop any thread.
+- The unpatched vDSO of every process equals the agent's own, because they run on the same Linux kernel. So any agent can remove a patch
+  without stored state.
+
+Example. After `install_patch(pid, Params(offset=5 * 10**9), 1)`, a call at the true time 100 s goes like this:
+
+    clock_gettime -> jump -> stub -> trampoline -> rest of the original function, which returns 100 s
+                             stub adds the offset and returns 105 s
+
+The patch does not reach raw system calls, Linux timers, file timestamps or 32-bit processes. A child inherits it through fork and loses it
+through exec.
 """
 
 from __future__ import annotations
@@ -19,13 +34,17 @@ from .ptrace import Stopped
 from .relocate import jump, moved_prologue
 from .stubs import BANKS, LIVE, MAGIC, OWNER, native
 
-SYSINFO_EHDR = 33  # auxv: where the vDSO is
+SYSINFO_EHDR = 33  # the auxiliary vector's key for the vDSO's address
 ENTRY_TRIES = 200
-BANK = "<qqqqq"
+BANK = "<qqqqq"  # struct format of Params
 
 
 class Params(NamedTuple):
-    """A bank: shown = true + (true - t0) * rate / 2^32 + offset + (amplitude in every odd slice). ns; slice 0: no wave."""
+    """The parameters of a skewed clock. Times are in nanoseconds.
+
+    The process sees `true + (true - t0) * rate / 2^32 + offset`. A strobe adds `amplitude` during every odd interval of length `slice`; a
+    `slice` of 0 means no strobe.
+    """
 
     t0: int = 0
     rate: int = 0
@@ -34,13 +53,13 @@ class Params(NamedTuple):
     amplitude: int = 0
 
     def shown(self, true: int) -> int:
-        """The time that the stub shows at this true time; the stub's machine code is tested against this definition."""
+        """Return the time that the process sees at this true time. The stub's machine code is tested against this definition."""
         wave = self.amplitude if self.slice and (true // self.slice) % 2 else 0
         return true + (((true - self.t0) * self.rate) >> 32) + self.offset + wave
 
 
 class Hook(NamedTuple):
-    """The entry of one function: its offset, its own bytes, and the jump to the stub."""
+    """The patch of one function's entry: its offset (`at`), its original bytes (`own`), and the jump that replaces them."""
 
     at: int
     own: bytes
@@ -48,22 +67,25 @@ class Hook(NamedTuple):
 
 
 class Image(NamedTuple):
-    """This kernel's vDSO, and the patch for it."""
+    """This machine's unpatched vDSO (`pristine`) and the plan for patching it.
+
+    `clock_gettime` and `stub_at` are offsets into the vDSO, and `code` is the stub to write there.
+    """
 
     pristine: bytes
     clock_gettime: int
     stub_at: int
     code: bytes
     hooks: tuple[Hook, ...]
-    moved: bool  # True: the stub calls the original function; False: it makes the system call, which is slower
+    moved: bool  # True if the stub calls the original function; False if it makes the slower system call
 
 
 class Unpatchable(Refused):
-    """The clock of this process, or of any on this machine, cannot be changed; the text says why."""
+    """The clock of a process, or of every process on this machine, cannot be patched. The message says why."""
 
 
 def base_of(pid: object) -> int:
-    """Address of a process's vDSO, from its auxiliary vector, which is faster to read than its maps."""
+    """Return the address of a process's vDSO. It comes from the auxiliary vector, which is faster to read than /proc/PID/maps."""
     with open(f"/proc/{pid}/auxv", "rb") as file:
         vector = file.read()
     for index in range(0, len(vector) - 15, 16):
@@ -75,7 +97,7 @@ def base_of(pid: object) -> int:
 
 @lru_cache(maxsize=1)
 def image() -> Image:
-    """Read our own vDSO and plan the patch. Raises Unpatchable with the reason."""
+    """Read the agent's own vDSO and plan the patch. Raise Unpatchable if this machine's vDSO cannot be patched."""
     stub = native()
     if stub is None:
         raise Unpatchable(f"there is no clock stub for {os.uname().machine}")
@@ -83,8 +105,9 @@ def image() -> Image:
     with open("/proc/self/mem", "rb", buffering=0) as memory:
         pristine = os.pread(memory.fileno(), end - start, start)
     names, loaded = _symbols(pristine)
-    at = _room(pristine, loaded, len(stub.code) + 64)
+    at = _room(pristine, loaded, len(stub.code) + 64)  # 64 more bytes for the trampoline
     targets = [("clock_gettime", stub.clock_gettime), ("gettimeofday", stub.gettimeofday)] + ([("time", stub.time)] if stub.time else [])
+    # The symbols are named __vdso_* on x86_64 and __kernel_* on aarch64.
     entries = {name: names.get("__vdso_" + name, names.get("__kernel_" + name)) for name, _ in targets}
     if not entries["clock_gettime"]:
         raise Unpatchable("the vDSO has no clock_gettime")
@@ -95,12 +118,15 @@ def image() -> Image:
             code = jump(where, at + target)
             hooks.append(Hook(where, pristine[where : where + len(code)], code))
     first = entries["clock_gettime"]
+    # Only clock_gettime needs a trampoline, because the stub's other entry points call it. The trampoline replaces the
+    # system call at the end of the stub.
     prologue = moved_prologue(pristine, first, at + stub.moved)
     code = stub.code[: stub.moved] + prologue if prologue else stub.code
     return Image(pristine, first, at, code, tuple(hooks), bool(prologue))
 
 
 def _own_range() -> tuple[int, int]:
+    """Return the start and end address of the agent's own vDSO."""
     with open("/proc/self/maps") as file:
         for line in file:
             if line.rstrip().endswith("[vdso]"):
@@ -110,19 +136,20 @@ def _own_range() -> tuple[int, int]:
 
 
 def _symbols(pristine: bytes) -> tuple[dict[str, int], int]:
-    """Dynamic symbols (name -> offset), and the end of the loaded part according to the program headers."""
-    (headers,) = struct.unpack_from("<Q", pristine, 32)
-    size, count = struct.unpack_from("<HH", pristine, 54)
+    """Parse the vDSO as a 64-bit ELF file. Return its dynamic symbols (name -> offset) and the end of its loaded segment."""
+    (headers,) = struct.unpack_from("<Q", pristine, 32)  # e_phoff: where the program headers begin
+    size, count = struct.unpack_from("<HH", pristine, 54)  # e_phentsize, e_phnum
     bias, loaded, dynamic = 0, 0, (0, 0)
     for index in range(count):
         kind, _, offset, address, _, length = struct.unpack_from("<IIQQQQ", pristine, headers + index * size)
-        if kind == 1:
+        if kind == 1:  # PT_LOAD; subtracting `bias` converts an address to a file offset
             bias, loaded = address - offset, offset + length
-        elif kind == 2:
+        elif kind == 2:  # PT_DYNAMIC
             dynamic = (offset, length)
     table = dict(struct.unpack_from("<QQ", pristine, at) for at in range(dynamic[0], sum(dynamic), 16))
-    symbols, strings = table[6] - bias, table[5] - bias
+    symbols, strings = table[6] - bias, table[5] - bias  # DT_SYMTAB, DT_STRTAB
     found = {}
+    # Each symbol takes 24 bytes, and the first is a null entry. The table ends where the string table begins.
     for at in range(symbols + 24, strings, 24):
         name, _, _, _, value = struct.unpack_from("<IBBHQ", pristine, at)
         start = strings + name
@@ -131,7 +158,10 @@ def _symbols(pristine: bytes) -> tuple[dict[str, int], int]:
 
 
 def _room(pristine: bytes, loaded: int, need: int) -> int:
-    """Where to place the stub: the zeros at the end, else the part that is not loaded (section headers, which nobody reads)."""
+    """Return an aligned offset with `need` unused bytes behind it, for the stub.
+
+    Prefer the zeros at the end of the image. Otherwise overwrite what follows the loaded segment: section headers, which nothing reads.
+    """
     for at in ((len(pristine.rstrip(b"\0")) + 63) & ~63, (loaded + 15) & ~15):
         if len(pristine) - at >= need:
             return at
@@ -139,7 +169,7 @@ def _room(pristine: bytes, loaded: int, need: int) -> int:
 
 
 class Memory:
-    """A process's vDSO, readable and writable."""
+    """A context manager for reading and writing a process's vDSO."""
 
     def __init__(self, pid: int) -> None:
         self.pid, self.base = pid, base_of(pid)
@@ -152,24 +182,29 @@ class Memory:
         os.close(self._fd)
 
     def read(self, at: int, size: int) -> bytes:
-        """Bytes at an offset of the vDSO."""
+        """Return `size` bytes from offset `at` of the vDSO. Raise ProcessLookupError if the process has exited."""
         data = os.pread(self._fd, size, self.base + at)
         if len(data) != size:
             raise ProcessLookupError(errno.ESRCH, f"process {self.pid} is gone")
         return data
 
     def write(self, at: int, data: bytes, stopped: Stopped | None = None) -> None:
-        """Write at an offset. Where the kernel forbids it through /proc/PID/mem, ptrace does it."""
+        """Write `data` at offset `at` of the vDSO, through ptrace if Linux forbids writing to /proc/PID/mem.
+
+        Pass `stopped` if the caller has already stopped the process.
+        """
         if self._through_file(at, data):
             return
         if stopped is not None:
             stopped.poke(self.base + at, data)
             return
         with Stopped(self.pid) as held:
+            # Some kernels allow this write only to a process's tracer, which we now are.
             if not self._through_file(at, data):
                 held.poke(self.base + at, data)
 
     def _through_file(self, at: int, data: bytes) -> bool:
+        """Try to write through /proc/PID/mem. Return False if that is not permitted or the write is incomplete."""
         try:
             return os.pwrite(self._fd, data, self.base + at) == len(data)
         except OSError as error:
@@ -179,12 +214,14 @@ class Memory:
 
 
 def apply(pid: int, params: Params, owner: int) -> None:
-    """Change the process's wall clock by `params`. Raises OSError or Unpatchable."""
+    """Patch the process's wall clock with `params`, or update its existing patch. Raise OSError or Unpatchable on failure."""
     plan = image()
     with Memory(pid) as memory:
+        # The ELF header is never patched, so a different one means a vDSO to which our offsets do not apply.
         if memory.read(0, 64) != plan.pristine[:64]:
             raise Unpatchable(f"the vDSO of process {pid} is not the one of this agent (a 32-bit program?)")
         if _hooked(memory, plan) and owner_of(memory, plan) == owner:
+            # Already patched: fill the idle bank and only then switch to it, so that the live bank is never half written.
             live = struct.unpack("<I", memory.read(plan.stub_at + LIVE, 4))[0]
             memory.write(plan.stub_at + BANKS[1 - live], struct.pack(BANK, *params))
             memory.write(plan.stub_at + LIVE, struct.pack("<I", 1 - live))
@@ -193,11 +230,15 @@ def apply(pid: int, params: Params, owner: int) -> None:
         struct.pack_into("<Q", code, OWNER, owner)
         struct.pack_into(BANK, code, BANKS[0], *params)
         writes = [(hook.at, hook.jump) for hook in plan.hooks]
+        # Write the stub before the jumps, so that no jump leads to missing code if the agent dies in between.
         _with_entries_free(memory, plan, [(plan.stub_at, bytes(code)), *writes])
 
 
 def remove(pid: int) -> bool:
-    """Restore the functions' own bytes. True if they were patched. The stub stays in memory, but nothing calls it any more."""
+    """Restore the original entry bytes of the clock functions, and return True if they were patched.
+
+    The stub stays in memory, so that a thread that is inside it can finish. Nothing jumps to it any more.
+    """
     plan = image()
     with Memory(pid) as memory:
         if all(memory.read(hook.at, len(hook.own)) == hook.own for hook in plan.hooks):
@@ -207,10 +248,12 @@ def remove(pid: int) -> bool:
 
 
 def _with_entries_free(memory: Memory, plan: Image, writes: list[tuple[int, bytes]]) -> None:
-    """Write while all threads are stopped and none is in the middle of the bytes that change."""
+    """Perform the writes while all threads are stopped and none is partway through a function's entry bytes."""
     for _ in range(ENTRY_TRIES):
         with Stopped(memory.pid) as stopped:
             offsets = [counter - memory.base for counter in stopped.counters()]
+            # A thread exactly at an entry is safe: it will execute either version from its first byte. A thread further in
+            # would resume in the middle of an instruction, so let the process run and try again.
             if not any(hook.at < offset < hook.at + len(hook.jump) for offset in offsets for hook in plan.hooks):
                 for at, data in writes:
                     memory.write(at, data, stopped)
@@ -223,20 +266,20 @@ def _hooked(memory: Memory, plan: Image) -> bool:
 
 
 def owner_of(memory: Memory, plan: Image) -> int:
-    """The mark in the stub of this vDSO; 0 if there is no stub."""
+    """Return the owner mark in the stub of this vDSO, or 0 if there is no stub."""
     head = memory.read(plan.stub_at, OWNER + 8)
     return int(struct.unpack_from("<Q", head, OWNER)[0]) if head[MAGIC : MAGIC + 8] == plan.code[MAGIC : MAGIC + 8] else 0
 
 
 def patched_by(pid: int) -> int:
-    """The mark of the patch that is in effect in this process; 0 if its clock is true."""
+    """Return the owner mark of the process's active patch, or 0 if its clock is not patched."""
     plan = image()
     with Memory(pid) as memory:
         return owner_of(memory, plan) if _hooked(memory, plan) else 0
 
 
 def read_params(pid: int) -> Params | None:
-    """The parameters of a patched process; None if its clock is true."""
+    """Return the parameters of the process's active patch, or None if its clock is not patched."""
     plan = image()
     with Memory(pid) as memory:
         if not _hooked(memory, plan):
@@ -246,6 +289,6 @@ def read_params(pid: int) -> Params | None:
 
 
 def read_whole(pid: int) -> bytes:
-    """The process's whole vDSO as it is now."""
+    """Return the current content of the process's vDSO."""
     with Memory(pid) as memory:
         return memory.read(0, len(image().pristine))

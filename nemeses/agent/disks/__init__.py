@@ -1,1 +1,1 @@
-"""A node's disk: power loss, full, slow and dead disks, damaged files, and which of its files may be damaged."""
+"""Disk faults: power loss, full, slow and failed disks, and file damage, with the rules for which files may be damaged."""

@@ -1,10 +1,13 @@
-"""Damage to files: bits flipped, tails cut off, chunks copied over others or restored to an earlier state.
+"""Damages files: flips bits, truncates, copies one chunk over another, or reverts a chunk to earlier content.
 
-Why it exists  disks rot, lose writes and misdirect them; a system with checksums and replicas survives that on a minority of its nodes.
-Relies on      ordinary reads and writes in the node's own files. Each change is recorded to the bit, so that a replay can repeat it.
+Real disks corrupt data, and lose or misdirect writes. A system with checksums and replicas should survive that on a minority of its nodes.
+The damage is done by ordinary reads and writes, and healing does not undo it. Each action is recorded exactly, so that a replay can repeat
+it:
 
-Each act is a list: ["flip", file, offset, bit], ["cut", file, bytes], ["copy", file, from, to, size], ["restore", file, offset, size].
-Healing does not undo damage.
+    ["flip", file, offset, bit]
+    ["cut", file, bytes]
+    ["copy", file, from, to, size]
+    ["restore", file, offset, size]
 """
 
 from __future__ import annotations
@@ -26,12 +29,12 @@ GROUP = 16 << 20  # bytes written before they are synced and read back
 
 
 def choose(damageable: DamageableFiles, what: dict[str, Any], seed: str, slot: int) -> list[Act]:
-    """Draw what to damage in a node's files; nothing if no file is long enough. slot: the node's number, for the helix layout."""
+    """Return random damage actions for a node's files, or [] if no file is long enough. `slot` is the node's index in the helix layout."""
     rng = Random(seed)
     least = 2 * int(what["chunk"]) if what["kind"] == "copy" else 1
     found = [(path, *_span(damageable, path, what)) for path in damageable.files()]
     spans = _Spans([each for each in found if each[2] - each[1] >= least])
-    drawn: dict[tuple[Any, ...], Act] = {}  # flipping a bit twice would change nothing
+    drawn: dict[tuple[Any, ...], Act] = {}  # flips are deduplicated, because a second flip would undo the first
     for _ in range(int(what["count"]) if spans.files else 0):
         act = _DRAW[what["kind"]](rng, spans, what, slot)
         if act is not None:
@@ -40,13 +43,13 @@ def choose(damageable: DamageableFiles, what: dict[str, Any], seed: str, slot: i
 
 
 class _Spans:
-    """Files, each with the range of it that may be damaged."""
+    """Files, each with the byte range that may be damaged."""
 
     def __init__(self, files: list[tuple[str, int, int]]) -> None:
         self.files, self._sums = files, list(accumulate(end - start for _, start, end in files))
 
     def draw(self, rng: Random) -> tuple[str, int, int]:
-        """A file, with a probability proportional to its length."""
+        """Return a random (path, start, end), weighted by the length of the range."""
         return rng.choices(self.files, cum_weights=self._sums)[0]
 
 
@@ -61,7 +64,11 @@ def _span(damageable: DamageableFiles, path: str, what: dict[str, Any]) -> tuple
 
 
 def _mine(offset: int, what: dict[str, Any], slot: int) -> bool:
-    """True if this chunk may be damaged on this node. Helix: chunk i belongs to nodes i, i+1, ... i+f-1 of n, so at most f nodes lose it"""
+    """Return True if the chunk at this offset may be damaged on this node.
+
+    In the helix layout, chunk i may be damaged only on f = what["most"] consecutive nodes out of n, starting from a node that rotates with
+    i. So at most f nodes lose any one chunk.
+    """
     if what["layout"] != "helix":
         return True
     return (offset // int(what["chunk"]) - slot) % int(what["nodes"]) < int(what["most"])
@@ -113,7 +120,7 @@ _DRAW: dict[str, Callable[[Random, _Spans, dict[str, Any], int], Act | None]] = 
 
 
 def keep(damageable: DamageableFiles, acts: list[Act]) -> dict[int, bytes]:
-    """The present content of the chunks that will be restored later: number of the act -> bytes."""
+    """Return the current content of the chunks that "restore" actions will write back later, by action index."""
     kept = {}
     for number, act in enumerate(acts):
         if act[0] == "restore":
@@ -131,9 +138,9 @@ def _read(damageable: DamageableFiles, path: str, offset: int, size: int) -> byt
 
 
 def damage(damageable: DamageableFiles, acts: list[Act], kept: dict[int, bytes], until: float = math.inf) -> list[dict[str, Any]]:
-    """Carry the acts out and read back what changed: {"act", "changed": bits or bytes, "why"? if it could not be done} for each.
+    """Perform the actions and read back their effect. Return {"act", "changed": bits or bytes, "why" on failure} for each.
 
-    Files are synced after many acts, not after each one: a sync takes a disk some milliseconds. until: when to stop (time.monotonic).
+    Files are synced in batches, because each sync takes milliseconds. Actions fail once the deadline `until` (time.monotonic) has passed.
     """
     shown: list[dict[str, Any]] = []
     written: list[_Written] = []
@@ -156,13 +163,15 @@ def damage(damageable: DamageableFiles, acts: list[Act], kept: dict[int, bytes],
 
 
 class _Written(NamedTuple):
+    """A write that is not yet verified: its result dict (`told`), its offset, and the bytes that it replaced."""
+
     told: dict[str, Any]
     offset: int
     before: bytes
 
 
 def _write(damageable: DamageableFiles, told: dict[str, Any], kept: bytes | None) -> _Written:
-    """Carry out one act, not yet synced; returns what was there before."""
+    """Perform one action without syncing, and return what it overwrote."""
     kind, path, *numbers = told["act"]
     if kind == "cut":
         told["changed"] = _shorten(damageable, path, int(numbers[0]))
@@ -186,13 +195,14 @@ def _write(damageable: DamageableFiles, told: dict[str, Any], kept: bytes | None
 
 
 def _read_back(damageable: DamageableFiles, written: list[_Written]) -> None:
-    """Sync the files, then count what differs from before."""
+    """Sync the files, then store in each result how many bits or bytes really changed."""
     for path in {each.told["act"][1] for each in written}:
-        with contextlib.suppress(OSError):  # the running service has removed it since
+        with contextlib.suppress(OSError):  # the running service may have deleted the file
             file = damageable.open(path, os.O_RDONLY)
             try:
                 os.fsync(file)
-                os.posix_fadvise(file, 0, 0, os.POSIX_FADV_DONTNEED)  # so that it is read from the disk, where the kernel allows that
+                # drop cached pages, so that the next read comes from the disk if possible
+                os.posix_fadvise(file, 0, 0, os.POSIX_FADV_DONTNEED)
             finally:
                 os.close(file)
     for told, offset, before in written:

@@ -1,8 +1,7 @@
-"""The files of one node that may be damaged: folders that are held open, and a pattern.
+"""The set of a node's files that may be damaged, defined by open folder descriptors and a pattern.
 
-Why it exists  files are chosen while the node runs and damaged after it was killed, when its mounts are gone.
-Relies on      files.walk. Other mounts inside a folder are left out, and so are files with a hard link outside of it, because somebody else
-               uses them too.
+The folders are kept open because files are selected while the node runs, but may be damaged after it has been killed and its mounts are
+gone. Mounts nested in a folder are excluded. So are files with a hard link outside the folder, because someone else uses them too.
 """
 
 from __future__ import annotations
@@ -22,28 +21,31 @@ LINKED_ELSEWHERE = "{} has a hard link outside of the node's folder, and damage 
 
 
 class Part(NamedTuple):
-    """A folder held open, or a single file. name: prefix of its files' names, "" if they are relative to the folder."""
+    """An open folder or single file in which damage is allowed. `name` is prefixed to its files' names; "" makes them relative."""
 
     name: str
     fd: int
-    start: str = "."  # the folder below it in which to look
-    excluded: frozenset[str] = frozenset()  # mounts inside it, by path from it
+    start: str = "."  # the subfolder to search
+    excluded: frozenset[str] = frozenset()  # nested mounts, as relative paths
 
     def called(self, path: str) -> str:
-        """The name of a file, given its path from the folder."""
+        """Return the name of a file, given its path relative to the folder."""
         return f"{self.name.rstrip('/')}/{path}" if self.name else path
 
 
 class DamageableFiles:
-    """One node's parts. Files are named as acts of damage name them: by absolute paths in a container, else relative to the data folder."""
+    """The files of one node that may be damaged.
+
+    Files are named as in damage actions: by absolute path in a container, and otherwise relative to the data folder.
+    """
 
     def __init__(self, parts: list[Part], pattern: str) -> None:
         self.parts, self.pattern = parts, pattern
-        self.until = math.inf  # when to stop looking (time.monotonic)
-        self._names: dict[int, Counter[tuple[int, int]]] = {}  # folder -> number of names in it, for each file with hard links
+        self.until = math.inf  # deadline for searching (time.monotonic)
+        self._names: dict[int, Counter[tuple[int, int]]] = {}  # folder fd -> (device, inode) -> hard links inside the folder
 
     def files(self) -> list[str]:
-        """Names of the regular files that fit, sorted. Raises OSError if all that fit have hard links elsewhere."""
+        """Return the sorted names of the matching regular files. Raise OSError if all matches have hard links elsewhere."""
         found: list[str] = []
         theirs = ""
         self._names.clear()
@@ -65,7 +67,7 @@ class DamageableFiles:
         return sorted(found)
 
     def open(self, name: str, flags: int) -> int:
-        """Open a file by its name; symbolic links on the way are refused. Raises OSError."""
+        """Open a file by name without following symbolic links, and return its descriptor. Raise OSError if it may not be damaged."""
         part, path = self._part_of(name)
         if part is None or (self.pattern.startswith("/") and not fits(name, name, self.pattern)):
             raise OSError(errno.EPERM, f"{name} is not among the files that may be damaged")
@@ -77,12 +79,12 @@ class DamageableFiles:
         return file
 
     def _part_of(self, name: str) -> tuple[Part | None, str]:
-        """The part that a file is in, and its path from there ("": the part is the file itself)."""
+        """Return the root that contains a file, and the path within it ("" if the root is the file itself)."""
         for part in self.parts:
             if _is_file(part.fd):
                 if name == part.name:
                     return part, ""
-            elif not name.startswith("/"):  # a node that the run made, or an older schedule: relative to the first data folder
+            elif not name.startswith("/"):  # on a node that the run created, or in an older schedule: relative to the first data folder
                 return part, name
             elif part.name and name.startswith(part.called("")):
                 path = name[len(part.called("")) :]
@@ -91,7 +93,7 @@ class DamageableFiles:
         return None, ""
 
     def _linked_elsewhere(self, part: Part, seen: os.stat_result) -> bool:
-        """True if a file has hard links outside of this folder."""
+        """Return True if a file has hard links outside this folder."""
         if seen.st_nlink < 2:
             return False
         if part.fd not in self._names:
@@ -100,7 +102,7 @@ class DamageableFiles:
         return self._names[part.fd][seen.st_dev, seen.st_ino] < seen.st_nlink
 
     def full_name(self, name: str, data: str) -> str:
-        """A file's absolute name; `data` is the data folder if the run made the node."""
+        """Return a file's absolute path. `data` is the data folder, for a node that the run created."""
         return name if name.startswith("/") else f"{(self.parts[0].name if self.parts else '') or data}/{name}"
 
     def close(self) -> None:
@@ -112,11 +114,11 @@ class DamageableFiles:
 
 
 def fits(name: str, path: str, pattern: str) -> bool:
-    """True if a file fits a pattern.
+    """Return True if a file matches a pattern.
 
-    /app/*.log     compared with the whole name, part by part, as a shell does (** for any folders)
-    sub/*.log      compared with the path from the folder
-    *.log          compared with the last part alone
+    /app/*.log     matches the absolute name component by component, as in a shell (** matches any number of folders)
+    sub/*.log      matches the path relative to the folder
+    *.log          matches the last component
     """
     if pattern.startswith("/"):
         return _by_parts(name.split("/"), pattern.split("/"))
@@ -132,7 +134,7 @@ def _by_parts(parts: list[str], pattern: list[str]) -> bool:
 
 
 def _is_text(path: str) -> bool:
-    """False for a name that is not valid text: it could not be reported, nor damaged again in a replay."""
+    """Return False for a name that is not valid UTF-8, which could be neither reported nor replayed."""
     try:
         path.encode()
     except UnicodeEncodeError:

@@ -1,8 +1,10 @@
-"""All disk effects of the run: power loss, dead, full and slow disks, damaged files.
+"""Manages a run's disk faults: power loss, failed, full and slow disks, and file damage.
 
-Why it exists  they affect each other: before a disk is mounted again, the file that fills it must be closed; then it is filled again.
-Relies on      the plane for what only the cluster can do (kill and start). So a power cut has steps: `disk` freezes the nodes and shuts the
-               disks down, the plane kills, `disk_revive` mounts the disks again and looks at what was lost.
+They share one manager because they interact. For example, the file that fills a disk must be closed before the disk is remounted, and the
+disk must be filled again afterwards.
+
+Only the cluster can kill and start nodes, so a power loss takes three steps: the `disk` command freezes the nodes and shuts down their
+disks, the fault backend kills the nodes, and `disk_revive` remounts the disks and reports what was lost.
 """
 
 from __future__ import annotations
@@ -23,21 +25,21 @@ from .shutdown import revive, shut_down
 from .slow import Throttle
 
 Places = dict[str, dict[str, Any]]
-LOOK_S = 4.0  # for looking at the files of all nodes; leases last 8 s
+LOOK_S = 4.0  # time limit for scanning the files of all nodes; a lease lasts 8 s
 NOT_ASKED = "the nodes have no file systems of their own: it was not known at the start that this run would need them"
 
 
 class Disks:
-    """Holds full and slow disks (effects.Holder)."""
+    """Handles the disk commands. Full and slow disks are the only effects that it has to undo (see `Holder` in `effects.py`)."""
 
     def __init__(self, ledger: Ledger, pauses: Pauses) -> None:
         self._ledger, self._pauses = ledger, pauses
         self._groups = slow.groups(ledger)
         self._full: dict[str, dict[str, Filler]] = {}
         self._slow: dict[str, dict[str, Throttle]] = {}
-        self._held: dict[str, dict[str, DamageableFiles]] = {}  # token -> node -> its files, held open while the node is killed
+        self._held: dict[str, dict[str, DamageableFiles]] = {}  # fault id -> node -> its files, kept open while the node is killed
         self._kept: dict[str, dict[str, tuple[list[Any], dict[int, bytes]]]] = {}
-        self._before: dict[str, dict[str, Seen]] = {}  # node -> its files just before the power cut
+        self._before: dict[str, dict[str, Seen]] = {}  # node -> its files just before the power loss
         self.commands = {
             "disk": self.disk,
             "disk_open": lambda ask: self.open(ask["token"], ask["nodes"], ask["what"]),
@@ -47,7 +49,7 @@ class Disks:
         }
 
     def mechanisms(self, own: dict[str, Any] | None) -> dict[str, dict[str, Any]]:
-        """effect -> mechanism. own: the cluster's answer about the volumes of this run; None if it was not asked for any."""
+        """Return the mechanism for each disk effect. `own` is the cluster's report on this run's volumes, or None if none were requested."""
         if own is None:
             why, mend = volumes.why_not()
             own = {"works": False, "why": why or NOT_ASKED, "mend": mend}
@@ -65,7 +67,7 @@ class Disks:
         return found
 
     def disk(self, ask: dict[str, Any]) -> dict[str, Any]:
-        """Make one effect: {"token", "nodes", "what": {name: its parameters}}."""
+        """Inject one disk effect and return the evidence. The request is {"token", "nodes", "what": {effect name: parameters}}."""
         ((name, how),) = ask["what"].items()
         start = time.monotonic()
         act = {"power": self._power, "eio": self._eio, "full": self._fill, "slow": self._throttle, "damage": self._damage}[name]
@@ -76,7 +78,7 @@ class Disks:
         return {**evidence, **({"why": "; ".join(whys)} if whys else {})}
 
     def _power(self, token: str, places: Places, how: dict[str, Any]) -> dict[str, Any]:
-        """Freeze all nodes, then shut down all disks; the plane kills the frozen processes, which never see an error."""
+        """Freeze all nodes, then shut down all disks. The fault backend kills the frozen processes, so they never see an I/O error."""
         frozen = self._pauses.pause(token, places)["nodes"]
         shown = shut_down(self._ledger.run, places, how["journal"], seen=True)
         for node, each in shown.items():
@@ -93,7 +95,7 @@ class Disks:
         return {node: {**each, "pids": places[node]["pids"]} for node, each in shown.items()}
 
     def revive(self, token: str, places: Places) -> dict[str, Any]:
-        """Mount the dead disks again; the nodes' processes must be gone: {"nodes": {n: {"replayed", "lost"?, ...}}}."""
+        """Remount disks that were shut down, once the nodes' processes are gone. Return {"nodes": {node: {"replayed", "lost"?, ...}}}."""
         if token in self._pauses.tokens:
             self._pauses.undo(token)
         shown: dict[str, Any] = {}
@@ -107,11 +109,11 @@ class Disks:
             except OSError as error:
                 shown[node] = {"in_place": False, "why": str(error), "busy": error.errno == errno.EBUSY}
                 if shown[node]["busy"]:
-                    break  # the plane asks again, for the others too
+                    break  # the fault backend retries, for the remaining nodes too
         return {"nodes": shown}
 
     def flush(self, places: Places) -> dict[str, Any]:
-        """Sync the nodes' own disks, so that a later power cut does not lose what is on them now."""
+        """Sync the nodes' volumes, so that a later power loss does not lose their current content."""
         for place in places.values():
             if place.get("device"):
                 with contextlib.suppress(FileNotFoundError), folder(place, "disk") as fd:
@@ -154,9 +156,9 @@ class Disks:
         return shown
 
     def open(self, token: str, places: Places, what: dict[str, Any]) -> dict[str, Any]:
-        """Before nodes are killed to have their files damaged: hold the files open, and remember what will be restored later.
+        """Prepare to damage files before the nodes are killed: open the folders, and save the chunks that will be reverted.
 
-        {"nodes": {n: {"in_place", "shared": who else uses the files, "why"?, "refused"?: why they may not be damaged}}}
+        Return {"nodes": {node: {"in_place", "shared": who else uses the files, "why"?, "refused"?: why they may not be damaged}}}.
         """
         self._let_go(token)
         held, kept = self._held.setdefault(token, {}), self._kept.setdefault(token, {})
@@ -180,7 +182,7 @@ class Disks:
         return {"nodes": shown}
 
     def close(self, token: str) -> dict[str, Any]:
-        """Forget what `open` held: nothing is damaged after all."""
+        """Close what `open` prepared, without damaging anything."""
         self._let_go(token)
         return {}
 
@@ -215,11 +217,14 @@ class Disks:
 
     @property
     def tokens(self) -> list[str]:
-        """Tokens whose disks are full or slow."""
+        """The ids of the active faults that fill or slow a disk."""
         return list(dict.fromkeys([*self._full, *self._slow]))
 
     def undo(self, token: str) -> dict[str, Any]:
-        """Free the space, restore the speed. exercised: the node filled the disk itself; it read or wrote while the disk was slow."""
+        """Free the space or lift the throttle of the fault with id `token`, and return the evidence.
+
+        A full disk counts as exercised if the node used up the remaining space, and a slow disk if the node read or wrote.
+        """
         shown: dict[str, Any] = {}
         for node, filler in self._full.pop(token, {}).items():
             gone = filler.empty()
@@ -228,7 +233,7 @@ class Disks:
             shown[node] = {"in_place": gone, "exercised": exercised, "free_at_first": filler.free_at_first, "free_at_least": filler.least}
         for node, throttle in self._slow.pop(token, {}).items():
             shown[node] = self._unthrottle(throttle)
-        for held in self._slow.values():  # other tokens may slow the same node
+        for held in self._slow.values():  # other faults may slow the same node
             for throttle in held.values():
                 with contextlib.suppress(OSError):
                     throttle.again(throttle.place, self._of(throttle.node))
@@ -248,7 +253,7 @@ class Disks:
         return {**shown, **({"why": "; ".join(left)} if left else {}), **({"note": "; ".join(notes)} if notes else {})}
 
     def renew(self, places: Places) -> None:
-        """Fill and slow the disks of nodes that were started again."""
+        """Fill or throttle the disks of restarted nodes again."""
         for fillers in self._full.values():
             for node in fillers.keys() & places.keys():
                 if fillers[node].folder < 0 and places[node]["pids"]:
@@ -261,12 +266,12 @@ class Disks:
                         held[node].again(places[node], self._of(node))
 
     def traces(self) -> list[str]:
-        """Disks that are full or slow because of us."""
+        """Return a description of each disk that this run has filled or slowed."""
         full = [f"the disk of {node} is full" for fillers in self._full.values() for node in fillers]
         return full + [f"the disk of {node} is slow" for held in self._slow.values() for node in held]
 
     def each_second(self) -> None:
-        """Note the lowest free space, and what nodes do with their slow disks."""
+        """Record the minimum free space of full disks and the traffic on slow disks. Called every second."""
         for held in self._slow.values():
             for throttle in held.values():
                 throttle.count()

@@ -1,7 +1,7 @@
-"""A node's files, opened folder by folder, so that no symbolic link leads elsewhere.
+"""Opens a node's files one path component at a time, so that no symbolic link can lead outside its folder.
 
-Why it exists  the agent is root and sees the nodes' files through /proc/PID/root, where an absolute link would lead to its own files.
-Relies on      an open folder staying usable after the node's last process has ended, when its container is unmounted.
+The agent runs as root and reaches the nodes' files through /proc/PID/root, where an absolute link would lead to the agent's own files. An
+open folder stays usable after the node's last process has exited and its container has been unmounted.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ from collections.abc import Collection, Iterator, Sized
 from typing import Any, NamedTuple
 
 FILES_MAX = 20_000
-READ_MAX = 16 << 20  # bytes of a node's files that are read to see what a power cut changed
+READ_MAX = 16 << 20  # bytes per node that are checksummed to see what a power loss changed
 CHUNK = 1 << 20
 
 
 class Seen(NamedTuple):
-    """A file at one moment: its size and, where it was read, a checksum."""
+    """A snapshot of a file: its size and, if it was read, its checksum."""
 
     size: int
     crc: int | None
 
 
 def open_folder(place: dict[str, Any], which: str = "data") -> int:
-    """A descriptor of the node's data folder, or with which="disk" of its volume. Raises OSError with the reason."""
+    """Open the node's data folder, or with which="disk" its volume, and return the descriptor. Raise OSError on failure."""
     path, root = str(place.get(which) or ""), str(place.get("root") or "")
     if not path:
         raise OSError(errno.ENOENT, "it has no volume for its data")
@@ -50,7 +50,7 @@ def open_folder(place: dict[str, Any], which: str = "data") -> int:
 
 @contextlib.contextmanager
 def folder(place: dict[str, Any], which: str = "data") -> Iterator[int]:
-    """The same as a context that closes it."""
+    """Like `open_folder`, but as a context manager that closes the descriptor."""
     fd = open_folder(place, which)
     try:
         yield fd
@@ -59,7 +59,7 @@ def folder(place: dict[str, Any], which: str = "data") -> Iterator[int]:
 
 
 def files(fd: int) -> list[str]:
-    """Regular files below a folder, by path from it, sorted."""
+    """Return the sorted relative paths of the regular files below a folder."""
     found = []
     for path, _ in walk(fd):
         found.append(path)
@@ -68,15 +68,15 @@ def files(fd: int) -> list[str]:
 
 
 def check_count(found: Sized) -> None:
-    """Raises OSError if there are too many files to look at one by one."""
+    """Raise OSError if there are too many files to examine one by one."""
     if len(found) > FILES_MAX:
         raise OSError(errno.EFBIG, f"more than {FILES_MAX} files: choose some by files = PATTERN")
 
 
 def walk(fd: int, start: str = ".", excluded: Collection[str] = (), until: float = math.inf) -> Iterator[tuple[str, os.stat_result]]:
-    """Regular files below `start`, by their paths from the folder `fd`; no symbolic links are followed, `excluded` is left out.
+    """Yield (path relative to the folder `fd`, status) for the regular files below `start`, skipping symbolic links and `excluded`.
 
-    Raises OSError after `until` (time.monotonic): an agent that looks at files for longer than a lease would lose what it holds.
+    Raise OSError after the deadline `until` (time.monotonic): an agent that scans for longer than a lease would lose its other faults.
     """
     for here, folders, names, inside in os.fwalk(start, dir_fd=fd, follow_symlinks=False):
         if time.monotonic() > until:
@@ -92,7 +92,7 @@ def walk(fd: int, start: str = ".", excluded: Collection[str] = (), until: float
 
 
 def open_file(fd: int, path: str, flags: int) -> int:
-    """Open a regular file below a folder; symbolic links on the way are refused. Raises OSError."""
+    """Open a regular file below a folder and return its descriptor. Raise OSError if the path contains a symbolic link."""
     *folders, name = path.split("/")
     if ".." in folders or name in ("", "..", ".") or path.startswith("/"):
         raise OSError(errno.EINVAL, f"{path} is not a file below the node's folder")
@@ -112,7 +112,7 @@ def open_file(fd: int, path: str, flags: int) -> int:
 
 
 def look(fd: int) -> dict[str, Seen]:
-    """All files below a folder, with checksums for up to READ_MAX bytes in total."""
+    """Return a snapshot of all files below a folder, with checksums for up to MAX_CHECKSUM_BYTES in total."""
     budget, found = READ_MAX, {}
     for path in files(fd):
         with contextlib.suppress(FileNotFoundError):
@@ -132,7 +132,7 @@ def look(fd: int) -> dict[str, Seen]:
 
 
 def difference(before: dict[str, Seen], after: dict[str, Seen]) -> dict[str, int]:
-    """What was lost: files that are gone, bytes by which files became shorter, files of the same size with different content."""
+    """Compare two snapshots. Count missing files, lost bytes, and files with the same size but different content."""
     gone = [path for path in before if path not in after]
     both = [(was, after[path]) for path, was in before.items() if path in after]
     return {

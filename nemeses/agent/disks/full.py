@@ -1,9 +1,8 @@
-"""A full disk: an unnamed file takes the free space of a node's volume.
+"""Fills a node's volume with an unnamed file.
 
-Why it exists  every system meets ENOSPC one day, and error paths are where systems break.
-Relies on      a volume of its own for each node; fallocate. The file has no name, so it is gone as soon as its descriptor is closed.
-
-Some bytes are left free for the node to write: once they are gone, the node has met the full disk.
+Every system meets ENOSPC one day, and error paths are where systems break. This needs a separate volume for each node, and fallocate. The
+file has no name, so it disappears as soon as its descriptor is closed. A few bytes are left free: once the node has used them up, we know
+that it has hit the full disk.
 """
 
 from __future__ import annotations
@@ -21,10 +20,10 @@ SMALLEST = 1 << 30
 
 
 class Filler:
-    """One node's full disk."""
+    """The unnamed file that fills one node's volume. `free_at_first` and `min_free` are the initial and the lowest free space."""
 
     def __init__(self, run: str, place: dict[str, Any], left: int) -> None:
-        """Take all but `left` bytes. Raises OSError."""
+        """Allocate all free space except `left` bytes. Raise OSError on failure."""
         self.left = left
         self.fd, self.folder = -1, open_folder(place, "disk")
         try:
@@ -39,7 +38,7 @@ class Filler:
             raise
 
     def _fill(self) -> None:
-        """Allocate in smaller and smaller pieces: it is not known beforehand how many blocks the file system needs for their extents."""
+        """Allocate in ever smaller pieces, because the number of blocks that the file system needs for extents is not known in advance."""
         size, piece = 0, SMALLEST
         while piece >= BLOCK:
             room = self.free() - self.left
@@ -56,12 +55,12 @@ class Filler:
                 piece = take // 2 // BLOCK * BLOCK
 
     def free(self) -> int:
-        """Bytes that the node can still write."""
+        """Return the number of bytes that the node can still write."""
         found = os.fstatvfs(self.folder)
         return found.f_bavail * found.f_frsize
 
     def is_full(self) -> bool:
-        """True if a write of ours fails with ENOSPC; its space is freed again."""
+        """Return True if a trial allocation fails with ENOSPC. The trial's space is freed again."""
         size = os.fstat(self.fd).st_size
         try:
             os.posix_fallocate(self.fd, size, self.left + 64 * BLOCK)
@@ -72,12 +71,12 @@ class Filler:
         return False
 
     def look(self) -> None:
-        """Note the lowest free space, since the node may end or clean up."""
+        """Update the lowest free space seen. It must be sampled, because the node may exit or delete files."""
         if self.folder >= 0:
             self.least = min(self.least, self.free())
 
     def empty(self) -> bool:
-        """Free the space; True if it is free again. May be called twice."""
+        """Free the space, and return True if it is available again. This is idempotent."""
         self.look()
         if self.fd >= 0:
             os.close(self.fd)
@@ -85,7 +84,7 @@ class Filler:
         return self.folder < 0 or self.free() > self.left + BLOCK
 
     def close(self) -> None:
-        """Close the files, because open ones keep the disk from being unmounted. May be called twice."""
+        """Close the descriptors, which would keep the disk from being unmounted. This is idempotent."""
         for fd in (self.fd, self.folder):
             if fd >= 0:
                 with contextlib.suppress(OSError):

@@ -1,8 +1,10 @@
-"""Loop devices: a file as a block device. Its name tells which run made it.
+"""Creates and identifies loop devices, which present a file as a block device.
 
-Why it exists  power loss, full and dead disks need a file system that nobody else uses; a loop device gives each node one.
-Relies on      the ioctls of /dev/loop-control and /dev/loopN (root in the first user namespace); /sys/block/loopN/loop/backing_file, which
-               names the file even after it was removed. With `autoclear` the device is freed when its last user closes it.
+Power loss, full disks and failed disks need a file system that nobody else uses, and a loop device gives each node one. This uses the
+ioctls of /dev/loop-control and /dev/loopN, which need root in the initial user namespace.
+
+The backing file's name tells which run created a device; /sys/block/loopN/loop/backing_file shows it even after the file is deleted. With
+`autoclear`, a device is freed when its last user closes it.
 """
 
 from __future__ import annotations
@@ -25,14 +27,14 @@ CONTROL = "/dev/loop-control"
 
 
 def image_name(run: str, node: str) -> str:
-    """The name of the file, by which we recognise its device."""
+    """Return the name of the backing file, by which we recognise its device."""
     return f"{PREFIX}{run}-{node}.img"
 
 
 def attach(image: str, autoclear: bool) -> tuple[str, int]:
-    """Attach a file to a free loop device: (the device's path, an open descriptor, which keeps an autoclear device until it is closed).
+    """Attach a file to a free loop device. Return the device's path and an open descriptor, which keeps an autoclear device alive.
 
-    Raises OSError if we may not, or if no device is free.
+    Raise OSError if that is not permitted or no device is free.
     """
     control = os.open(CONTROL, os.O_RDWR | os.O_CLOEXEC)
     file = os.open(image, os.O_RDWR | os.O_CLOEXEC)
@@ -61,19 +63,19 @@ def attach(image: str, autoclear: bool) -> tuple[str, int]:
 
 
 def detach(device: str) -> None:
-    """Free a device; a mounted one is freed when it is unmounted. May be called twice. Raises OSError."""
+    """Free a device; a mounted one is freed once it is unmounted. This is idempotent. Raise OSError on failure."""
     loop = os.open(device, os.O_RDWR | os.O_CLOEXEC)
     try:
         fcntl.ioctl(loop, CLR_FD, 0)
     except OSError as error:
-        if error.errno != errno.ENXIO:  # it has no file
+        if error.errno != errno.ENXIO:  # ENXIO: already detached
             raise
     finally:
         os.close(loop)
 
 
 def backing(device: str) -> str:
-    """The name (without folders) of the file behind a device such as /dev/loop3 or a number such as 7:3; "" if there is none."""
+    """Return the base name of the file behind a device, given as /dev/loop3 or 7:3, or "" if there is none."""
     place = f"/sys/dev/block/{device}" if ":" in device else f"/sys/block/{os.path.basename(device)}"
     with contextlib.suppress(OSError):
         path = Path(place, "loop", "backing_file").read_text().rstrip("\n")
@@ -83,18 +85,18 @@ def backing(device: str) -> str:
 
 
 def device_of(path: str | int) -> str:
-    """The block device under a file or folder, as "major:minor"."""
+    """Return the block device that holds a file or folder, as "major:minor"."""
     found = os.stat(path).st_dev
     return f"{os.major(found)}:{os.minor(found)}"
 
 
 def belongs_to(run: str, device: str) -> bool:
-    """True if this run made the device: no other device may be shut down or filled."""
+    """Return True if this run created the device. No other device may be shut down or filled."""
     return bool(run) and backing(device).startswith(f"{PREFIX}{run}-")
 
 
 def devices_of(run: str) -> Iterator[str]:
-    """Paths of a run's devices; of all runs' for ""."""
+    """Yield the paths of a run's devices, or of all runs' devices if `run` is ""."""
     for folder in sorted(Path("/sys/block").glob("loop*")):
         name = backing(f"/dev/{folder.name}")
         if name.startswith(f"{PREFIX}{run}-" if run else PREFIX) and name.endswith(".img"):

@@ -1,9 +1,10 @@
-"""Mount namespaces: a node's own file system is mounted where only the run's processes see it.
+"""Mount namespaces, in which a node's volume is visible only to the run's processes.
 
-Why it exists  on a host reached by ssh, a mount in the host's own namespace would stay if its maker was killed, and services that start
-               meanwhile would copy the mount and keep the device busy. Here it is gone when the run's last process ends.
-Relies on      CAP_SYS_ADMIN. The node's keeper (harness/clusters/ssh/keeper.py), which runs without this package, makes the namespace; the
-               agent enters it by the keeper's pid.
+On an ssh host, a mount in the host's own namespace would remain if its creator were killed. Services that start meanwhile would also copy
+the mount and keep the device busy. In a separate namespace, the mount disappears when the run's last process exits.
+
+This needs CAP_SYS_ADMIN. The node's supervisor (`keeper.py`), which runs without this package, creates the namespace, and the agent enters
+it through the supervisor's pid.
 """
 
 from __future__ import annotations
@@ -17,13 +18,13 @@ from typing import Any
 from . import loops, volumes
 
 NEW_MOUNTS = 0x20000  # CLONE_NEWNS
-RECURSIVE, SLAVE = 1 << 14, 1 << 19  # the host's mounts are still seen here, ours are not seen there
+RECURSIVE, SLAVE = 1 << 14, 1 << 19  # the host's mounts propagate to us, but ours do not propagate to the host
 MEND = "run as root, where mount namespaces and loop devices are allowed"
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def enter(pid: int) -> None:
-    """Enter the mount namespace of a process. Raises OSError."""
+    """Enter the mount namespace of a process. Raise OSError on failure."""
     fd = os.open(f"/proc/{pid}/ns/mnt", os.O_RDONLY | os.O_CLOEXEC)
     try:
         _check(_libc.setns(fd, NEW_MOUNTS), f"enter the mounts of process {pid}")
@@ -32,13 +33,13 @@ def enter(pid: int) -> None:
 
 
 def own_mounts() -> None:
-    """Give this process a mount namespace of its own; its children share it. Raises OSError."""
+    """Move this process, and its future children, into a new mount namespace. Raise OSError on failure."""
     _check(_libc.unshare(NEW_MOUNTS), "a mount namespace of our own")
     _check(_libc.mount(b"none", b"/", None, RECURSIVE | SLAVE, None), "a mount namespace of our own")
 
 
 def trial(folder: str) -> dict[str, Any]:
-    """What volumes.make would answer on this host: makes one volume and removes it. folder: for its file."""
+    """Check whether volumes work on this host by creating one in `folder` and removing it. Return the result of creating it."""
     run, place = f"trial{secrets.token_hex(4)}", os.path.join(folder, "disk")
     try:
         own_mounts()

@@ -1,8 +1,8 @@
-"""What a process has mounted where, and which folder of which device that is.
+"""Reads a process's mounts, and maps its paths to locations on a device.
 
-Why it exists  two containers may know one folder by different names (a link on the host, a folder inside another's, a volume that is a bind
-               mount). Only the device and the path on it tell what they share.
-Relies on      /proc/PID/mountinfo, and /proc/PID/root for paths as the process itself sees them.
+Two containers may know one folder under different names: through a link on the host, as a subfolder of another mount, or as a volume that
+is a bind mount. Only the device and the path on it reveal what they share. This reads /proc/PID/mountinfo, and uses /proc/PID/root to see
+paths as the process does.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from ..processes.process import all_pids, namespace
 
-LINKS_MAX = 40  # as the kernel counts them
+LINKS_MAX = 40  # the same limit as Linux
 
 
 class Mount(NamedTuple):
@@ -25,11 +25,11 @@ class Mount(NamedTuple):
     root: str
     point: str
     read_only: bool
-    kind: str  # of file system: ext4, overlay, nfs4, ...
+    kind: str  # file system type: ext4, overlay, nfs4, ...
 
 
 def mounts_of(pid: int | str) -> list[Mount]:
-    """The mounts of a process, in the kernel's order: of two at the same point, the later hides the earlier. Raises OSError."""
+    """Return a process's mounts in order: of two at the same point, the later hides the earlier. Raise OSError if it is gone."""
     found = []
     with open(f"/proc/{pid}/mountinfo", errors="surrogateescape") as file:
         for line in file:
@@ -41,30 +41,30 @@ def mounts_of(pid: int | str) -> list[Mount]:
 
 
 def _plain(text: str) -> str:
-    """Undo the octal escapes for spaces, tabs, line ends and backslashes."""
+    """Decode the octal escapes for spaces, tabs, newlines and backslashes."""
     for code in ("040", "011", "012", "134"):
         text = text.replace(f"\\{code}", chr(int(code, 8)))
     return text
 
 
 def under(path: str, folder: str) -> bool:
-    """True for the folder itself and everything below it."""
+    """Return True if `path` is `folder` or lies below it."""
     return path == folder or path.startswith(folder.rstrip("/") + "/")
 
 
 def mount_at(mounts: Sequence[Mount], path: str) -> Mount:
-    """The mount that a path (without links) is on."""
+    """Return the mount that holds a path. The path must contain no symbolic links."""
     return max(enumerate(mounts), key=lambda each: (under(path, each[1].point), len(each[1].point), each[0]))[1]
 
 
 def on_disk(mount: Mount, path: str) -> tuple[str, str]:
-    """(device, path on it) of what a process sees as `path` on this mount."""
+    """Return (device, path on the device) for a path on this mount."""
     inside = path[len(mount.point) :].strip("/")
     return mount.device, f"{mount.root.rstrip('/')}/{inside}".rstrip("/") or "/"
 
 
 def overlaps(place: tuple[str, str], mounts: Iterable[Mount], ignored: Sequence[str] = ()) -> bool:
-    """True if one of these mounts shows this folder, a part of it, or a folder around it. ignored: mount points to leave out."""
+    """Return True if one of the mounts exposes the folder `place`, a part of it, or a parent of it. Skip the mount points in `ignored`."""
     device, path = place
     return any(
         mount.device == device and (under(path, mount.root) or under(mount.root, path))
@@ -74,7 +74,10 @@ def overlaps(place: tuple[str, str], mounts: Iterable[Mount], ignored: Sequence[
 
 
 def used_outside(place: tuple[str, str], ignored: Collection[str], until: float) -> str:
-    """A process that has a file of this folder open: "vim (812)"; "" if none was found. ignored: mount namespaces to ignore."""
+    """Return a process that has a file in the folder `place` open, such as "vim (812)", or "" if none is found.
+
+    Skip the mount namespaces in `ignored`, and give up at the deadline `until` (time.monotonic).
+    """
     device, path = place
     own = namespace(os.getpid(), "mnt")
     shown: dict[str, list[str]] = {}  # namespace -> the folder's paths there
@@ -91,23 +94,23 @@ def used_outside(place: tuple[str, str], ignored: Collection[str], until: float)
                     with open(f"/proc/{pid}/comm", errors="replace") as file:
                         return f"{file.read().strip()} ({pid})"
         except OSError:
-            continue  # it has ended
+            continue  # the process has exited
     return ""
 
 
 def _open_files(pid: int) -> Iterator[str]:
-    """The paths of what a process has open. Raises OSError if it has ended."""
+    """Yield the paths that a process has open. Raise OSError if it has exited."""
     for number in os.listdir(f"/proc/{pid}/fd"):
         try:
             yield os.readlink(f"/proc/{pid}/fd/{number}")
         except OSError:
-            continue  # it has just closed that one
+            continue  # the descriptor was closed meanwhile
 
 
 def real_path(root: str, path: str) -> tuple[str, list[str]]:
-    """Resolve the links in a path as the process of /proc/PID/root sees it: (the part that exists, the names that do not).
+    """Resolve the symbolic links in a path relative to `root` (/proc/PID/root). Return (the existing prefix, the missing components).
 
-    We follow links ourselves, because for the kernel an absolute one would lead to our own root.
+    We follow links ourselves, because Linux would resolve an absolute link against the agent's root.
     """
     here: list[str] = []
     todo = [part for part in path.split("/") if part not in ("", ".")]

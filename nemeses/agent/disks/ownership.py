@@ -1,12 +1,13 @@
-"""Which of a node's folders may be damaged: those that only this node uses for its data, and those whose path was given.
+"""Decides which of a node's folders may be damaged: those that only this node uses for its data, and those named by an explicit path.
 
-Why it exists  containers also write to folders that others use: somebody's sources, logs of several services, a volume that another service
-               reads. Damage there would harm people and services that nobody asked to break, and reach more nodes than reported.
-Relies on      the cluster for what each folder is and who was given it (`whose` of a place); mounts for who has it mounted now; user_files
-               for people's own work. A node that the run itself made has one folder, which is its own.
+Containers also write to shared folders, such as someone's source code, the logs of several services, or a volume that another service
+reads. Damage there would harm people and services that nobody meant to break, and would reach more nodes than reported.
 
-A pattern alone permits nothing more: `*.log` is looked for in the node's own data. A path does: `/app/logs/*` is what is there in the
-container.
+The cluster says what each folder is and which containers were given it (the key "whose" of a place). `mounts.py` finds who has it mounted
+now, and `user_files.py` detects people's own files. A node that the run created has one folder, which it owns.
+
+A relative pattern grants no extra permission: `*.log` is searched for in the node's own data only. An absolute path does: `/app/logs/*`
+selects whatever the container has there.
 """
 
 from __future__ import annotations
@@ -32,31 +33,31 @@ KERNELS = re.compile(
 NETWORK = re.compile(r"nfs4?|cifs|smb3|ceph|lustre|afs|gfs2|ocfs2|beegfs|fuse\.(glusterfs|sshfs|s3fs|rclone)")
 MEMORY = frozenset(("tmpfs", "ramfs"))
 NO_DATA = frozenset(("etc", "run", "tmp", "usr", "var/log", "var/cache", "var/run", "var/tmp", ".dockerenv"))
-LOOK_S = 1.5  # for each folder: the agent has leases to renew
+LOOK_S = 1.5  # time limit for each folder, because the agent has leases to renew
 SHOWN = 3
 
 
 class NotPermitted(Exception):
-    """Damage is not permitted; the text says why and what to do. Nothing was changed."""
+    """Damage is not permitted, and nothing was changed. The message gives the reason and a hint."""
 
-    def __str__(self) -> str:  # it contains names of users' files, and is shown in terminals and web pages
+    def __str__(self) -> str:  # escaped, because it contains users' file names and is shown in terminals and web pages
         return "".join(letter if letter.isprintable() else ascii(letter)[1:-1] for letter in super().__str__())
 
 
 class _Node(NamedTuple):
-    """A container as the kernel sees it, and what the cluster said about it."""
+    """A container's root, processes and mounts, with the cluster's information about it."""
 
     root: str
     pids: list[int]
     mounts: list[Mount]
-    folders: list[dict[str, Any]]  # where it may write: path, what it is, host, names of others that have it, why it is not data
-    others: dict[str, tuple[list[Mount], list[str]]]  # container -> its mounts, and those among them that show the whole host
+    folders: list[dict[str, Any]]  # its writable folders: "path", "what" it is, "host", "names" of other users, "why" it is not data
+    others: dict[str, tuple[list[Mount], list[str]]]  # other container -> (its mounts, the mount points that expose the whole host)
 
 
 def damageable_files(place: dict[str, Any], pattern: str, down: bool) -> tuple[DamageableFiles, list[str]]:
-    """The files of a node that may be damaged, held open, and who else uses them (which is allowed only if their path was given).
+    """Open the files of a node that may be damaged. Return them and their other users, which only an explicit path allows.
 
-    down: the node will be killed first. Raises NotPermitted, OSError.
+    `down` says that the node will be killed first. Raise NotPermitted or OSError on failure.
     """
     whose, root = place.get("whose"), str(place["root"])
     if whose is None:
@@ -72,7 +73,7 @@ def damageable_files(place: dict[str, Any], pattern: str, down: bool) -> tuple[D
         try:
             others[name] = mounts_of(pid), whole_host
         except OSError:
-            continue  # it has just ended
+            continue  # the container has just exited
     try:
         mounts = mounts_of(root.split("/")[2])
     except (FileNotFoundError, ProcessLookupError):
@@ -82,7 +83,7 @@ def damageable_files(place: dict[str, Any], pattern: str, down: bool) -> tuple[D
 
 
 def _resolved(root: str, pattern: str) -> tuple[str, str]:
-    """(the folder that a path names, the path without links); a folder's own path stands for everything in it."""
+    """Return (the folder that an absolute pattern refers to, the pattern with links resolved). A folder stands for all files in it."""
     here, left = real_path(root, pattern)
     if left:
         return here, f"{here.rstrip('/')}/{'/'.join(left)}"
@@ -92,7 +93,7 @@ def _resolved(root: str, pattern: str) -> tuple[str, str]:
 
 
 def _named(node: _Node, pattern: str, down: bool) -> tuple[DamageableFiles, list[str]]:
-    """Files whose path was given, whoever else uses them: on the one mount that they are on, and on none inside it."""
+    """Open the files named by an absolute pattern, even if others use them. Stay on their mount, and skip mounts nested in it."""
     folder, resolved = _resolved(node.root, pattern)
     one = resolved if os.path.isfile(node.root + resolved) else ""
     open_ended = any(letter in resolved[len(folder) :].strip("/").partition("/")[0] for letter in "*?[")
@@ -120,14 +121,14 @@ def _named(node: _Node, pattern: str, down: bool) -> tuple[DamageableFiles, list
 
 
 def _own(node: _Node, pattern: str) -> DamageableFiles:
-    """The node's own data: folders that only it uses, and that hold what a service writes."""
+    """Open the node's own data folders: those that only it uses and that hold what a service writes."""
     parts: list[Part] = []
     whys: list[str] = []
     for given in node.folders:
         path, left = real_path(node.root, given["path"])
         mount = mount_at(node.mounts, path)
         if left or mount.point != path or not os.path.isdir(node.root + path):
-            continue  # a single file that is mounted there, or a folder that was unmounted
+            continue  # a mount of a single file, or a folder that was unmounted
         if why := _why_not(node, given, mount):
             whys.append(f"{given['path']} is {given['what']}{why}")
         else:
@@ -140,7 +141,7 @@ def _own(node: _Node, pattern: str) -> DamageableFiles:
 
 
 def _why_not(node: _Node, given: dict[str, Any], mount: Mount) -> str:
-    """Why a folder is not damaged unless its path is given, as the end of a sentence; "" if it may be."""
+    """Return why a folder may be damaged only with an explicit path, phrased as the end of a sentence, or "" if it needs none."""
     place = (mount.device, mount.root)
     names = set(given["names"]) | {name for name, (mounts, whole_host) in node.others.items() if overlaps(place, mounts, whole_host)}
     if names:
@@ -169,7 +170,7 @@ def _why_not(node: _Node, given: dict[str, Any], mount: Mount) -> str:
 
 
 def _part(node: _Node, mount: Mount) -> Part:
-    """A whole mount, held open."""
+    """Open a whole mount, excluding the mounts nested in it."""
     inside = [each.point for each in node.mounts if each.point != mount.point and under(each.point, mount.point)]
     excluded = frozenset(os.path.relpath(point, mount.point) for point in inside)
     if os.path.isfile(node.root + mount.point):
@@ -178,7 +179,7 @@ def _part(node: _Node, mount: Mount) -> Part:
 
 
 def _way_out(node: _Node) -> str:
-    """What to do to have it damaged all the same: a path that exists, as it is typed."""
+    """Return a hint on how to damage the node's files anyway, with an existing path that is ready to paste."""
     for folder in [*(given["path"] for given in node.folders), _written(node)]:
         path, left = real_path(node.root, folder)
         if path == "/" or left or not os.path.isdir(node.root + path):
@@ -198,10 +199,10 @@ def _way_out(node: _Node) -> str:
 
 
 def _written(node: _Node) -> str:
-    """The folder in the container's own layer that it wrote to last; "" if it wrote nothing there that looks like data."""
+    """Return the most recently written folder in the container's own layer, or "" if nothing there looks like data."""
     newest, folder, deadline = 0.0, "", time.monotonic() + LOOK_S
     try:
-        born = os.lstat(f"{node.root}/.dockerenv").st_ctime  # Docker makes it with the container; files of the image are older
+        born = os.lstat(f"{node.root}/.dockerenv").st_ctime  # Docker creates it with the container; the image's files are older
     except OSError:
         return ""
     part = _part(node, mount_at(node.mounts, "/"))

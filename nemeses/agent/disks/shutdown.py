@@ -1,10 +1,10 @@
-"""Disks that fail: the file system under a node is shut down (FS_IOC_SHUTDOWN), and what was not synced is lost.
+"""Simulates power loss and disk failure by shutting down a node's file system (FS_IOC_SHUTDOWN), which loses all unsynced writes.
 
-Why it exists  durability is promised for power cuts. Killing processes does not test it, since the kernel still writes what they wrote.
-Relies on      a volume of its own under the node (volumes); before each ioctl, the name of the file behind the device is checked.
+Durability is a promise about power loss. Killing processes does not test it, because Linux still writes out their data. Each node needs its
+own volume (`volumes.py`), and the name of the device's backing file is checked before each ioctl.
 
-Power loss: all nodes are frozen, then all disks are shut down, then the plane kills the processes; so no node sees an error, and none
-acknowledges anything after the cut. A dead disk (EIO) is the same ioctl under running processes.
+For a power loss, all nodes are frozen, then all disks are shut down, and then the fault backend kills the processes. So no node sees an
+error or acknowledges anything after the power loss. A failed disk (EIO) is the same ioctl under running processes.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from .files import Seen, difference, folder, look
 
 SHUTDOWN = 0x8004587D  # FS_IOC_SHUTDOWN
 FLUSH_LOG, LOSE_LOG = 1, 2
-LET_GO_S = 3.0  # shorter than a lease (8 s), after which the watchdog ends a silent agent; the plane asks again
+LET_GO_S = 3.0  # shorter than a lease (8 s), after which the watchdog kills a silent agent; the fault backend retries
 
 
 def own_device(run: str, place: dict[str, Any], fd: int) -> str:
-    """The loop device under a folder. Raises OSError unless this run made it."""
+    """Return the loop device that holds a folder. Raise OSError unless this run created it."""
     device = str(place.get("device") or "")
     number = loops.device_of(fd)
     if not device or not loops.belongs_to(run, device) or not loops.belongs_to(run, number):
@@ -36,10 +36,10 @@ def own_device(run: str, place: dict[str, Any], fd: int) -> str:
 
 
 def shut_down(run: str, places: dict[str, dict[str, Any]], journal: str, seen: bool) -> dict[str, dict[str, Any]]:
-    """Shut down the disks of all nodes in quick succession: node -> {"in_place", "returned", "at_ns", "before"?, "why"?}.
+    """Shut down the nodes' disks in quick succession. Return node -> {"in_place", "returned", "at_ns", "before"?, "why"?}.
 
-    journal: "lost" loses its content, "written" writes it first. seen: record the files before, to see what they lose. at_ns: when, by this
-    machine's monotonic clock.
+    `journal` is "lost" to discard the journal or "written" to flush it first. If `seen` is true, "before" is a snapshot of the files, for
+    finding out what was lost. "at_ns" is the time of the shutdown on this machine's monotonic clock.
     """
     shown: dict[str, dict[str, Any]] = {}
     open_fds: dict[str, int] = {}
@@ -68,7 +68,7 @@ def shut_down(run: str, places: dict[str, dict[str, Any]], journal: str, seen: b
 
 
 def is_dead(fd: int) -> bool:
-    """True if writing below a folder fails with EIO."""
+    """Return True if writing in the folder fails with EIO or ESHUTDOWN."""
     try:
         os.close(os.open(".", os.O_TMPFILE | os.O_RDWR | os.O_CLOEXEC, 0o600, dir_fd=fd))
     except OSError as error:
@@ -77,7 +77,7 @@ def is_dead(fd: int) -> bool:
 
 
 def _open_files(pids: list[int], fd: int) -> int:
-    """How many files on the disk under `fd` these processes have open."""
+    """Count the files that these processes have open on the disk that holds `fd`."""
     device, count = os.fstat(fd).st_dev, 0
     for pid in pids:
         with contextlib.suppress(OSError):
@@ -88,9 +88,9 @@ def _open_files(pids: list[int], fd: int) -> int:
 
 
 def revive(run: str, node: str, place: dict[str, Any], before: dict[str, Seen] | None) -> dict[str, Any]:
-    """Mount a node's disk again, which replays its journal; its processes must be gone: {"replayed", "lost"?, "in_place"}.
+    """Remount a node's disk, which replays its journal. Return {"replayed", "lost"?, "in_place"}, or raise OSError.
 
-    If the cluster mounts the disk itself when the node starts, it is mounted here briefly and unmounted. Raises OSError.
+    The node's processes must be gone. If the cluster mounts the disk itself when the node starts, it is mounted here only briefly.
     """
     device, disk = str(place["device"]), "" if place.get("mounts") else str(place["disk"])
     if not loops.belongs_to(run, device):
@@ -126,7 +126,10 @@ def _lost(place: dict[str, Any], before: dict[str, Seen] | None) -> dict[str, in
 
 
 def _look_inside(device: str, before: dict[str, Seen] | None) -> tuple[float, dict[str, int] | None]:
-    """Mount a disk briefly, which replays its journal, and look at its files. Where we may not mount, the cluster replays it later."""
+    """Mount a disk briefly, which replays its journal, and return (mount time in ms, what was lost).
+
+    If we may not mount it, the cluster's own mount replays the journal later.
+    """
     with tempfile.TemporaryDirectory() as place:
         start = time.monotonic()
         try:

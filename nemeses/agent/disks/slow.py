@@ -1,8 +1,8 @@
-"""A slow disk: the kernel limits bytes and operations per second on the node's device.
+"""Slows a node's disk by limiting its bytes and operations per second.
 
-Why it exists  failure detectors do not notice a disk that is slow but not dead.
-Relies on      the cgroup controllers blkio (v1) or io (v2) with throttling, in a group that only the node is in (limits.cgroups), so that
-               no other user of the disk is slowed. With v1, writes without a sync are written back by the kernel at full speed.
+Failure detectors do not notice a disk that is slow but not dead. This uses the throttling of the cgroup controller blkio (v1) or io (v2),
+in a group that holds only the node (`cgroups.py`), so that other users of the disk are not slowed. With v1, Linux still writes back
+unsynced data at full speed.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from .files import folder
 
 PROBE_S, PROBE_MAX = 0.25, 1 << 20
 SECTOR = 512
-BURST = 2  # operations that the kernel lets through at once
+BURST = 2  # operations that Linux lets through without delay
 
 
 def groups(ledger: Ledger) -> Groups | None:
-    """The control groups in which disks are slowed here; None if there is no such controller."""
+    """Return the control groups for throttling disks, or None if this machine has no such controller."""
     for name in ("blkio", "io"):
         found = tree(name)
         if found is not None and (found.version == 2 or os.path.exists(f"{found.mount}/blkio.throttle.write_bps_device")):
@@ -38,7 +38,7 @@ def groups(ledger: Ledger) -> Groups | None:
 
 
 def mechanism(made: Groups | None) -> dict[str, Any]:
-    """How disks can be slowed here."""
+    """Return the mechanism that slows disks on this machine, or why there is none."""
     mend = "run as root, on a kernel with CONFIG_BLK_DEV_THROTTLING and its cgroup mounted"
     if made is None:
         return {"works": False, "why": "no cgroup controller blkio or io with throttling can be written", "mend": mend}
@@ -48,7 +48,7 @@ def mechanism(made: Groups | None) -> dict[str, Any]:
 
 
 def whole_disk(number: str) -> str:
-    """The disk that a partition is on, since only disks can be throttled. Raises OSError if there is no block device (overlay, tmpfs)."""
+    """Return the disk that holds a partition, since only whole disks can be throttled. Raise OSError for overlay, tmpfs and the like."""
     place = os.path.realpath(f"/sys/dev/block/{number}")
     if not os.path.isdir(place):
         raise OSError(errno.ENODEV, f"its data is not on a block device ({number}), so it cannot be slowed")
@@ -59,24 +59,24 @@ def whole_disk(number: str) -> str:
 
 
 def transferred(counters: str, device: str) -> int:
-    """Bytes read and written on a device, by the text of a group's counters of either version."""
+    """Return the bytes read and written on a device, parsed from a control group's counters (v1 or v2)."""
     lines = [line for line in counters.splitlines() if line.startswith(f"{device} ")]
     return sum(int(number) for line in lines for number in re.findall(r" (?:Read |Write |[rw]bytes=)(\d+)", line))
 
 
 class Throttle:
-    """One node's slow disk."""
+    """One fault's throttle on one node's disk."""
 
     def __init__(self, made: Groups, claims: Claims, node: str, place: dict[str, Any], bytes_per_s: int, per_s: int) -> None:
         self._groups, self.node, self._claims = made, node, claims
         self.place, self.bytes_per_s, self.per_s = place, bytes_per_s, per_s
-        self.where = ""  # the group and the device, as claims name them
+        self.where = ""  # the claim key: the group and the device
         self._group, self._counted, self.sectors = "", 0, 0
         with folder(place, "disk" if place.get("disk") else "data") as fd:
             self.device = whole_disk(loops.device_of(fd))
 
     def enter(self) -> None:
-        """Find the node's own control group, or make one. Raises OSError."""
+        """Find or create the node's own control group. Raise OSError on failure."""
         found = members(self.place["pids"], self.place["netns"])
         if not found:
             raise OSError(errno.ESRCH, "it has no process: down already")
@@ -84,9 +84,9 @@ class Throttle:
         self.where = f"{where_of_group(group, self._groups.tree, self._groups.controller)} {self.device}"
 
     def apply(self, every: Iterable[Throttle]) -> None:
-        """Slow the disk by the strictest of these throttles, all of this node. May be repeated.
+        """Apply the strictest limits among this node's throttles. This is idempotent.
 
-        Raises OSError, also if the node's own limits are already that strict.
+        Raise OSError on failure, or if the node's own limits are already that strict.
         """
         bytes_per_s, per_s = ([getattr(each, name) for each in every] for name in ("bytes_per_s", "per_s"))
         wants = [min(filter(None, each), default=0) for each in (bytes_per_s, bytes_per_s, per_s, per_s)]
@@ -97,7 +97,7 @@ class Throttle:
             raise OSError("its own limits are already that strict: ask for less")
 
     def again(self, place: dict[str, Any], every: Iterable[Throttle]) -> None:
-        """Apply it again, after the node was restarted or another token has ended. Raises OSError."""
+        """Apply the limits again, after the node has restarted or another fault has ended. Raise OSError on failure."""
         self.place = place
         self.enter()
         self.apply(every)
@@ -108,21 +108,21 @@ class Throttle:
         return Released(found.left + self._groups.leave(self.node), found.notes)
 
     def count(self) -> None:
-        """Add to `sectors` what the node's group has asked of the device since the last call. Others may use the same device."""
+        """Add the group's I/O on the device since the last call to `sectors`. Other users of the device are not counted."""
         name = "blkio.throttle.io_service_bytes" if self._groups.tree.version == 1 else "io.stat"
         try:
             now = transferred(read(f"{self._group}/{name}"), self.device) // SECTOR
-        except OSError:  # a container's group ends with it
+        except OSError:  # a container's group is removed when the container exits
             now = 0
         self.sectors += max(0, now - self._counted)
         self._counted = now
 
     def measure(self) -> tuple[float, float]:
-        """(seconds that a synced write takes in the node's group, the least that it should take while the disk is slow)"""
+        """Time synced writes in the node's group. Return (the seconds taken, the minimum expected with the throttle in force)."""
         writes = max(4, int(self.per_s * PROBE_S)) if self.per_s else 1
         size = min(PROBE_MAX, max(4096, int(self.bytes_per_s * PROBE_S / writes))) if self.bytes_per_s else 4096
         told, tell = os.pipe()
-        child = os.fork()  # the limit holds for the group, so a process in the group must write
+        child = os.fork()  # the limit applies to the group, so the writer must be a member
         if child == 0:
             try:
                 self._groups.join(self.node)

@@ -1,8 +1,8 @@
-"""`volume make PLAN`, `volume drop RUN`, `volume try FOLDER`: what the agent's program does about nodes' own file systems.
+"""The agent's subcommands for the nodes' volumes: `volume make PLAN`, `volume drop RUN` and `volume try FOLDER`.
 
-Why it exists  a volume lives as long as the run, not as long as a fault; so clusters make and remove volumes by a command of its own.
-Relies on      PLAN being JSON: {"run", "nodes": {n: {"image": path, "mount": path or ""}}, "autoclear", "alone"}. alone: nobody else sees
-               what is mounted here.
+A volume lives as long as the run, not as long as a fault, so clusters create and remove volumes with separate commands. PLAN is JSON:
+{"run", "nodes": {node: {"image": path, "mount": path or ""}}, "autoclear", "alone"}. "alone" says that nobody else sees the mounts of this
+namespace.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from .volumes import drop, make
 
 
 def main(arguments: list[str]) -> int:
-    """One JSON object on stdout."""
+    """Run a volume subcommand, print its result as one JSON object, and return the exit code."""
     if arguments[:1] == ["make"] and len(arguments) == 2:
         print(json.dumps(make(json.loads(arguments[1]))))
         return 0

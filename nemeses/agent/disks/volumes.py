@@ -1,8 +1,8 @@
-"""Volumes: a file system of its own for each node, on a loop device, for power loss, full and dead disks.
+"""Creates and removes volumes: a separate file system for each node, on a loop device, for power loss and for full or failed disks.
 
-Why it exists  a file system that is shut down, filled or slowed must have no other user; and only what is on it from the start can be lost.
-Relies on      mkfs.ext4 and loop devices. The image file is removed once its device is attached, so it disappears with the device. `commit`
-               is long, so that the journal does not write what nobody synced.
+A file system that is shut down, filled or slowed must have no other user, and the node's data must be on it from the start. This needs
+mkfs.ext4 and loop devices. The image file is deleted once its device is attached, so it disappears with the device. The `commit` interval
+is long, so that the journal does not persist writes that nobody synced.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from . import loops
 
 FS = "ext4"
 OPTIONS = "commit=300,noinit_itable"
-SIZE = 1 << 30  # sparse: it takes only what is written to it
+SIZE = 1 << 30  # the image is sparse, so only written blocks take up space
 DATA = "data"  # the node's folder on its volume, beside lost+found
 MKFS = ("-q", "-F", "-m", "0", "-b", "4096", "-N", "32768", "-J", "size=16")  # -m 0: no space is reserved for root
 MNT_DETACH = 2
@@ -34,7 +34,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def why_not() -> tuple[str, str]:
-    """(why no volume can be made here, the way out); ("", "") if one can."""
+    """Return (why volumes cannot be created on this machine, a hint), or ("", "") if they can."""
     if shutil.which("mkfs.ext4", path=PATH) is None:
         return "the program mkfs.ext4 is not installed", "apt-get install e2fsprogs"
     try:
@@ -45,7 +45,9 @@ def why_not() -> tuple[str, str]:
 
 
 def make(plan: dict[str, Any]) -> dict[str, Any]:
-    """Make volumes for a run's nodes: {"works": True, "devices": {n: path}}, or {"works": False, "why", "mend"} with nothing left over."""
+    """Create volumes for a run's nodes. Return {"works": True, "devices": {node: path}}, or clean up and return {"works": False, "why",
+    "mend"}.
+    """
     if plan.get("alone"):
         unmount_copies()
     why, mend = why_not()
@@ -89,13 +91,13 @@ def _format(image: str, size: int) -> None:
 
 
 def mount(device: str, place: str) -> None:
-    """Mount a volume, which replays its journal. Raises OSError."""
+    """Mount a volume, which replays its journal. Raise OSError on failure."""
     if _libc.mount(device.encode(), os.fsencode(place), FS.encode(), 0, OPTIONS.encode()) != 0:
         _raise(f"mount {device}")
 
 
 def unmount(place: str, limit_s: float = BUSY_LIMIT_S) -> None:
-    """Unmount, waiting until its last user is gone. Raises OSError (EBUSY: it is still used)."""
+    """Unmount a volume, waiting up to `limit_s` for its last user. Raise OSError on failure (EBUSY if it is still in use)."""
     deadline = time.monotonic() + limit_s
     while _libc.umount2(os.fsencode(place), 0) != 0:
         if ctypes.get_errno() != errno.EBUSY or time.monotonic() > deadline:
@@ -109,12 +111,12 @@ def _raise(doing: str) -> None:
 
 
 def in_use(device: str) -> bool:
-    """True while a file system on the device is mounted in any namespace."""
+    """Return True if the device's file system is mounted in any namespace."""
     return os.path.isdir(f"/sys/fs/{FS}/{os.path.basename(device)}")
 
 
 def user_of(device: str) -> str:
-    """Who has the device mounted: the first process that sees it in its mount namespace."""
+    """Describe the first process whose mount namespace has the device mounted."""
     for pid in sorted(int(name) for name in os.listdir("/proc") if name.isdigit()):
         with contextlib.suppress(OSError):
             with open(f"/proc/{pid}/mountinfo") as file:
@@ -126,16 +128,16 @@ def user_of(device: str) -> str:
 
 
 def unmount_copies() -> None:
-    """Unmount every run's disks in this namespace: copies of their mounts here would keep a dead disk from being mounted again."""
+    """Unmount all runs' volumes in this namespace. Inherited copies of their mounts would keep a failed disk from being remounted."""
     for device in loops.devices_of(""):
         for place in mounts_of(device):
             _libc.umount2(os.fsencode(place), MNT_DETACH)
 
 
 def has_journal_to_replay(device: str) -> bool:
-    """True if the file system was not unmounted cleanly, so the next mount replays its journal."""
+    """Return True if the file system was not unmounted cleanly, so that the next mount will replay its journal."""
     with open(device, "rb") as file:
-        file.seek(1024 + 96)
+        file.seek(1024 + 96)  # s_feature_incompat in the superblock
         word = file.read(4)
     if len(word) < 4:
         raise OSError(errno.ENXIO, f"{device} holds no file system any more")
@@ -144,7 +146,7 @@ def has_journal_to_replay(device: str) -> bool:
 
 
 def mounts_of(device: str) -> list[str]:
-    """Where a device is mounted in this namespace, the latest first."""
+    """Return the device's mount points in this namespace, newest first."""
     number = f"{loops.LOOP_MAJOR}:{device[len('/dev/loop') :]}"
     with open("/proc/self/mountinfo") as file:
         fields = [line.split() for line in file]
@@ -152,7 +154,7 @@ def mounts_of(device: str) -> list[str]:
 
 
 def drop(run: str) -> tuple[list[str], list[str]]:
-    """Unmount and free a run's volumes: (what was removed, what could not be), in words. No-op if there are none."""
+    """Unmount and free a run's volumes, if any. Return descriptions of (what was removed, what could not be)."""
     done, left = [], []
     for device in list(loops.devices_of(run)):
         try:
@@ -167,7 +169,7 @@ def drop(run: str) -> tuple[list[str], list[str]]:
 
 
 def flush(paths: Iterable[str]) -> None:
-    """Sync the file systems of these folders, as `sync -f` does. Raises OSError."""
+    """Sync the file systems of these folders, as `sync -f` does. Raise OSError on failure."""
     for path in paths:
         fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:

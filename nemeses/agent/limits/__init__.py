@@ -1,1 +1,1 @@
-"""Limits on a node's processes: CPU, memory, descriptors, priorities; by control groups where they can be written."""
+"""Resource limits on a node's processes: CPU, memory, file descriptors and priorities. Control groups are used where they are writable."""

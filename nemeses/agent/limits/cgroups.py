@@ -1,9 +1,9 @@
-"""Control groups, v1 and v2: a group that holds all of a node's processes and no others.
+"""Finds or creates a control group (v1 or v2) that holds all of a node's processes and no others.
 
-Why it exists  a limit must hold for all processes of a node and for nothing else, and whoever heals must be able to remove it completely.
-Relies on      one of two ways. If only the node is in a group (a container, a systemd service), that group's files are written. Else we
-               make a group below the processes' own (v2: beside it), named after the run, and move them back at the end. The shared record
-               has the original values of the files, and where each process was (group_values).
+A limit must apply to the whole node and nothing else, and any cleanup process must be able to remove it completely. If the node already has
+a group to itself, as a container or systemd service does, that group is used. Otherwise we create a group named after the run, below the
+processes' own (v2: beside it), and move them back at the end. The shared record stores the original values of the group's files and each
+process's original group (`group_values.py`).
 """
 
 from __future__ import annotations
@@ -22,19 +22,19 @@ MOUNTS = "/proc/self/mountinfo"
 PROBE = "splitbrain-look"
 ALL = "all"  # version 2 has one hierarchy for all controllers
 ANY = ("cpu", "memory", "pids", "freezer")
-PASSES = 5  # a process may fork while it is moved, which leaves a child behind
+PASSES = 5  # a process may fork while it is being moved, which leaves its child behind
 LOOKS, LOOK_AGAIN_S = 5, 0.02
 
 
 class Tree(NamedTuple):
-    """A writable mounted hierarchy, and its version."""
+    """A writable cgroup hierarchy: its mount point and version."""
 
     mount: str
     version: int
 
 
 def tree(controller: str) -> Tree | None:
-    """The writable hierarchy of a controller (or of ALL), mounted as a whole; None if there is none here."""
+    """Return the writable, fully mounted hierarchy of a controller (or of ALL), or None if there is none."""
     with open(MOUNTS) as file:
         rows = [line.split(" - ") for line in file.read().splitlines()]
     for left, right in rows:
@@ -50,7 +50,7 @@ def tree(controller: str) -> Tree | None:
 
 
 def group_of(pid: int, controller: str, found: Tree) -> str:
-    """The folder of the group that a process is in. OSError if the process is gone, or the group is not in this mount."""
+    """Return the folder of a process's group. Raise OSError if the process is gone or the group is outside this mount."""
     with open(f"/proc/{pid}/cgroup") as file:
         for line in file:
             number, controllers, path = line.rstrip("\n").split(":", 2)
@@ -63,12 +63,12 @@ def group_of(pid: int, controller: str, found: Tree) -> str:
 
 
 def inside(folder: str) -> set[int]:
-    """The pids in a group."""
+    """Return the pids in a group."""
     return {int(word) for word in _words(f"{folder}/cgroup.procs")}
 
 
 class Groups:
-    """The groups in which one run sets one kind of limit: node -> folder."""
+    """The control groups in which one run sets one kind of limit. `folders` maps each node to its group."""
 
     def __init__(self, ledger: Ledger, controller: str, found: Tree) -> None:
         self._ledger, self.controller, self.tree = ledger, controller, found
@@ -76,7 +76,7 @@ class Groups:
         self._kind = f"group-{controller if found.version == 1 else ALL}"
 
     def why_not(self) -> str:
-        """Why no group can be made here, found by making one in the agent's own; "" if it can."""
+        """Try to create a group below the agent's own. Return the error, or "" if it works."""
         try:
             folder = f"{group_of(os.getpid(), self.controller, self.tree)}/{OURS}{os.getpid()}_probe"
             os.mkdir(folder)
@@ -87,11 +87,11 @@ class Groups:
 
     def join(self, node: str) -> None:
         """Move this process, a short-lived probe, into the node's group."""
-        write("/proc/self/comm", PROBE)  # so that other agents do not take us for a process that belongs there
+        write("/proc/self/comm", PROBE)  # so that other agents do not mistake the probe for a real member
         write(f"{self.folders[node]}/cgroup.procs", str(os.getpid()))
 
     def enter(self, node: str, processes: Iterable[Process]) -> str:
-        """The folder of the group that holds all of the node's processes and no others; made if there is none."""
+        """Return the folder of a group that holds exactly the node's processes, creating it and moving them if necessary."""
         members = [process for process in processes if process.alive()]
         folders = {group_of(process.pid, self.controller, self.tree) for process in members}
         known = self.folders.get(node, "")
@@ -111,7 +111,7 @@ class Groups:
     def _make(self, node: str, pid: int) -> str:
         home = group_of(pid, self.controller, self.tree)
         if os.path.basename(home).startswith(f"{OURS}{self._ledger.run}_"):
-            return home  # v2: made for another kind of limit
+            return home  # v2: already created for another kind of limit
         above = home
         while self.tree.version == 2 and above != self.tree.mount and self.controller not in _words(f"{above}/cgroup.subtree_control"):
             above = os.path.dirname(above)
@@ -123,7 +123,7 @@ class Groups:
         return folder
 
     def leave(self, node: str) -> list[str]:
-        """Move the node's processes back, if they were moved, and remove the group; what failed, in words."""
+        """Move the node's processes back and remove the group, if we created it and no other limit uses it. Return any failures."""
         folder = self.folders.pop(node, "")
         users = self._ledger.group_users.get(folder, set())
         users.discard((self.controller, node))
@@ -142,7 +142,7 @@ class Groups:
 
 
 def _alone(folder: str, members: Iterable[Process]) -> bool:
-    """True if a group (with those below it) holds only these processes, others of their container, and processes that are about to end."""
+    """Return True if a group and its subgroups hold only these processes, others of their container, and processes about to exit."""
     pids = {process.pid for process in members}
     spaces = {namespace(pid, "pid") for pid in pids} - {namespace(os.getpid(), "pid"), ""}
     for _ in range(LOOKS):
@@ -161,7 +161,7 @@ def _is_probe(pid: int) -> bool:
 
 
 def remove(folder: str, how: dict[str, str]) -> None:
-    """Move the processes of a group of ours back, and remove it. No-op if it is gone."""
+    """Move the processes of one of our groups back, and remove the group. Do nothing if it is gone."""
     home = how["home"] if how["home"] and os.path.isdir(how["home"]) else os.path.dirname(folder)
     for _ in range(PASSES):
         try:
@@ -184,7 +184,7 @@ def remove(folder: str, how: dict[str, str]) -> None:
 
 
 def move(pid: int, folder: str) -> None:
-    """Move a process into a group, or into the nearest one above that exists and takes it. Raises OSError."""
+    """Move a process into a group, or into its nearest ancestor that exists and accepts processes. Raise OSError on failure."""
     while True:
         try:
             write(f"{folder}/cgroup.procs", str(pid))
@@ -196,7 +196,7 @@ def move(pid: int, folder: str) -> None:
 
 
 def leftovers(run: str) -> Iterator[tuple[str, str]]:
-    """Remove the groups that a dead run made, in any hierarchy: yields (what was removed, "") or (what was not, why)."""
+    """Remove the groups that a dead run created, in all hierarchies. Yield (description, error or "") for each."""
     for folder in everywhere():
         if os.path.basename(folder).startswith(f"{OURS}{run}_"):
             try:
@@ -207,19 +207,19 @@ def leftovers(run: str) -> Iterator[tuple[str, str]]:
 
 
 def everywhere() -> list[str]:
-    """All groups of all hierarchies that we may write."""
+    """Return the folders of all groups in all writable hierarchies."""
     mounts = {found.mount for name in (*ANY, "blkio", "io") if (found := tree(name)) is not None}
     return [folder for mount in sorted(mounts) for folder, _, _ in os.walk(mount)]
 
 
 def read(path: str) -> str:
-    """A file's content, stripped."""
+    """Return a file's content without surrounding whitespace."""
     with open(path) as file:
         return file.read().strip()
 
 
 def write(path: str, value: str) -> None:
-    """Write a kernel file in one call."""
+    """Write to a cgroup or /proc file with a single system call."""
     fd = os.open(path, os.O_WRONLY)
     try:
         os.write(fd, value.encode())

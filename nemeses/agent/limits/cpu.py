@@ -1,8 +1,10 @@
-"""A node's processes get a few percent of one CPU.
+"""Limits a node's processes to a few percent of one CPU.
 
-Why it exists  a slow node can do more harm than a dead one: it keeps its leases, answers some calls, and is late for all others.
-Relies on      a control group's quota (cgroups), else on stopping and continuing the processes (cpu_turns). Proof: a busy process of ours
-               under the same limit gets no more than that share. Exercised: the group was throttled, or the turns went on until the end.
+A slow node can do more harm than a dead one: it keeps its leases, answers some calls, and is late for all others. The limit is a control
+group's quota where possible (`cgroups.py`); otherwise the processes are repeatedly stopped and continued (`cpu_turns.py`).
+
+The limit is verified by running a busy process under it and measuring its share. It counts as exercised if the group was throttled, or if
+the stop-and-continue cycle ran until the end.
 """
 
 from __future__ import annotations
@@ -22,11 +24,11 @@ from .limits import Limit
 WINDOW_PERIODS = 6
 SLACK = 1.4  # the periods at both ends of the window may be used up in full
 LEAST_PERCENT = 0.1
-LOOKS = 4  # on a busy host the process that stops them may wake late once, so the mean of all windows counts
+LOOKS = 4  # windows are averaged, because on a busy host the throttling process may wake up late once
 
 
 class Cpu(Limit):
-    """A share of one CPU, in percent; of several tokens the smallest counts."""
+    """A limit on CPU time, in percent of one CPU. If faults overlap, the smallest share applies."""
 
     name = "cpu"
 
@@ -34,14 +36,14 @@ class Cpu(Limit):
         found = tree("cpu")
         self._claims = ledger.claims
         self._groups = Groups(ledger, "cpu", found) if found is not None else None
-        self._where: dict[str, str] = {}  # node -> the name of its group in claims
+        self._where: dict[str, str] = {}  # node -> the claim key of its group
         self.throttle = Throttle(ledger)
         self._slowed: dict[str, set[Process]] = {}
         self._throttled: dict[str, int] = {}
         self._broken: set[str] = set()
 
     def mechanism(self) -> dict[str, Any]:
-        """A quota if a group can be made here, else turns."""
+        """Return the mechanism: a cgroup quota if a group can be created, otherwise SIGSTOP and SIGCONT."""
         if self._groups is not None:
             refused = self._groups.why_not()
             if not refused:
@@ -50,7 +52,7 @@ class Cpu(Limit):
         return {"name": "SIGSTOP and SIGCONT in turns", "works": True}
 
     def hold(self, node: str, members: list[Process], amounts: list[Any]) -> dict[str, Any]:
-        """Apply the smallest share, and measure it on a process of ours."""
+        """Apply the smallest share, verify it with a busy probe process, and return the evidence."""
         percent = min(float(how) for how in amounts)
         share = max(percent, LEAST_PERCENT) / 100
         if self._groups is None:
@@ -72,7 +74,7 @@ class Cpu(Limit):
         return shown if shown["in_place"] else {**shown, "why": f"{node}: a process under the limit still got {seen:.0%} of a CPU"}
 
     def keep(self, node: str, members: list[Process], amounts: list[Any]) -> None:
-        """Limit processes that were started since."""
+        """Extend the limit to processes that have started since."""
         share = max(min(float(how) for how in amounts), LEAST_PERCENT) / 100
         if self._groups is None:
             self._keep(node, members, share)
@@ -82,11 +84,11 @@ class Cpu(Limit):
             self._take(node, members, share)
 
     def sweep(self, now: float) -> None:
-        """See whether another harness stops the processes now."""
+        """Check whether another harness has begun to stop the processes."""
         self.throttle.look()
 
     def _take(self, node: str, members: list[Process], share: float) -> tuple[float, int]:
-        """Claim the quota of the node's group: (the share that the group had by itself, the period in microseconds)."""
+        """Claim the quota of the node's group. Return (the share that it had without faults, the period in microseconds)."""
         assert self._groups is not None
         folder = self._groups.enter(node, members)
         where = where_of_group(folder, self._groups.tree, "cpu")
@@ -105,7 +107,7 @@ class Cpu(Limit):
             slowed.add(process)
 
     def _measure(self, node: str, share: float, window: float) -> float:
-        """The share that a busy process of ours gets under the limit during the window."""
+        """Return the share of a CPU that a busy probe process gets under the limit during `window` seconds."""
         (go, start), (answer, tell) = os.pipe(), os.pipe()
         child = os.fork()
         if child == 0:
@@ -143,7 +145,7 @@ class Cpu(Limit):
         return int(fields.get("nr_throttled", 0))
 
     def figures(self, node: str) -> dict[str, Any]:
-        """How often the group was throttled; without a group, whether the turns went on."""
+        """Report how often the group was throttled or, without a group, whether the stop-and-continue cycle kept running."""
         if self._groups is None:
             alive = any(process.alive() for process in self._slowed.get(node, ()))
             return {"exercised": alive and self.throttle.lives and node not in self._broken}

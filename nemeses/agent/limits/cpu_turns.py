@@ -1,9 +1,10 @@
-"""A slow CPU without control groups: all processes of a node are stopped most of the time, in turns of a tenth of a second.
+"""Slows processes without control groups, by keeping them stopped for most of each 100 ms cycle.
 
-Why it exists  an ordinary user may not write control groups, but may stop and continue processes; a node that runs one turn in twenty sends
-               its heartbeats as late as one whose quota is used up.
-Relies on      a child of the agent that does nothing else, so that no command delays a turn. It continues all processes when the agent's
-               end of its pipe is closed; if both are killed, the watchdog continues what the ledger names.
+An ordinary user may not write to control groups, but may stop and continue processes. A node that runs for a twentieth of each cycle sends
+its heartbeats as late as one that has used up its quota.
+
+A dedicated child of the agent sends the signals, so that no command can delay them. It continues all processes when the agent closes its
+pipe. If both are killed, the watchdog continues the processes recorded in the ledger.
 """
 
 from __future__ import annotations
@@ -24,28 +25,28 @@ from ..undo.ledger import Ledger
 from ..undo.shared_record import Record
 
 TURN_S = 0.1
-FDS = 256  # the agent has fewer open
+FDS = 256  # the agent has fewer descriptors open than this
 
 
 class Turns(ProcessValue):
-    """That a process runs only by turns. Wanted: its share of the time; the harness with the smallest share takes the turns."""
+    """The claim that a process runs only part of each cycle. Each claim requests a share; the run with the smallest sends the signals."""
 
     name = "turns"
     watched = False
 
     def read(self, where: str) -> Any:
-        """True while the process exists."""
+        """Return True if the process exists."""
         return bool(process_at(where))
 
     def combine(self, was: Any, wants: list[Any]) -> Any:
-        """None: there is nothing to write."""
+        """Return None, because there is no value to write."""
         return None
 
     def write(self, where: str, value: Any) -> None:
-        """No-op: the child signals the processes."""
+        """Do nothing: the agent's child signals the processes."""
 
     def restore_children(self, ended: Mapping[str, Entry], entries: Mapping[str, Entry]) -> dict[str, str]:
-        """Children run normally."""
+        """Do nothing: children do not inherit the duty cycle."""
         return {}
 
 
@@ -53,24 +54,24 @@ register(Turns())
 
 
 class Throttle:
-    """The child and the processes that it holds: process -> share of the time that it may run."""
+    """Controls the child that sends the signals, and tracks the share of time that each process may run."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
         self._held: dict[Process, float] = {}
         self._exempted: set[Process] = set()
         self._told: list[list[float]] = []
-        self._pipes: tuple[int, int, int] | None = None  # (to write to, to read from, the child's pid)
+        self._pipes: tuple[int, int, int] | None = None  # (command pipe, reply pipe, the child's pid)
 
     def hold(self, process: Process, share: float) -> None:
-        """Let it run only this share of the time."""
+        """Let the process run for only this share of the time."""
         self._ledger.changing("throttle", where_of(process), self._ledger.claims.record.place)
         self._ledger.claims.take("turns", {where_of(process): share})
         self._held[process] = share
         self._tell()
 
     def release(self, process: Process) -> None:
-        """Let it run normally."""
+        """Let the process run normally."""
         if self._held.pop(process, None) is not None:
             self._tell()
             self._ledger.claims.drop("turns", [where_of(process)])
@@ -78,7 +79,7 @@ class Throttle:
             self._ledger.restored("throttle", where_of(process))
 
     def exempt(self, process: Process, on: bool) -> None:
-        """Leave a process alone because it is paused (it runs when this returns), or take it back."""
+        """Suspend (`on`) or resume the throttling of a process, for the duration of a pause. Once suspended, the process is running."""
         if on == (process in self._exempted):
             return
         (self._exempted.add if on else self._exempted.discard)(process)
@@ -86,11 +87,12 @@ class Throttle:
             self._tell()
 
     def look(self) -> None:
-        """Note if another harness stops a process, or gives it a smaller share: then it is not ours to continue."""
+        """Update the child if another harness has stopped a process or claimed a smaller share, in which case we must not continue it."""
         if self._held and self._rows() != self._told:
             self._tell()
 
     def _rows(self) -> list[list[float]]:
+        """Return [pid, start time, share] for each process that this run should be signalling now."""
         entries, run = self._ledger.claims.record.read()["things"], self._ledger.run
         rows: list[list[float]] = []
         for process, share in self._held.items():
@@ -103,10 +105,11 @@ class Throttle:
 
     @property
     def lives(self) -> bool:
-        """False once the child is gone: then nothing is slowed any more."""
+        """Whether the child is still running. Without it, nothing is throttled."""
         return self._pipes is not None and os.waitpid(self._pipes[2], os.WNOHANG) == (0, 0)
 
     def _tell(self) -> None:
+        """Send the current list of processes to the child, starting or ending the child as needed."""
         if self._pipes is None and self._held:
             self._pipes = _start()
         if self._pipes is None:
@@ -114,7 +117,7 @@ class Throttle:
         self._told = self._rows()
         try:
             os.write(self._pipes[0], json.dumps(self._told).encode() + b"\n")
-            os.read(self._pipes[1], 1)  # confirmed: processes that it no longer holds run now
+            os.read(self._pipes[1], 1)  # once acknowledged, the processes that left the list are running
         except OSError:
             pass
         if not self._held:
@@ -125,7 +128,7 @@ class Throttle:
 
 
 def release(key: str, how: Any) -> None:
-    """Undo: continue the process, if it still exists and nobody else has stopped it. how: where the shared record is."""
+    """Continue a throttled process, unless it is gone or a run has paused it. `how` is the location of the shared record."""
     pid, started = (int(word) for word in key.split(":"))
     if identify(pid) == Process(pid, started) and not Record(str(how or "")).read()["things"].get(f"stop {key}", {"by": ()})["by"]:
         try:
@@ -145,7 +148,7 @@ def _start() -> tuple[int, int, int]:
         try:
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
             nothing = os.open(os.devnull, os.O_RDWR)
-            for fd in set(range(FDS)) - {orders, done, nothing}:  # the agent's own pipes must end with the agent
+            for fd in set(range(FDS)) - {orders, done, nothing}:  # the agent's pipes must close when the agent exits
                 try:
                     os.close(fd)
                 except OSError:
@@ -160,12 +163,13 @@ def _start() -> tuple[int, int, int]:
 
 
 def _turn(orders: int, done: int) -> None:
-    """Stop and continue processes by the clock until the pipe is closed; then let all of them run."""
+    """Stop and continue the processes in every cycle until the command pipe closes, then continue them all."""
     held: list[tuple[float, Process]] = []
     rest = b""
     while True:
         start = time.monotonic()
         _signal(held, signal.SIGCONT)
+        # Stop each process when its share of the cycle is over. A new command interrupts the cycle.
         for moment in [*sorted({share for share, _ in held}), 1.0]:
             if select.select([orders], [], [], max(0.0, start + moment * TURN_S - time.monotonic()))[0]:
                 break

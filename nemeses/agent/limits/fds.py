@@ -1,8 +1,8 @@
-"""A node's processes cannot open more files: the limit of descriptors is set to the lowest free one.
+"""Keeps a node's processes from opening more files, by lowering their descriptor limit to the lowest free descriptor.
 
-Why it exists  accept, open and connect then fail with EMFILE, an error that servers expect and that is seldom tested.
-Relies on      prlimit (rlimits). Open descriptors stay open, and a closed one can be used again. Exercised: a process was under the limit
-               until the end (no kernel counts refused opens). full: processes without a free descriptor; waiting: connections not accepted.
+accept, open and connect then fail with EMFILE, an error that servers expect but that is seldom tested. The limit is set with prlimit
+(`rlimits.py`). Open descriptors stay open, and a closed one can be reused. Linux does not count refused opens, so the fault counts as
+exercised if a process was under the limit until the end.
 """
 
 from __future__ import annotations
@@ -21,21 +21,21 @@ LISTEN = "0A"
 
 
 class Fds(Limit):
-    """Descriptors that are left free; of several tokens the fewest count."""
+    """A limit on the number of free descriptors. If faults overlap, the smallest number applies."""
 
     name = "fds"
 
     def __init__(self, ledger: Ledger) -> None:
         self._claims = ledger.claims
-        self._held: dict[str, dict[Process, tuple[int, int]]] = {}  # node -> process -> (how many are left free, the limit that does it)
+        self._held: dict[str, dict[Process, tuple[int, int]]] = {}  # node -> process -> (descriptors left free, the rlimit for that)
         self._waiting: dict[str, int] = {}
 
     def mechanism(self) -> dict[str, Any]:
-        """prlimit, if it works here."""
+        """Report whether prlimit works on this machine."""
         return mechanism()
 
     def hold(self, node: str, members: list[Process], amounts: list[Any]) -> dict[str, Any]:
-        """Lower the limits, and read them back."""
+        """Lower the limits, read them back, and return the evidence."""
         whys = self._lower(node, members, amounts)
         held = self._held[node]
         wrong = [f"process {process.pid} still has its old limit" for process in members if process.alive() and not _under(process, held)]
@@ -44,12 +44,12 @@ class Fds(Limit):
         return {**shown, "why": f"{node}: {(whys or wrong)[0]}"} if wrong else shown
 
     def keep(self, node: str, members: list[Process], amounts: list[Any]) -> None:
-        """Limit processes that were started since, and note waiting connections."""
+        """Extend the limit to processes that have started since, and count the waiting connections."""
         if whys := self._lower(node, members, amounts):
             raise OSError(whys[0])
 
     def _lower(self, node: str, members: list[Process], amounts: list[Any]) -> list[str]:
-        """Claim the limit of processes where it is not in force; why it cannot be done."""
+        """Claim the limit for each process in which it is not yet in force. Return the reasons for any failures."""
         left = min(int(how) for how in amounts)
         held = self._held.setdefault(node, {})
         wants = {}
@@ -66,7 +66,7 @@ class Fds(Limit):
         return [each.why for each in taken.values() if each.why]
 
     def figures(self, node: str) -> dict[str, Any]:
-        """How many processes were under the limit, how many had no descriptor free, how many connections waited."""
+        """Count the limited processes ("under"), those without a free descriptor ("full"), and unaccepted connections ("waiting")."""
         held = self._held.get(node, {})
         alive = [process for process in held if process.alive()]
         under = [process for process in alive if _under(process, held)]
@@ -82,7 +82,7 @@ class Fds(Limit):
 
 
 def _under(process: Process, held: dict[Process, tuple[int, int]]) -> bool:
-    """True if the limit is in force; another harness's may be stricter. An exiting process has none any more."""
+    """Return True if our limit, or a stricter one of another harness, is in force. A process that has exited also counts."""
     try:
         return process in held and soft_and_hard(process.pid, "fds")[0] <= held[process][1]
     except OSError:
@@ -90,7 +90,7 @@ def _under(process: Process, held: dict[Process, tuple[int, int]]) -> bool:
 
 
 def lowest_free(pid: int, left: int) -> int:
-    """The limit under which a process can open exactly `left` more descriptors."""
+    """Return the limit under which a process can open exactly `left` more descriptors."""
     used = {int(name) for name in os.listdir(f"/proc/{pid}/fd")}
     limit = 0
     while limit in used or left > 0:
@@ -107,7 +107,7 @@ def _is_full(pid: int) -> bool:
 
 
 def unaccepted(pid: int) -> int:
-    """Connections in the process's network namespace that were not accepted yet."""
+    """Count the connections in the process's network namespace that have not been accepted yet."""
     waiting = 0
     for name in ("tcp", "tcp6"):
         try:

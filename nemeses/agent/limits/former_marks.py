@@ -1,8 +1,10 @@
-"""Limits that a dead run of an earlier version left: their originals stand in attributes of the control groups, not in the shared record.
+"""Removes limits left behind by a dead run of an earlier version, which stored the originals in extended attributes of control groups.
 
-Why it exists  whoever updates Splitbrain after a crash must still get back what the version before had limited.
-Relies on      `trusted.splitbrain.FILE` = "RUN VALUE" on a group whose file was written; `trusted.splitbrain.deed.KIND.KEY` = [RUN, VALUE]
-               for a process; `trusted.splitbrain.home` on a group that the run made. Nothing writes such marks any more.
+A user who updates Splitbrain after a crash must still be able to undo what the old version did. Nothing writes these attributes any more:
+
+    trusted.splitbrain.FILE            "RUN VALUE": the original content of one of the group's files
+    trusted.splitbrain.deed.KIND.KEY   [RUN, VALUE]: the original value of a process's limit or priority
+    trusted.splitbrain.home            on a group that the run created: where its processes came from
 """
 
 from __future__ import annotations
@@ -21,11 +23,11 @@ from .cgroups import everywhere, remove, write
 MARK = "trusted.splitbrain."
 HOME, DEED = f"{MARK}home", f"{MARK}deed."
 KIND_NOW = {("rlimit", "fds"): "fds", ("rlimit", "memory"): "address-space", ("priority", ""): "priority"}
-NARROW = ("cpu.cfs_quota_us", "memory.limit_in_bytes")  # written last: until then the other file of the pair must allow it
+NARROW = ("cpu.cfs_quota_us", "memory.limit_in_bytes")  # restored last, because the other file of each pair must allow the value
 
 
 def leftovers(run: str) -> Iterator[tuple[str, str]]:
-    """Give back what the marks say: (what was, "") or (what was not, why)."""
+    """Restore everything that the run's attributes record. Yield (description, error or "") for each."""
     for folder in everywhere():
         for name in sorted(_marks(folder), key=lambda name: name.endswith(NARROW)):
             value = _value(folder, name)
@@ -41,7 +43,7 @@ def leftovers(run: str) -> Iterator[tuple[str, str]]:
 
 
 def _undo(run: str, folder: str, name: str, value: str) -> str:
-    """Undo what one mark says; what that was, or "" if it is another run's or gone."""
+    """Undo what one attribute records. Return a description, or "" if it belongs to another run or its subject is gone."""
     if name == HOME:
         if not os.path.basename(folder).startswith(f"{OURS}{run}_"):
             return ""
@@ -60,7 +62,7 @@ def _undo(run: str, folder: str, name: str, value: str) -> str:
 
 
 def _give_back(kind: str, where: str, was: Any) -> str:
-    """Give a process its own back, and to the children that were born with less."""
+    """Restore a process's original value, also in children that inherited the lowered one."""
     rule = KINDS[kind]
     try:
         entry = {"was": was, "ours": [rule.read(where)], "by": {}}
@@ -74,7 +76,7 @@ def _give_back(kind: str, where: str, was: Any) -> str:
 def _marks(folder: str) -> list[str]:
     try:
         return [name for name in os.listxattr(folder) if name.startswith(MARK)]
-    except OSError:  # no attributes here, or the group has just gone
+    except OSError:  # attributes are not supported, or the group has just been removed
         return []
 
 

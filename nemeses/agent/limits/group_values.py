@@ -1,8 +1,8 @@
-"""Values of control groups, v1 and v2: CPU quota, memory limit, disk throttle, and which group a process is in.
+"""The claimable values of control groups: CPU quota, memory limit, disk throttle, and the group that a process is in.
 
-Why it exists  the two versions have different files for the same thing; whoever limits a node or heals it needs one value and one rule for
-               what is strictest. No rule gives a group more than its owner did.
-Relies on      a group's inode number, which a later group of the same name does not have.
+Versions 1 and 2 use different files for the same setting. These classes give each setting one representation, and one rule for combining
+claims. No rule gives a group more than its owner did. A claim key includes the group's inode number, so that a later group with the same
+name is not mistaken for it.
 """
 
 from __future__ import annotations
@@ -16,18 +16,18 @@ from ..processes.values import ProcessValue, process_at
 from ..undo.kinds import Kind, register
 from .cgroups import ALL, Tree, group_of, move, read, tree, write
 
-PERIOD_US, LEAST_US, MOST_US = 20_000, 1_000, 1_000_000  # the kernel takes no quota below 1 ms and no period above 1 s
+PERIOD_US, LEAST_US, MOST_US = 20_000, 1_000, 1_000_000  # Linux allows no quota below 1 ms and no period above 1 s
 MEMORY = {1: ("memory.limit_in_bytes", "memory.memsw.limit_in_bytes"), 2: ("memory.max", "memory.swap.max")}
 DISK = {1: ("read_bps", "write_bps", "read_iops", "write_iops"), 2: ("rbps", "wbps", "riops", "wiops")}
 
 
 def where_of_group(folder: str, found: Tree, controller: str) -> str:
-    """The name of a group in claims."""
+    """Return the claim key of a group."""
     return f"{controller}:{folder[len(found.mount) :] or '/'}#{os.stat(folder).st_ino}"
 
 
 def group_at(where: str) -> tuple[str, int]:
-    """(the group's folder, its version). Raises FileNotFoundError if it is gone, also if a new one has its name."""
+    """Return (folder, cgroup version) for a claim key. Raise FileNotFoundError if the group is gone, even if a new one has its name."""
     controller, _, rest = where.partition(":")
     path, _, number = rest.rpartition("#")
     found = tree(controller)
@@ -40,7 +40,7 @@ def group_at(where: str) -> tuple[str, int]:
 
 
 class CpuQuota(Kind):
-    """[quota, period] in microseconds; -1 means no quota. Wanted: a share of one CPU."""
+    """A group's [quota, period] in microseconds, where -1 means no quota. Each claim requests a share of one CPU."""
 
     name = "cpu"
 
@@ -49,7 +49,7 @@ class CpuQuota(Kind):
         return quota_in(*group_at(where))
 
     def write(self, where: str, value: Any) -> None:
-        """Write them in an order that never gives more in between (version 1 has two files)."""
+        """Write the quota and period. Version 1 has two files, which are written in an order that never grants more in between."""
         folder, version = group_at(where)
         quota, period = value
         if version == 2:
@@ -62,7 +62,7 @@ class CpuQuota(Kind):
             write(f"{folder}/{file}", str(number))
 
     def combine(self, was: Any, wants: list[Any]) -> Any:
-        """The smallest share."""
+        """Return the quota for the smallest share, or the original if that is stricter."""
         share = min(wants)
         if share_of(was) <= share:
             return was
@@ -71,7 +71,7 @@ class CpuQuota(Kind):
 
 
 def quota_in(folder: str, version: int) -> list[int]:
-    """[quota, period] of a group."""
+    """Return a group's [quota, period]."""
     if version == 2:
         quota, period = read(f"{folder}/cpu.max").split()
         return [-1 if quota == "max" else int(quota), int(period)]
@@ -79,23 +79,26 @@ def quota_in(folder: str, version: int) -> list[int]:
 
 
 def share_of(value: Any) -> float:
-    """The share of one CPU that a quota allows."""
+    """Return the share of one CPU that a [quota, period] allows."""
     quota, period = value
     return math.inf if quota < 0 else quota / period
 
 
 def share_above(folder: str, found: Tree) -> float:
-    """The share that the groups above this one allow."""
+    """Return the smallest share of a CPU that the group's ancestors allow."""
     least = math.inf
     while len(folder) > len(found.mount) + 1:
         folder = os.path.dirname(folder)
-        with contextlib.suppress(OSError):  # the topmost one has no quota
+        with contextlib.suppress(OSError):  # the root group has no quota
             least = min(least, share_of(quota_in(folder, found.version)))
     return least
 
 
 class MemoryLimit(Kind):
-    """[version, limit, limit with swap (v1) or of swap (v2)] as the kernel writes them; "" if swap is not counted. Wanted: bytes."""
+    """A group's [version, limit, swap limit], in the text form that Linux uses. Each claim requests a number of bytes.
+
+    The swap limit covers memory plus swap in version 1, and swap alone in version 2. It is "" if swap is not accounted.
+    """
 
     name = "memory"
 
@@ -106,7 +109,7 @@ class MemoryLimit(Kind):
         return [version, read(f"{folder}/{limit}"), read(f"{folder}/{swap}") if os.path.exists(f"{folder}/{swap}") else ""]
 
     def write(self, where: str, value: Any) -> None:
-        """Write them in an order that the kernel allows: in version 1 the limit may never exceed the one that includes swap."""
+        """Write the limits in an order that Linux accepts: in version 1, the limit may never exceed the one that includes swap."""
         folder, version = group_at(where)
         files = [(file, text) for file, text in zip(MEMORY[version], value[1:]) if text]
         if version == 1 and len(files) == 2 and bytes_of(value[1]) > bytes_of(read(f"{folder}/{files[1][0]}")):
@@ -115,7 +118,7 @@ class MemoryLimit(Kind):
             write(f"{folder}/{file}", text)
 
     def combine(self, was: Any, wants: list[Any]) -> Any:
-        """The fewest bytes, and no swap beyond them."""
+        """Return the smallest limit, with no swap beyond it, or the original if that is stricter."""
         version, limit, swap = was
         least = min(wants)
         if bytes_of(limit) <= least:
@@ -124,12 +127,12 @@ class MemoryLimit(Kind):
 
 
 def bytes_of(text: str) -> float:
-    """A kernel limit as a number."""
+    """Parse a cgroup memory limit; "no limit" becomes infinity."""
     return math.inf if text in ("max", "", "-1") else int(text)
 
 
 class DiskThrottle(Kind):
-    """[bytes read, bytes written, reads, writes] per second on one device; 0 means no limit. `where` ends with the device."""
+    """A group's [bytes read, bytes written, reads, writes] per second on one device; 0 means no limit. The key ends with the device."""
 
     name = "disk"
 
@@ -143,7 +146,7 @@ class DiskThrottle(Kind):
         return [int(_entry(f"{folder}/blkio.throttle.{key}_device", device) or 0) for key in DISK[1]]
 
     def write(self, where: str, value: Any) -> None:
-        """Write what differs."""
+        """Write the limits. In version 1, only the files whose value changes are written."""
         group, _, device = where.rpartition(" ")
         folder, version = group_at(group)
         if version == 2:
@@ -154,7 +157,7 @@ class DiskThrottle(Kind):
                 write(f"{folder}/blkio.throttle.{key}_device", f"{device} {number}")
 
     def combine(self, was: Any, wants: list[Any]) -> Any:
-        """The smallest limit of each kind."""
+        """Return the smallest nonzero value for each of the four limits."""
         return [min((number for number in each if number), default=0) for each in zip(was, *wants)]
 
 
@@ -167,7 +170,7 @@ def _entry(path: str, device: str) -> str:
 
 
 class GroupOfProcess(ProcessValue):
-    """Which group of a controller a process is in: its path below the mount."""
+    """The group that a process is in for one controller, as a path below the hierarchy's mount point."""
 
     watched = False
 
@@ -175,17 +178,17 @@ class GroupOfProcess(ProcessValue):
         self.name, self._controller = f"group-{controller}", controller
 
     def read(self, where: str) -> Any:
-        """The process's group."""
+        """Return the process's group."""
         pid, found = process_at(where).pid, self._tree()
         return group_of(pid, self._controller, found)[len(found.mount) :] or "/"
 
     def write(self, where: str, value: Any) -> None:
-        """Move it there, or to the nearest group above."""
+        """Move the process into the group, or into its nearest usable ancestor."""
         pid, found = process_at(where).pid, self._tree()
         move(pid, os.path.normpath(found.mount + value))
 
     def combine(self, was: Any, wants: list[Any]) -> Any:
-        """The same for all claimants."""
+        """Return the first of the requested groups in sort order, so that all claimants agree."""
         return min(wants)
 
     def _tree(self) -> Tree:

@@ -1,8 +1,8 @@
-"""Limits on what a node's processes may use, by token; each kind has a file of its own, and this is what they share.
+"""The base class for resource limits, and the manager that tracks them by fault.
 
-Why it exists  tokens overlap, nodes are started again during a fault, processes fork: this is the same for CPU, memory, descriptors and
-               priorities.
-Relies on      each kind claiming the original value before it changes it. Limits only reduce: of several tokens the strictest counts.
+CPU, memory, descriptor and priority limits all have to handle overlapping faults, nodes that restart during a fault, and processes that
+fork. Each kind of limit claims a value before changing it. Limits only ever reduce a resource, and of overlapping faults the strictest
+applies.
 """
 
 from __future__ import annotations
@@ -15,58 +15,58 @@ from ..undo.claims import Released
 from ..undo.kinds import KINDS
 from ..undo.ledger import Ledger
 
-DIES_S = 2.0  # the agent does nothing else meanwhile
+DIES_S = 2.0  # kept short, because the agent does nothing else while it waits
 
 
 class Limit:
-    """One kind of limit."""
+    """One kind of resource limit. `members` are a node's processes, and `amounts` the requests of all its active faults."""
 
     name = ""
 
     def mechanism(self) -> dict[str, Any]:
-        """{"name", "works", "why", "mend"}, found by trying it."""
+        """Try out the mechanism and return {"name", "works", "why", "mend"}."""
         raise NotImplementedError
 
     def hold(self, node: str, members: list[Process], amounts: list[Any]) -> dict[str, Any]:
-        """Apply what all tokens ask of the node: {"in_place", "why"?, ...}, found by a probe."""
+        """Apply the limit to the node and verify it. Return {"in_place", "why"?, ...}."""
         raise NotImplementedError
 
     def keep(self, node: str, members: list[Process], amounts: list[Any]) -> None:
-        """Limit processes that were started since; called each second, and when the node is started again."""
+        """Extend the limit to processes that have started since. Called every second, and when the node restarts."""
         raise NotImplementedError
 
     def sweep(self, now: float) -> None:
-        """For work that is due more often than each second."""
+        """Do any periodic work that is needed more often than once a second."""
 
     def figures(self, node: str) -> dict[str, Any]:
-        """{"exercised", ...}: did the node reach the limit since it began?"""
+        """Return {"exercised", ...}: whether the node has hit the limit, with measurements."""
         raise NotImplementedError
 
     def restore(self, node: str) -> Released:
-        """Restore the original values, unless another harness limits the node too, and forget the node. May be called twice."""
+        """Restore the original values, unless another harness limits the node too, and forget the node. This is idempotent."""
         raise NotImplementedError
 
 
 class Limits:
-    """All limits of the run."""
+    """Manages the resource limits of one run."""
 
     def __init__(self, ledger: Ledger, kinds: list[Limit]) -> None:
         self._ledger = ledger
         self.kinds = {kind.name: kind for kind in kinds}
-        self._tokens: dict[str, dict[tuple[str, str], Any]] = {}  # token -> (kind, node) -> how much
+        self._tokens: dict[str, dict[tuple[str, str], Any]] = {}  # fault id -> (kind, node) -> requested amount
         self._began: dict[str, float] = {}
         self._places: dict[str, dict[str, Any]] = {}
         self._refused: dict[tuple[str, str], str] = {}
         self.mechanisms: dict[str, str] = {}
 
     def open(self) -> dict[str, dict[str, Any]]:
-        """Try each kind: "limit:NAME" -> mechanism."""
+        """Try out each kind of limit, and return "limit:NAME" -> mechanism."""
         found = {name: kind.mechanism() for name, kind in self.kinds.items()}
         self.mechanisms = {name: mechanism["name"] for name, mechanism in found.items()}
         return {f"limit:{name}": mechanism for name, mechanism in found.items()}
 
     def limit(self, token: str, limits: dict[str, Any], places: dict[str, dict[str, Any]]) -> dict[str, Any]:
-        """Limit the nodes; each kind's proof for each node."""
+        """Apply the limits to the nodes, and return the evidence for each node."""
         start = time.monotonic()
         self._began[token] = start
         held = self._tokens.setdefault(token, {})
@@ -103,7 +103,10 @@ class Limits:
         return [held[name, node] for held in self._tokens.values() if (name, node) in held]
 
     def undo(self, token: str) -> dict[str, Any]:
-        """Lift what no other token asks for. exercised: a node reached the limit; in_place: the original values are back."""
+        """End the fault with id `token`, keeping the limits that other faults request, and return the evidence.
+
+        "exercised" says that a node hit the limit, and "in_place" that no restore failed.
+        """
         for node in {node for _, node in self._tokens.get(token, ())}:
             self._keep(node)  # processes started in the last second have inherited the limit
         held = self._tokens.pop(token, {})
@@ -133,20 +136,20 @@ class Limits:
             return Released([f"{node}: {error}"], [])
 
     def _wait_for_killed(self, node: str) -> None:
-        """Wait for processes that the kernel is killing because of a limit: whoever starts the node again must not find them running."""
+        """Wait for processes that Linux is killing because of a limit, so that a restart does not find them still running."""
         deadline = time.monotonic() + DIES_S
         while any(process.dying() for process in self._members(node)) and time.monotonic() < deadline:
             time.sleep(0.005)
 
     def renew(self, places: dict[str, Any]) -> None:
-        """Limit nodes again that were restarted."""
+        """Apply the limits to restarted nodes."""
         for node, place in places.items():
             if node in self._places:
                 self._places[node] = place
                 self._keep(node)
 
     def each_second(self) -> None:
-        """Limit processes that were started since."""
+        """Extend the limits to processes that have started since. Called every second."""
         for node in self._places:
             self._keep(node)
 
@@ -161,23 +164,23 @@ class Limits:
                         self._refused[name, node] = f"a process that was started later could not be limited: {error}"
 
     def sweep(self) -> None:
-        """For work that is due more often than each second."""
+        """Do the periodic work that is needed more often than once a second."""
         now = time.monotonic()
         for kind in self.kinds.values():
             kind.sweep(now)
 
     @property
     def busy(self) -> bool:
-        """True while sweeps are needed."""
+        """Whether `sweep` needs to be called."""
         return bool(self._tokens)
 
     @property
     def tokens(self) -> list[str]:
-        """Tokens whose limits are in effect."""
+        """The ids of the active faults."""
         return list(self._tokens)
 
     def traces(self) -> list[str]:
-        """What is limited now, from the ledger and the claims."""
+        """Return a description of each active limit, from the ledger and the claims."""
         noted = [f"{kind} {key} is limited" for kind, key in self._ledger.changes if kind in ("cgroup", "throttle")]
         claimed = self._ledger.claims.mine("cpu", "memory", "fds", "address-space", "priority")
         return noted + [f"{KINDS[kind].describe(where)} is limited" for kind, where, _ in claimed]

@@ -1,8 +1,8 @@
-"""A node's processes can allocate a few more megabytes, and no more.
+"""Limits a node's memory to a few megabytes above its current use.
 
-Why it exists  it shows caches that cannot grow, allocations that fail, and a process that the kernel kills in the middle of its work.
-Relies on      a control group's limit (cgroups): pages are reclaimed first, then a process of the node is killed. Without one, the address
-               space of each process is limited (prlimit): its allocations fail, and nothing is killed.
+This exposes caches that cannot grow, failed allocations, and processes that are killed in the middle of their work. With a control group
+(`cgroups.py`), Linux first reclaims pages and then kills one of the node's processes. Without one, each process's address space is limited
+with prlimit: allocations fail, and nothing is killed.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ USAGE = {1: "memory.usage_in_bytes", 2: "memory.current"}
 
 
 class Memory(Limit):
-    """Bytes above what is in use at the start; of several tokens the fewest count."""
+    """A limit on memory, in bytes above the usage at the start. If faults overlap, the smallest headroom applies."""
 
     name = "memory"
     kills = True
@@ -37,14 +37,12 @@ class Memory(Limit):
         found = tree("memory")
         self._claims = ledger.claims
         self._groups = Groups(ledger, "memory", found) if found is not None else None
-        self._limit: dict[
-            str, tuple[str, int, int]
-        ] = {}  # node -> (the name of its group in claims, bytes above its usage, the resulting limit)
+        self._limit: dict[str, tuple[str, int, int]] = {}  # node -> (claim key of its group, headroom in bytes, resulting limit)
         self._before: dict[str, tuple[int, int]] = {}
         self._bounded: dict[str, dict[Process, int]] = {}
 
     def mechanism(self) -> dict[str, Any]:
-        """A group's limit if one can be made here, else the address space."""
+        """Return the mechanism: a cgroup limit if a group can be created, otherwise a limit on the address space."""
         if self._groups is not None:
             refused = self._groups.why_not()
             if not refused:
@@ -53,7 +51,7 @@ class Memory(Limit):
         return {**prlimit_mechanism(), "name": "prlimit of the address space"}
 
     def hold(self, node: str, members: list[Process], amounts: list[Any]) -> dict[str, Any]:
-        """Set the limit, and read it back."""
+        """Set the limit, read it back, and return the evidence."""
         more = min(int(how) for how in amounts)
         if self._groups is None:
             return self._bound(node, members, more)
@@ -88,11 +86,11 @@ class Memory(Limit):
         return {**shown, "why": f"{node}: {(whys or [f'the address space of process {wrong[0]} is not bounded'])[0]}"} if wrong else shown
 
     def keep(self, node: str, members: list[Process], amounts: list[Any]) -> None:
-        """Limit a node that was started again, relative to what it uses then."""
+        """Limit a restarted node again, relative to its new usage."""
         self.hold(node, members, amounts)
 
     def _counts(self, folder: str) -> tuple[int, int]:
-        """(how often the limit was reached, processes that the kernel killed for it)."""
+        """Return (how often the group has hit its limit, how many processes Linux has killed because of it)."""
         try:
             if (version := self._groups.tree.version if self._groups is not None else 0) == 1:
                 control = dict(line.split() for line in read(f"{folder}/memory.oom_control").splitlines())
@@ -103,7 +101,7 @@ class Memory(Limit):
             return 0, 0
 
     def figures(self, node: str) -> dict[str, Any]:
-        """How often the limit was reached; without a group, whether a process came near it or is gone."""
+        """Report how often the limit was hit or, without a group, whether a process came near its limit or exited."""
         if self._groups is None:
             near = [process for process in self._bounded.get(node, ()) if _near(process)]
             return {"exercised": bool(near), "near_the_bound": len(near)}

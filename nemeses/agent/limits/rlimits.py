@@ -1,9 +1,8 @@
-"""Resource limits of other processes (prlimit), and their restoration.
+"""Changes and restores the resource limits of other processes with prlimit.
 
-Why it exists  the descriptors and address space of a running process can be limited without touching its image, its group or its start.
-Relies on      CAP_SYS_RESOURCE, or running as the process's own user: where we are root without that capability (most containers), a child
-               of ours becomes that user first. Only soft limits are changed, so that restoring them needs no more rights than lowering
-               them.
+This limits the descriptors or address space of a running process without changing its image, its control group or how it is started. It
+needs CAP_SYS_RESOURCE or the same user id as the process. Where we are root without that capability (in most containers), a child of ours
+switches to that user first. Only soft limits are changed, so that restoring them needs no more privileges than lowering them.
 """
 
 from __future__ import annotations
@@ -22,21 +21,21 @@ NAMES = {"fds": resource.RLIMIT_NOFILE, "address-space": resource.RLIMIT_AS}
 
 
 class SoftLimit(ProcessValue):
-    """A process's soft limit."""
+    """One soft limit of a process, as a claimable value."""
 
     def __init__(self, name: str) -> None:
         self.name = name
 
     def read(self, where: str) -> Any:
-        """The present soft limit."""
+        """Return the current soft limit."""
         return soft_and_hard(process_at(where).pid, self.name)[0]
 
     def write(self, where: str, value: Any) -> None:
-        """Set it."""
+        """Set the soft limit."""
         change(process_at(where).pid, self.name, value)
 
     def combine(self, was: Any, wants: list[Any]) -> Any:
-        """The lowest; -1 means no limit."""
+        """Return the lowest of the original and the requested limits; -1 means no limit."""
         return min(limit for limit in (was, *wants) if limit != resource.RLIM_INFINITY)
 
 
@@ -45,7 +44,7 @@ for each in NAMES:
 
 
 def change(pid: int, name: str, soft: int) -> None:
-    """Set a soft limit, as ourselves or as the process's own user; never above the hard limit, which the process may have lowered."""
+    """Set a soft limit, as the process's own user if necessary. It is capped at the hard limit, which the process may have lowered."""
     hard = soft_and_hard(pid, name)[1]
     if hard != resource.RLIM_INFINITY:
         soft = hard if soft == resource.RLIM_INFINITY else min(soft, hard)
@@ -74,7 +73,7 @@ def change(pid: int, name: str, soft: int) -> None:
 def _set(pid: int, name: str, soft: int, hard: int) -> None:
     try:
         resource.prlimit(pid, NAMES[name], (soft, hard))
-    except ValueError as error:  # what Python makes of EINVAL
+    except ValueError as error:  # Python reports EINVAL as ValueError
         raise OSError(f"the limit of {soft} is refused for process {pid}: {error}") from None
 
 
@@ -82,17 +81,17 @@ LINES = {"fds": "Max open files", "address-space": "Max address space"}
 
 
 def soft_and_hard(pid: int, name: str) -> tuple[int, int]:
-    """The limits as /proc shows them."""
+    """Return a process's (soft, hard) limit, read from /proc."""
     with open(f"/proc/{pid}/limits") as file:
         line = next((line for line in file if line.startswith(LINES[name])), "")
-    if not line:  # the kernel shows none for an exiting process
+    if not line:  # /proc shows no limits for an exiting process
         raise ProcessLookupError(3, f"process {pid} has ended")
     soft, hard = (resource.RLIM_INFINITY if word == "unlimited" else int(word) for word in line[len(LINES[name]) :].split()[:2])
     return soft, hard
 
 
 def mechanism() -> dict[str, Any]:
-    """Try it on a child: lower a limit, read it, restore it."""
+    """Check that prlimit works by lowering, reading and restoring a limit of a child process. Return the result."""
     try:
         with child() as pid:
             before = soft_and_hard(pid, "fds")

@@ -1,10 +1,10 @@
-"""Scheduling noise: each thread of a node gets another priority, drawn again several times a second.
+"""Adds scheduling noise: each thread of a node gets a new random priority several times a second.
 
-Why it exists  rare races need threads to run in an order that an idle machine never produces; delaying random threads is enough, without
-               access to the code.
-Relies on      CAP_SYS_NICE: without it a priority can be lowered but not raised again. Priorities are drawn from a seed, and are never
-               better than the thread's own. A thread that starts later inherits the noise, and gets its process's own priority at the end.
-               If two harnesses do this, the last draw of either counts.
+Rare races need thread interleavings that an idle machine never produces. Delaying random threads produces them without access to the code.
+This needs CAP_SYS_NICE, without which a lowered priority cannot be raised again.
+
+Priorities are sampled from a seed, and are never higher than the thread's original one. A thread that starts later inherits the noise, and
+gets its process's original priority at the end. If two harnesses add noise, whichever sampled last wins.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ GONE: Priority = (-1, 0, 0)
 
 
 class Scheduling(Limit):
-    """Noise: {"every_s", "seed", "idle" (share of threads)}; of several tokens the last counts."""
+    """Scheduling noise. A request is {"every_s", "seed", "idle": share of threads given SCHED_IDLE}; the latest fault's applies."""
 
     name = "scheduling"
 
@@ -40,7 +40,7 @@ class Scheduling(Limit):
         self._nodes: dict[str, _Noise] = {}
 
     def mechanism(self) -> dict[str, Any]:
-        """Lower a child's priority, read it, and raise it again."""
+        """Check that priorities can be changed by lowering, reading and restoring that of a child process. Return the result."""
         name = "sched_setscheduler and nice"
         with child() as pid:
             before = priority(pid)
@@ -56,7 +56,7 @@ class Scheduling(Limit):
         return {"name": name, "works": True}
 
     def hold(self, node: str, members: list[Process], amounts: list[Any]) -> dict[str, Any]:
-        """Draw for every thread, and read the priorities back."""
+        """Give every thread a random priority, read the priorities back, and return the evidence."""
         how = amounts[-1]
         old = self._nodes.get(node)
         noise = self._nodes[node] = _Noise(how, random.Random(how.get("seed", 0)))
@@ -75,7 +75,7 @@ class Scheduling(Limit):
         noise.shared = noise.shared or any(self._claims.others("priority", where_of(process)) for process in members)
         for process in members:
             if process not in noise.known:
-                continue  # it has just ended
+                continue  # the process has just exited
             own = noise.known[process]
             for tid in threads(process.pid):
                 policy = POLICIES["idle"] if noise.rng.random() < noise.idle else noise.rng.choice([POLICIES["other"], POLICIES["batch"]])
@@ -99,19 +99,19 @@ class Scheduling(Limit):
             noise.waited[fresh[where]] = waited_ns(fresh[where].pid)
 
     def keep(self, node: str, members: list[Process], amounts: list[Any]) -> None:
-        """Note the processes for the next draws."""
+        """Remember the node's current processes for the next samples."""
         if (noise := self._nodes.get(node)) is not None:
             noise.members = members
 
     def sweep(self, now: float) -> None:
-        """Draw again where it is due."""
+        """Sample new priorities for the nodes that are due."""
         for noise in self._nodes.values():
             if now >= noise.due:
                 noise.due = now + noise.every_s
                 self._draw(noise, [process for process in noise.members or list(noise.known) if process.alive()])
 
     def figures(self, node: str) -> dict[str, Any]:
-        """Number of draws, and how long the threads were ready but had to wait for a CPU."""
+        """Report the number of samples, and how long the threads waited for a CPU while runnable."""
         noise = self._nodes.get(node)
         if noise is None:
             return {"exercised": False}
@@ -127,7 +127,7 @@ class Scheduling(Limit):
 
 
 class _Noise:
-    """One node's noise."""
+    """The state of one node's noise: original priorities (`originals`), current ones (`assigned`), and wait times at the start."""
 
     def __init__(self, how: dict[str, Any], rng: random.Random) -> None:
         self.rng, self.every_s, self.idle = rng, float(how.get("every_s", EVERY_S)), float(how.get("idle", 0.3))
@@ -136,16 +136,16 @@ class _Noise:
         self.drawn: dict[int, Priority] = {}
         self.waited: dict[Process, int] = {}
         self.draws, self.due = 0, 0.0
-        self.shared = False  # another harness draws too, so a priority may be its draw
+        self.shared = False  # whether another harness also sets priorities, so that ours may be overwritten
 
 
 def now_ticks() -> int:
-    """The present time in the unit of /proc's start times."""
+    """Return the current time in the unit of /proc's start times."""
     return int(time.clock_gettime(time.CLOCK_BOOTTIME) * os.sysconf("SC_CLK_TCK"))
 
 
 def threads(pid: int) -> list[int]:
-    """A process's threads; [] if it is gone."""
+    """Return a process's thread ids, or [] if it is gone."""
     try:
         return sorted(int(name) for name in os.listdir(f"/proc/{pid}/task"))
     except (FileNotFoundError, ProcessLookupError):
@@ -153,12 +153,12 @@ def threads(pid: int) -> list[int]:
 
 
 def priority(tid: int) -> Priority:
-    """A thread's policy, real-time priority and nice value."""
+    """Return a thread's (policy, real-time priority, nice value)."""
     return os.sched_getscheduler(tid) & ~os.SCHED_RESET_ON_FORK, os.sched_getparam(tid).sched_priority, os.getpriority(os.PRIO_PROCESS, tid)
 
 
 def priority_or(tid: int, otherwise: Priority) -> Priority:
-    """The same; `otherwise` if the thread is gone."""
+    """Return a thread's priority, or `otherwise` if the thread is gone."""
     try:
         return priority(tid)
     except ProcessLookupError:
@@ -173,7 +173,7 @@ def apply(tid: int, wanted: Priority) -> None:
 
 
 def waited_ns(pid: int) -> int:
-    """How long a process's threads were ready but did not run; 0 if the kernel does not say."""
+    """Return how long a process's threads have been runnable but not running, or 0 if Linux does not report it."""
     total = 0
     for tid in threads(pid):
         try:
@@ -185,24 +185,27 @@ def waited_ns(pid: int) -> int:
 
 
 def of_thread(tid: int, own: dict[str, Any]) -> Priority:
-    """A thread's original priority; its process's for one that started later."""
+    """Return a thread's original priority, or that of its process if the thread started later."""
     policy, real_time, nice = own["threads"].get(str(tid), own["leader"])
     return policy, real_time, nice
 
 
 def no_better(drawn: Priority, own: Priority) -> Priority:
-    """The drawn priority, but never better than the thread's own."""
+    """Return the sampled priority, lowered where it would be higher than the thread's original one."""
     return max(drawn[0], own[0], key=WORSE.index) if own[0] in WORSE else drawn[0], 0, max(drawn[2], own[2])
 
 
 class ThreadPriorities(ProcessValue):
-    """{"leader": the first thread's priority, "threads": {tid: where it differs}, "since": when}. Each claimant draws by itself."""
+    """The priorities of a process's threads as a claimable value. Each claimant sets them itself.
+
+    The value is {"leader": the main thread's priority, "threads": {tid: priority, where it differs}, "since": when it was read}.
+    """
 
     name = "priority"
     watched = False
 
     def read(self, where: str) -> Any:
-        """The present priorities."""
+        """Return the current priorities."""
         pid = process_at(where).pid
         leader = list(priority(pid))
         own = {str(tid): list(priority_or(tid, (leader[0], leader[1], leader[2]))) for tid in threads(pid)}
@@ -217,11 +220,11 @@ class ThreadPriorities(ProcessValue):
                 continue  # ended meanwhile
 
     def combine(self, was: Any, wants: list[Any]) -> Any:
-        """None: each harness draws again several times a second."""
+        """Return None, because each harness samples and sets priorities itself."""
         return None
 
     def inherited(self, process: Process, now: Any, entry: Entry) -> bool:
-        """A process that was started since then inherited some draw."""
+        """Return True if the process started after the claim began, and so has inherited a sampled priority."""
         return bool(process.started >= entry["was"]["since"])
 
 

@@ -1,1 +1,1 @@
-"""Links that are cut, flap, or have their connections reset; names that do not resolve."""
+"""Network faults that block traffic: blocked links ("cuts"), flapping links, connection resets, and failing name resolution."""

@@ -1,8 +1,8 @@
-"""How links are cut on an ssh host, where there is no bridge of ours: by an nft table at the receiver, else by policy rules there.
+"""Chooses how to block links on an ssh host, which has no bridge of ours: with an nft table at the receiver, or else policy rules there.
 
-Why it exists  the host is its own network namespace, so these rules affect the machine itself: the controller's connection is accepted
-               first, and the host's own addresses are never cut.
-Relies on      receiver_table and blackhole; the plane asking each host for the pairs that end there.
+These rules affect the machine itself, not a separate namespace. So the harness's ssh connections are accepted first, and the host's own
+addresses are never blocked. The fault backend sends each host the pairs of which it is the receiver. The mechanisms are in
+`receiver_table.py` and `blackhole.py`.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ OWN_CONNECTION = "SPLITBRAIN_SSH"  # environment variable with the agent's own s
 def choose_at_receiver(
     run: str, lease_s: float, ledger: Ledger, keep: Sequence[Connection]
 ) -> tuple[InetTable | BlackholeRules | None, str]:
-    """The first mechanism that works on this host, and why the better one does not ("" if it does); None if none works."""
+    """Return (the first mechanism that works on this host or None, why the better ones do not work or "")."""
     connections = [*keep, *([words] if (words := own_connection()) else [])]
     try:
         table = InetTable(run, lease_s, connections)
@@ -37,7 +37,7 @@ def choose_at_receiver(
 
 
 def own_connection() -> list[str]:
-    """The ssh connection through which the agent runs: (client's address, port, server's address, port), or []."""
+    """Return the agent's own ssh connection as [client address, port, server address, port], or [] if it has none."""
     words = os.environ.get(OWN_CONNECTION, "").split()
     return words if len(words) == 4 else []
 

@@ -1,9 +1,10 @@
-"""Cuts without nft: a policy rule in the receiver's namespace drops what comes from a source.
+"""Blocks links without nft: a policy routing rule in the receiver's namespace drops everything from a source address.
 
-Why it exists  nft or the kernel's bridge family may be missing, policy routing never is. The sender sees no error; established TCP stalls
-               and resumes, as on a real network.
-Relies on      moving the lookup of local addresses behind our rules (from preference 0 to 10), since they would have no effect after it.
-               The rules have no lease in the kernel: the agent or its watchdog removes them, and they end with the namespace.
+nft or Linux's bridge family may be missing, but policy routing is always there. The sender sees no error, and established TCP connections
+stall and resume, as on a real network.
+
+The rule that looks up local addresses normally comes first and would accept the packets, so it is moved behind ours (from preference 0 to
+10). The rules have no lease: the agent or its watchdog removes them, and they disappear with the namespace.
 """
 
 from __future__ import annotations
@@ -22,8 +23,8 @@ from ..network.policy_rules import BLACKHOLE, LOCAL_TABLE, TO_TABLE, Rule, Rules
 from ..network.ports import addresses
 from ..undo.changes import UNDO
 
-KIND = "blackhole"  # of the ledger's entries: receiver's network namespace -> sources
-OURS, LOCAL, LAST = 5, 10, 40000  # preferences
+KIND = "blackhole"  # in the ledger; the key is the receiver's network namespace, and the data its blocked sources
+OURS, LOCAL, LAST = 5, 10, 40000  # rule preferences; lower numbers are evaluated first
 NONLOCAL = {socket.AF_INET: "/proc/sys/net/ipv4/ip_nonlocal_bind", socket.AF_INET6: "/proc/sys/net/ipv6/ip_nonlocal_bind"}
 ETH_ALL, DATAGRAM_BYTES = 0x0003, 60
 IP, OUTGOING = (0x0800, 0x86DD), 4
@@ -34,7 +35,7 @@ def _family(address: str) -> int:
 
 
 def is_own(address: str) -> bool:
-    """True if the address belongs to this host, because a socket can be bound to it."""
+    """Return True if the address belongs to this host, that is, if a socket can be bound to it."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
         with open(NONLOCAL[family]) as file:
@@ -51,7 +52,7 @@ def is_own(address: str) -> bool:
 
 
 def drop_rule(netns: str, source: str) -> None:
-    """Remove the rule for a source."""
+    """Remove the rule that blocks a source address."""
     with inside(netns), Rules() as rules:
         rules.delete(_family(source), OURS, BLACKHOLE, source)
 
@@ -65,7 +66,7 @@ def _add_rule(netns: str, source: str) -> None:
 
 
 def restore_order(netns: str) -> None:
-    """Put the lookup of local addresses first again, once the last of our rules is gone."""
+    """Move the lookup of local addresses back to the front. Call this once the last of our rules is gone."""
     with inside(netns), Rules() as rules:
         for family in _moved(listed()):  # a kernel without IPv6 refuses any rule of that family
             rules.add(family, 0, TO_TABLE, table=LOCAL_TABLE)
@@ -73,7 +74,7 @@ def restore_order(netns: str) -> None:
 
 
 def _moved(rules: list[Rule]) -> set[int]:
-    """Families whose lookup of local addresses is behind our rules."""
+    """Return the address families whose lookup of local addresses has been moved behind our rules."""
     return {rule.family for rule in rules if rule.priority == LOCAL and rule.table == LOCAL_TABLE}
 
 
@@ -88,9 +89,9 @@ UNDO[KIND] = _undo
 
 
 def remove_leftovers(netns: str, of_others: Iterable[AddressPair]) -> list[str]:
-    """Remove a dead run's rules from a namespace, except those that other runs need; returns their sources. Raises OSError.
+    """Remove a dead run's rules from a namespace, except those that other runs need. Return their sources, or raise OSError.
 
-    Rules do not carry a run's name: ours are known by their preference, and by the lookup of local addresses being behind them.
+    Rules do not carry a run id. Ours are recognised by their preference, and by the lookup of local addresses being behind them.
     """
     try:
         with inside(netns):
@@ -108,7 +109,7 @@ def remove_leftovers(netns: str, of_others: Iterable[AddressPair]) -> list[str]:
 
 
 def why_not() -> str:
-    """Try it in a new namespace: "" if it works, else the reason."""
+    """Try out a rule in a new network namespace. Return "" if it works, otherwise the reason."""
     child = os.fork()
     if child == 0:
         code = 1
@@ -126,7 +127,7 @@ def why_not() -> str:
 
 
 def why_not_here() -> str:
-    """Try it in the present namespace with an address that nobody uses (192.0.2.1 is for documentation): "" if it works, or the reason."""
+    """Try out a rule in the current namespace, for an address reserved for documentation. Return "" if it works, otherwise the reason."""
     try:
         with Rules() as rules:
             rules.add(socket.AF_INET, LAST, BLACKHOLE, "192.0.2.1")
@@ -137,38 +138,38 @@ def why_not_here() -> str:
 
 
 class BlackholeRules:
-    """The same interface as BridgeTable: replaces the whole set of cut pairs, and reads counts.
+    """Blocks address pairs with policy rules. It has the same interface as BridgeTable.
 
-    connections: on an ssh host, where the receiver's namespace is our own (""): ssh connections whose client cannot be cut, because a rule
-    by address would cut the connection too.
+    `connections` is given only on an ssh host, where the receiver's namespace is our own (""). It lists the harness's ssh connections.
+    Their peers cannot be blocked, because a rule for the address would block the connection too.
     """
 
     mechanism = "blackhole policy rules at the receiver"
 
     def __init__(self, connections: Sequence[Sequence[object]] | None = None) -> None:
         self.own = connections is not None
-        self._ends: set[str] = set()  # the controller's address in each ssh connection of this host
+        self._ends: set[str] = set()  # the remote address of each ssh connection
         self.allow(connections or ())
-        self._pairs: dict[AddressPair, str] = {}  # -> the receiver's namespace
+        self._pairs: dict[AddressPair, str] = {}  # blocked pair -> the receiver's namespace
         self._counters: dict[str, ArrivalCounter] = {}
 
     def allow(self, connections: Iterable[Sequence[object]]) -> None:
-        """Do not cut these ssh connections either: (client's address, port, server's address, port)."""
+        """Protect more ssh connections, each given as (client address, port, server address, port)."""
         for client, server in ((plain(str(each[0])), plain(str(each[2]))) for each in connections):
             self._ends |= {client} if is_own(server) else {server} if is_own(client) else set()
 
     def refuses(self, source: str) -> str:
-        """Why this source cannot be cut; "" if it can."""
+        """Return why this source cannot be blocked, or "" if it can."""
         return f"without nft, the controller's own connection with {source} would be cut too" if source in self._ends else ""
 
     def put(self, pairs: Iterable[AddressPair], netns_of: Mapping[str, str], of_others: Iterable[AddressPair] = ()) -> None:
-        """Replace the whole set, one receiver after the other (about a millisecond each), not in one transaction."""
+        """Replace the set of blocked pairs, keeping rules that other runs need. This is not atomic; each receiver takes about 1 ms."""
         shared = {(netns_of.get(destination, ""), source) for source, destination in of_others}
         wanted = {pair: netns_of.get(pair[1], "") for pair in pairs}
         missing = [pair for pair, netns in wanted.items() if not netns and not self.own]
         if missing:
             raise OSError(errno.ENOENT, f"{missing[0][1]} has no network namespace to put a rule into")
-        # a node that is down has no namespace: it is cut again when it is back
+        # A node that is down has no namespace. Its links are blocked again when it is back.
         wanted = {pair: netns for pair, netns in wanted.items() if not netns or os.path.exists(netns)}
         for pair, netns in self._pairs.items():
             still = (netns, pair[0]) in shared or any(w[0] == pair[0] and n == netns for w, n in wanted.items())
@@ -193,14 +194,14 @@ class BlackholeRules:
         self._counters = {netns: ArrivalCounter(netns, pairs) for netns, pairs in by_netns.items()}
 
     def counts(self) -> dict[AddressPair, int]:
-        """Cut pairs -> frames since the last change, counted on the receiver's interface before they are dropped."""
+        """Return the number of frames for each blocked pair since the last change, counted before they are dropped."""
         found = dict.fromkeys(self._pairs, 0)
         for counter in self._counters.values():
             found.update(counter.drain())
         return found
 
     def present(self, pairs: set[AddressPair]) -> set[AddressPair]:
-        """Those of the pairs whose rules the kernel has confirmed."""
+        """Return those of the pairs whose rules Linux has acknowledged."""
         return pairs & set(self._pairs)
 
     def remove(self) -> None:
@@ -209,7 +210,7 @@ class BlackholeRules:
 
 
 class ArrivalCounter:
-    """Counts the frames that arrive for cut pairs in one namespace, by a packet socket, which sees them before routing drops them."""
+    """Counts the frames of blocked pairs that arrive in one namespace. Its packet socket sees them before routing drops them."""
 
     def __init__(self, netns: str, pairs: set[AddressPair]) -> None:
         self._counts: dict[AddressPair, int] = {}
@@ -223,7 +224,7 @@ class ArrivalCounter:
         self._socket.setblocking(False)
 
     def drain(self) -> dict[AddressPair, int]:
-        """The counts so far."""
+        """Read the waiting frames, and return the counts so far."""
         while True:
             try:
                 data, address = self._socket.recvfrom(64)
@@ -247,10 +248,15 @@ def _addresses(data: bytes) -> tuple[str, str]:
 
 
 def _filter(sources: list[str]) -> list[tuple[int, int, int, int]]:
-    """A classic BPF program that passes the head of packets from these sources (v6: by the last four bytes; the rest is compared later)."""
+    """Return a classic BPF program that accepts the headers of packets from these sources.
+
+    IPv6 addresses are matched by their last four bytes only; the rest is compared later.
+    """
     words = [(":" in source, struct.unpack(">I", socket.inet_pton(_family(source), source)[-4:])[0]) for source in sources]
     fours, sixes = [word for six, word in words if not six], [word for six, word in words if six]
     load, equal, give = 0x20, 0x15, 0x06
+    # A step is (opcode, steps to skip if true, steps to skip if false, operand). Branch on the IP version, then compare
+    # the source with each address. A match jumps to the last step, which accepts.
     steps = [(0x30, 0, 0, 0), (0x54, 0, 0, 0xF0), (equal, 0, 1 + len(fours) + 1, 0x40)]
     steps += [(load, 0, 0, 12)] + [(equal, len(fours) - 1 - i + 1 + 1 + len(sixes) + 1, 0, word) for i, word in enumerate(fours)]
     steps += [(give, 0, 0, 0)]

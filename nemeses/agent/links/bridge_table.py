@@ -1,10 +1,11 @@
-"""Cuts on the bridge: nft sets of ordered (source, destination) addresses, counted and then dropped on the forward path.
+"""Blocks links on the bridge, with nft sets of (source, destination) addresses whose packets are counted and then dropped when forwarded.
 
-Why it exists  one transaction cuts all pairs at the same moment, elements expire if nobody renews them, and each has a counter of what was
-               dropped. An output hook would make sendto() return EPERM, an error that no real network gives. All runs count before any
-               drops, so that two runs that cut the same pair both see its packets.
-Relies on      nft and the kernel's bridge family (CONFIG_NF_TABLES_BRIDGE), in the namespace of the bridge. Each run has its own table and
-               never touches another.
+One transaction blocks all pairs at the same moment, and elements expire unless they are renewed. The forward hook is used because the
+output hook would make sendto() return EPERM, which no real network does. Every run's counting chain comes before any dropping chain, so
+that two runs that block the same pair both see its packets.
+
+This needs nft and Linux's bridge family (CONFIG_NF_TABLES_BRIDGE) in the bridge's namespace. Each run has its own table and never touches
+another's.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ SETS = ("cut4", "cut6", "seen4", "seen6")
 
 
 class BridgeTable:
-    """The table of one run."""
+    """One run's nft table on the bridge."""
 
     mechanism = "nft set on the bridge"
 
@@ -44,7 +45,7 @@ class BridgeTable:
         self.name, self.lease_s = f"splitbrain_{run}", lease_s
 
     def create(self) -> None:
-        """Make the table, replacing an old one. Raises NftError if nft or the bridge family is missing."""
+        """Create the table, replacing an old one. Raise NftError if nft or the bridge family is missing."""
         self.remove()
         run_nft(["-f", "-"], TABLE.format(name=self.name))
 
@@ -54,21 +55,21 @@ class BridgeTable:
             run_nft(["delete", "table", "bridge", self.name])
 
     def exists(self) -> bool:
-        """True if the table exists."""
+        """Return True if the table exists."""
         tables = json.loads(run_nft(["-j", "list", "tables"]))["nftables"]
         return any(item.get("table", {}).get("name") == self.name and item["table"]["family"] == "bridge" for item in tables)
 
     def put(self, pairs: Iterable[AddressPair], netns_of: Mapping[str, str]) -> None:
-        """Replace the whole set of cut pairs in one transaction; all leases are renewed, all counters start at 0."""
+        """Replace the set of blocked pairs in one transaction, which renews all leases and resets all counters."""
         wanted = list(pairs)
         try:
             nft_elements.change(self.name, wanted, self.lease_s, flush=True)
-        except OSError:  # an unexpected answer of the kernel: nft can do it, or says what is wrong
+        except OSError:  # netlink failed: the nft program either succeeds or explains the problem
             flushed = "".join(f"flush set bridge {self.name} {name}\n" for name in SETS)
             run_nft(["-f", "-"], flushed + self._additions(wanted))
 
     def add(self, pairs: Iterable[AddressPair]) -> None:
-        """Cut more pairs in one transaction; the others keep their leases and counters."""
+        """Block more pairs in one transaction. Existing pairs keep their leases and counters."""
         wanted = list(pairs)
         try:
             nft_elements.change(self.name, wanted, self.lease_s, flush=False)
@@ -84,13 +85,13 @@ class BridgeTable:
         return "".join(lines)
 
     def counts(self) -> dict[AddressPair, int]:
-        """Pairs in the table -> packets dropped since the last `put`."""
+        """Return the number of packets dropped for each pair since the last `set_blocked`."""
         try:
             return {
                 (plain(source), plain(destination)): packets for (source, destination), packets in nft_elements.counts(self.name).items()
             }
         except (OSError, KeyError):
-            pass  # nft can do it, or says what is wrong
+            pass  # netlink failed: the nft program either succeeds or explains the problem
         found: dict[AddressPair, int] = {}
         for item in json.loads(run_nft(["-j", "list", "table", "bridge", self.name]))["nftables"]:
             for element in item["set"].get("elem", ()) if item.get("set", {}).get("name", "").startswith("seen") else ():
@@ -100,5 +101,5 @@ class BridgeTable:
         return found
 
     def present(self, pairs: set[AddressPair]) -> set[AddressPair]:
-        """Those of the pairs that read back from the kernel."""
+        """Return those of the pairs that are found when the table is read back."""
         return pairs & set(self.counts())

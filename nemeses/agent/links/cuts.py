@@ -1,8 +1,10 @@
-"""Cut links, by token: several tokens may cut the same pair, which is restored when the last one has ended.
+"""Manages the faults that block links. One such fault is called a cut.
 
-Why it exists  a fault names nodes, a rule needs addresses. Here it is known which addresses must not reach each other now; cuts are proved
-               by probes, and what each rule dropped is added up over its renewals.
-Relies on      one mechanism (nft on the bridge, else policy rules) that takes the whole set of cut address pairs at once.
+A fault names nodes, but a mechanism (nft, or else policy rules) takes the whole set of blocked address pairs at once. This module
+translates between the two. Several faults may block the same pair, which is unblocked when the last one ends.
+
+A cut is verified with probes, which should arrive before it and not after. The mechanism's counters restart at each lease renewal, so
+dropped packets are added up here.
 """
 
 from __future__ import annotations
@@ -23,53 +25,54 @@ from .receiver_table import InetTable
 
 Pair = tuple[str, str]
 Place = dict[str, Any]  # harness.cluster.Place as JSON
-if TYPE_CHECKING:  # older Pythons on hosts cannot join classes with |
+if TYPE_CHECKING:  # older Python versions on hosts do not support | between classes
     Mechanism = BridgeTable | InetTable | BlackholeRules
 
 
 class Link(NamedTuple):
-    """An ordered pair of nodes: all address pairs to cut, and the paths that can be probed (addresses on a shared network)."""
+    """A directed pair of nodes, with all its address pairs and the paths that can be probed (those on a shared network)."""
 
     source: str
     destination: str
     addresses: tuple[AddressPair, ...]
     paths: tuple[Path, ...]
-    why_not: str  # why it cannot be cut; "" if it can
-    waits: str = ""  # a node that is down and has no address; the link is cut when it is back
+    why_not: str  # why it cannot be blocked, or ""
+    waits: str = ""  # a message if a node is down and has no address; the link is blocked once it is back
 
 
 class Cut(NamedTuple):
-    """One token's cut."""
+    """One fault: its links and its start time (time.monotonic)."""
 
     links: list[Link]
     since: float
-    base: dict[AddressPair, int]  # totals when it began
+    base: dict[AddressPair, int]  # the totals of dropped packets at the start
 
 
 class Cuts:
-    """All cuts of the run."""
+    """Manages the blocked links of one run."""
 
     def __init__(self, ledger: Ledger, mechanism: Mechanism) -> None:
         self._ledger, self._by = ledger, mechanism
         self._others = OtherHarnesses(ledger.claims)
         self._tokens: dict[str, Cut] = {}
-        self._put: set[AddressPair] = set()  # pairs that the mechanism cuts now
+        self._put: set[AddressPair] = set()  # pairs that the mechanism currently blocks
         self._places: dict[str, Place] = {}
-        self._suspended: set[str] = set()  # tokens whose cuts are suspended
+        self._suspended: set[str] = set()  # ids of flapping faults whose links are currently up
         self._netns: dict[str, str] = {}  # address -> namespace of its node
-        self._totals: dict[AddressPair, int] = {}  # over all renewals, without our own probes
-        self._probes: dict[AddressPair, int] = {}  # sent since the last renewal
-        self._proved: set[Path] = set()  # paths on which probes arrived before they were cut
-        self._closed: set[AddressPair] = set()  # pairs on which no probe arrives even without a cut of ours
+        self._totals: dict[AddressPair, int] = {}  # dropped packets over all renewals, excluding our own probes
+        self._probes: dict[AddressPair, int] = {}  # our probes since the last renewal
+        self._proved: set[Path] = set()  # paths on which probes arrived before they were blocked
+        self._closed: set[AddressPair] = set()  # pairs on which no probe arrives even when we do not block them
         self.on_change: Callable[[set[AddressPair]], None] = lambda pairs: None  # called with the new set before it is applied
         self.degraded: Callable[[], set[AddressPair]] = set  # pairs with a degraded link, where a missing probe proves nothing
 
     def cut(self, token: str, pairs: list[Pair], places: dict[str, Place]) -> dict[str, Any]:
-        """Cut these ordered pairs of nodes. Returns evidence as described in harness.plane."""
+        """Block these directed pairs of nodes, and return the evidence (see `plane.py`)."""
         self._places.update(places)
         links = [self._link(source, destination, places) for source, destination in pairs]
         possible = [link for link in links if not link.why_not]
         already, theirs = self._wanted(), self._others.cut
+        # Probe first: a missing probe afterwards proves something only if the path was open before.
         fresh = [path for link in possible for path in link.paths if (path.source, path.destination) not in already | theirs]
         tried = probe(fresh, expect_arrival=True)
         self._note_closed(fresh, tried)
@@ -80,7 +83,7 @@ class Cuts:
             self._tokens[token] = Cut(possible, start, base)
             self._renew(also=any(pair in already for link in possible for pair in link.addresses))
         applied = time.monotonic_ns()
-        base.update(self._totals)  # the renewal has counted what older tokens dropped
+        base.update(self._totals)  # exclude what older faults had dropped, which the renewal has just counted
         here = self._by.present(self._wanted())
         still_delivered = self._others.still_delivered(pair for link in possible for pair in link.addresses)
         paths = [path for link in possible for path in link.paths if (path.source, path.destination) not in theirs]
@@ -99,7 +102,10 @@ class Cuts:
         return {**evidence, **({"why": "; ".join(dict.fromkeys(whys))} if whys else {})}
 
     def undo(self, token: str) -> dict[str, Any]:
-        """End one token's cut. exercised: the nodes' own packets were dropped; pairs that sent none are listed as idle."""
+        """End the fault with id `token` and return the evidence.
+
+        It counts as exercised if the nodes' own packets were dropped. Pairs that sent none are listed as "idle".
+        """
         cut = self._tokens.pop(token, None)
         self._suspended.discard(token)
         if cut is None:
@@ -129,16 +135,16 @@ class Cuts:
         return evidence
 
     def _note(self, link: Link) -> dict[str, Any]:
-        """A note if another harness still cuts the pair."""
+        """Return {"note": ...} if another harness still blocks the link, otherwise {}."""
         runs = self._others.who(link.addresses, "cut")
         return {"note": f"another harness (run {', '.join(runs)}) still cuts it"} if runs else {}
 
     def _unprovable(self) -> set[AddressPair]:
-        """Pairs on which a missing probe would prove nothing now."""
+        """Return the pairs on which a missing probe would currently prove nothing."""
         return self._wanted() | self.degraded() | self._closed | self._others.cut | self._others.degraded
 
     def _note_closed(self, fresh: list[Path], tried: Tried) -> None:
-        """Note pairs on which no probe arrives before a cut, for example because of a firewall; none need arrive after it."""
+        """Remember the pairs on which no probe arrived before the fault, say because of a firewall. None need arrive after it either."""
         for path in fresh:
             pair = (path.source, path.destination)
             if path in tried.arrived:
@@ -147,12 +153,12 @@ class Cuts:
                 self._closed.add(pair)
 
     def suspend(self, token: str, off: bool) -> None:
-        """Suspend a token's cut, or resume it."""
+        """Unblock a fault's links temporarily if `off` is true, or block them again."""
         (self._suspended.add if off else self._suspended.discard)(token)
         self._renew()
 
     def paths(self, token: str) -> list[Path]:
-        """The paths of a token's pairs that can be probed, without those that another token cuts or degrades."""
+        """Return the paths of a fault that can be probed, excluding those that any fault currently blocks or degrades."""
         still = self._unprovable()
         cut = self._tokens.get(token)
         paths = [path for link in cut.links for path in link.paths] if cut is not None else []
@@ -164,10 +170,10 @@ class Cuts:
             try:
                 self._renew(also=True)
             except (OSError, NftError):
-                pass  # it is tried again each second; a lease lasts longer
+                pass  # retried every second, and a lease lasts longer than that
 
     def renew(self, places: dict[str, Any]) -> None:
-        """Nodes were started again: cut their new addresses and namespaces too, at once."""
+        """Immediately block the new addresses and namespaces of restarted nodes."""
         concerned = {node for cut in self._tokens.values() for link in cut.links for node in (link.source, link.destination)}
         if not concerned & set(places):
             return
@@ -178,7 +184,7 @@ class Cuts:
         self._renew()
 
     def _updated(self, link: Link, cut: Cut) -> Link:
-        """A link with its nodes' present addresses; what it dropped so far stays counted. A node that is down keeps its old ones."""
+        """Return the link with its nodes' current addresses, carrying its drop count over. A node that is down keeps its old addresses."""
         fresh = self._link(link.source, link.destination, self._places)
         if fresh.why_not or not fresh.addresses:
             return link
@@ -191,21 +197,21 @@ class Cuts:
 
     @property
     def on_bridge(self) -> bool:
-        """True if nft drops on the bridge here."""
+        """Whether links are blocked by nft on the bridge."""
         return isinstance(self._by, BridgeTable)
 
     @property
     def now(self) -> set[AddressPair]:
-        """Address pairs that are cut now."""
+        """The address pairs that are currently blocked."""
         return self._wanted()
 
     @property
     def tokens(self) -> list[str]:
-        """Tokens whose cuts are in effect."""
+        """The ids of the active faults."""
         return list(self._tokens)
 
     def traces(self) -> list[str]:
-        """Pairs whose packets are still dropped."""
+        """Return a description of each pair whose packets are being dropped."""
         try:
             return [f"packets from {source} to {destination} are dropped" for source, destination in sorted(self._by.counts())]
         except NftError:
@@ -235,7 +241,7 @@ class Cuts:
         return Link(source, destination, tuple((a, b) for a, b, _ in every), tuple(paths if ours["netns"] and theirs["netns"] else ()), "")
 
     def _refusal(self, source: Place) -> str:
-        """On an ssh host: why an address of the source must not be cut there."""
+        """Return why an address of the source node must not be blocked on this ssh host, or ""."""
         if isinstance(self._by, BridgeTable) or not self._by.own:
             return ""
         for address in (plain(address) for _, address in source["addresses"]):
@@ -246,12 +252,12 @@ class Cuts:
         return ""
 
     def allow(self, connections: list[list[Any]]) -> None:
-        """On an ssh host: ssh connections that no cut may affect."""
+        """On an ssh host, protect these ssh connections from being blocked."""
         if not isinstance(self._by, BridgeTable):
             self._by.allow(connections)
 
     def note_probes(self, sent: dict[AddressPair, int]) -> None:
-        """Count probes that other hosts' agents sent us, since they are not the nodes' own packets."""
+        """Record probes that were sent on blocked pairs, so that they are not counted as the nodes' own packets."""
         for pair, number in sent.items():
             self._probes[pair] = self._probes.get(pair, 0) + number
 
@@ -260,9 +266,9 @@ class Cuts:
         return {pair for cut in cuts for link in cut.links for pair in link.addresses}
 
     def _renew(self, also: bool = False) -> None:
-        """Apply the whole set in one transaction, after adding up the counters, which then start anew.
+        """Install the current set of blocked pairs, after adding the mechanism's counters to the totals.
 
-        If pairs are only added, the others are left alone. also: renew their leases or counters too.
+        If pairs are only added, the existing ones are left alone, unless `refresh_all` asks to renew their leases and counters too.
         """
         wanted = self._wanted()
         self._others.announce_cuts(wanted)
@@ -280,7 +286,7 @@ class Cuts:
         self._put = wanted
 
     def _put_rules(self, rules: BlackholeRules, wanted: set[AddressPair]) -> None:
-        """Policy rules have no lease, so the ledger knows them while they exist."""
+        """Install policy rules. They have no lease, so they are recorded in the ledger for as long as they exist."""
         known: dict[str, set[str]] = {key: set(how) for (kind, key), how in self._ledger.changes.items() if kind == BLACKHOLE}
         sources: dict[str, set[str]] = {}
         for source, destination in wanted:
@@ -320,13 +326,13 @@ class Cuts:
 
 
 def waits_for(places: dict[str, Place], source: str, destination: str) -> str:
-    """A message if one of the nodes has no process and no network now, as a stopped container; "" if both have."""
+    """Return a message if one of the two nodes is down without a network, like a stopped container. Otherwise return ""."""
     gone = [node for node in (source, destination) if not places[node]["pids"] and not places[node]["netns"]]
     return f"{gone[0]} is down: its links are affected when it is back" if gone else ""
 
 
 def in_place(shown: list[dict[str, Any]]) -> bool:
-    """True if all pairs are affected, except those that wait for a node, and not all wait."""
+    """Return True if the fault is verified on every pair that is not waiting for a node, and not all pairs are waiting."""
     return all(pair["in_place"] or pair.get("waits") for pair in shown) and (not shown or any(pair["in_place"] for pair in shown))
 
 
@@ -341,7 +347,7 @@ UNDO["bridge-table"] = _remove_table
 
 
 def choose(run: str, lease_s: float, ledger: Ledger) -> tuple[BridgeTable | BlackholeRules | None, str]:
-    """The first mechanism that works here, and why better ones do not ("" if the best does); None if none works."""
+    """Return (the first mechanism that works here or None, why the better ones do not work or "")."""
     table = BridgeTable(run, lease_s)
     try:
         ledger.changing("bridge-table", run, None)

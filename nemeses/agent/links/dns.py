@@ -1,9 +1,10 @@
-"""Name resolution that fails: answers of name servers do not reach the node, also those of Docker's own resolver.
+"""Makes name resolution fail by dropping the name servers' answers to a node, including those of Docker's own resolver.
 
-Why it exists  many systems resolve a peer's name at each connection, and few expect that to fail. Answers are dropped, not queries: a rule
-               on output would make sendto() fail, which no name server does.
-Relies on      an nft table in the node's network namespace with one element (port 53), which expires by itself. Docker's resolver is behind
-               a translation of port 53, and its answers come from that port too.
+Many systems resolve a peer's name for each connection, and few expect that to fail. Answers are dropped rather than queries, because an
+output rule would make sendto() fail, which no name server does.
+
+The node's network namespace gets an nft table with one expiring element, port 53. Docker's resolver sits behind a translation of port 53,
+and its answers appear to come from that port too.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ ANSWER_S, SILENCE_S = 1.0, 0.4
 
 
 def remove_table(netns: str, name: str) -> bool:
-    """Delete our table in a node's namespace; False if it was not there. Raises OSError if it cannot be deleted."""
+    """Delete our table in a node's namespace, and return False if it was not there. Raise OSError if it cannot be deleted."""
     try:
         with inside(netns):
             run_nft(["delete", "table", "inet", name])
@@ -56,12 +57,12 @@ UNDO["names"] = _undo
 
 
 def table_of(run: str) -> str:
-    """The name of a run's table in its nodes' namespaces."""
+    """Return the name of a run's table in its nodes' namespaces."""
     return f"splitbrain_{run}_names"
 
 
 def mechanism() -> dict[str, Any]:
-    """Tried in our own namespace, with a table that blocks nothing."""
+    """Check that the table can be created, in our own namespace and without blocking anything. Return the result."""
     name = f"splitbrain_try_{os.getpid()}"
     try:
         run_nft(["-f", "-"], TABLE.format(name=name))
@@ -75,11 +76,11 @@ def mechanism() -> dict[str, Any]:
 class _Blocked(NamedTuple):
     netns: str
     answered: bool  # whether its name server answered before
-    base: int  # dropped answers to our own queries
+    base: int  # dropped answers to our own queries, which are not counted
 
 
 class Dns:
-    """All nodes that cannot resolve names, by token."""
+    """Manages the DNS faults of one run."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
@@ -89,7 +90,7 @@ class Dns:
         self.own_host = False  # the node is an ssh host, so its namespace is ours ("")
 
     def block(self, token: str, places: dict[str, dict[str, Any]]) -> dict[str, Any]:
-        """Drop answers for these nodes. Returns evidence as described in harness.plane."""
+        """Drop DNS answers to these nodes, and return the evidence (see `plane.py`)."""
         start = time.monotonic()
         self._tokens[token] = (set(places), start)
         shown, whys = {}, []
@@ -102,7 +103,7 @@ class Dns:
         return {**evidence, **({"why": "; ".join(whys)} if whys else {})}
 
     def _block(self, node: str, place: dict[str, Any]) -> tuple[str, str]:
-        """(why it is not in place or "", the kind of proof)"""
+        """Drop DNS answers to one node. Return (the reason for a failure or "", the kind of proof)."""
         netns = place["netns"]
         if not netns and not self.own_host:
             return f"{node} has no network namespace now", "none"
@@ -128,11 +129,11 @@ class Dns:
         return ("" if silent else f"{node}: its name server still answers"), proof
 
     def _announced(self) -> list[int]:
-        """The namespaces in which we drop answers, for other harnesses."""
+        """Return the namespaces in which we drop answers, to be announced to other harnesses."""
         return sorted({_space(blocked.netns) for blocked in self._blocked.values()} - {0})
 
     def _others(self, netns: str) -> list[str]:
-        """Which other runs do the same there; then a missing answer proves nothing."""
+        """Return the other runs that drop answers in this namespace. While any does, a missing answer proves nothing."""
         return sorted(run for run, spaces in self._ledger.claims.announced(SILENT).items() if _space(netns) in spaces)
 
     def _lease(self, netns: str) -> None:
@@ -142,7 +143,7 @@ class Dns:
             run_nft(["-f", "-"], text)
 
     def _dropped(self, netns: str) -> int:
-        """Number of dropped answers."""
+        """Return the number of answers dropped in this namespace."""
         try:
             with inside(netns):
                 listed = json.loads(run_nft(["-j", "list", "table", "inet", table_of(self._ledger.run)]))["nftables"]
@@ -152,7 +153,7 @@ class Dns:
         return sum(part["counter"]["packets"] for rule in rules for part in rule["expr"] if "counter" in part)
 
     def undo(self, token: str) -> dict[str, Any]:
-        """Let answers through again, unless another token blocks them. exercised: answers to the node's own queries were dropped."""
+        """End the fault with id `token` and return the evidence. It counts as exercised if answers to the node's own queries were dropped."""
         nodes, since = self._tokens.pop(token, (set(), 0.0))
         still = {node for others, _ in self._tokens.values() for node in others}
         shown: dict[str, Any] = {}
@@ -183,7 +184,7 @@ class Dns:
         return {**evidence, **({"why": "; ".join(whys)} if whys else {})}
 
     def renew(self, places: dict[str, Any]) -> None:
-        """Block a restarted node in its new namespace too."""
+        """Drop answers in the new namespaces of restarted nodes too."""
         wanted = {node for nodes, _ in self._tokens.values() for node in nodes}
         for node in wanted & set(places):
             known = self._blocked.get(node)
@@ -198,16 +199,16 @@ class Dns:
 
     @property
     def tokens(self) -> list[str]:
-        """Tokens whose nodes resolve no names."""
+        """The ids of the active faults."""
         return list(self._tokens)
 
     def traces(self) -> list[str]:
-        """Nodes that cannot resolve names, in words."""
+        """Return a description of each node that cannot resolve names."""
         return [f"{node} gets no answers from name servers" for node in sorted(self._blocked)]
 
 
 def _space(netns: str) -> int:
-    """A network namespace's number; 0 if it is gone."""
+    """Return a network namespace's inode number, or 0 if it is gone."""
     try:
         return os.stat(netns or "/proc/self/ns/net").st_ino
     except OSError:
@@ -215,7 +216,7 @@ def _space(netns: str) -> int:
 
 
 def _answers(place: dict[str, Any], limit_s: float) -> bool:
-    """True if a name server of the node answers a query from the node's namespace, even with "no such name"."""
+    """Return True if one of the node's name servers answers a query from its namespace, even with "no such name"."""
     with contextlib.suppress(OSError):
         for server in _servers(place["pids"])[:2]:
             with inside(place["netns"]):
@@ -232,14 +233,14 @@ def _answers(place: dict[str, Any], limit_s: float) -> bool:
 
 
 def _servers(pids: list[int]) -> list[str]:
-    """The name servers in the resolv.conf of the node's first process."""
+    """Return the name servers in the resolv.conf of the node's first process."""
     with open(f"/proc/{pids[0]}/root/etc/resolv.conf" if pids else "/dev/null") as file:
         words = [line.split() for line in file]
     return [each[1] for each in words if len(each) > 1 and each[0] == "nameserver"]
 
 
 def _question(number: bytes, addresses: list[str]) -> bytes:
-    """A query for the name of the node's own address, which Docker's resolver answers without asking another."""
+    """Build a reverse lookup of the node's own address, which Docker's resolver answers without asking another server."""
     own = next((address for address in addresses if ":" not in address), "127.0.0.1")
     labels = ipaddress.ip_address(own).reverse_pointer.split(".")
     name = b"".join(bytes((len(label),)) + label.encode() for label in labels) + b"\0"

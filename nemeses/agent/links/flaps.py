@@ -1,8 +1,8 @@
-"""Flapping links: cuts that the agent suspends and resumes by its own clock.
+"""Flapping links: blocked links that the agent unblocks and blocks again on its own timer.
 
-Why it exists  periods of a few hundred milliseconds need a clock beside the nodes: the harness's loop and a container's stdin may be late.
-Relies on      Cuts, which can suspend and resume a token; the agent's loop asking for `due`. If the agent dies while a link is down, the
-               watchdog and the lease end the cut.
+Periods of a few hundred milliseconds need a timer beside the nodes, because the harness's event loop and a container's stdin may lag.
+`Cuts` does the blocking, and the agent's main loop wakes up at `next_due`. If the agent dies while a link is down, the watchdog or the
+lease unblocks it.
 """
 
 from __future__ import annotations
@@ -20,24 +20,24 @@ SHORTEST_S = 0.05
 
 
 class _Flap:
-    """One token's phases, and what happened in them."""
+    """The current phase of one flapping fault, and its statistics."""
 
     def __init__(self, down_s: float, up_s: float, now: float) -> None:
         self.down_s, self.up_s = down_s, up_s
         self.down, self.due = True, now + down_s
         self.downs, self.ups, self.late_ms, self.down_for_s, self.since = 1, 0, 0.0, 0.0, now
-        self.whole: bool | None = None  # whether probes arrived the first time that it was up
+        self.whole: bool | None = None  # whether probes arrived the first time the link was up; None until then
 
 
 class Flaps:
-    """All flapping links of the run."""
+    """Manages the flapping links of one run."""
 
     def __init__(self, cuts: Cuts) -> None:
         self._cuts = cuts
         self._tokens: dict[str, _Flap] = {}
 
     def flap(self, ask: dict[str, Any]) -> dict[str, Any]:
-        """Cut these pairs for down_s, restore them for up_s, and so on. Returns evidence of the first cut."""
+        """Start blocking the pairs for "down_s" and unblocking them for "up_s" in turn. Return the evidence of the first block."""
         down_s, up_s = float(ask["down_s"]), float(ask["up_s"])
         if min(down_s, up_s) < SHORTEST_S:
             return {"mechanism": "", "in_place": False, "why": f"a link must be down, and up, for at least {SHORTEST_S:g} s", "pairs": []}
@@ -49,17 +49,17 @@ class Flaps:
 
     @property
     def due(self) -> float:
-        """When the next link goes up or down (time.monotonic); infinity if none does."""
+        """The time (time.monotonic) at which the next link goes up or down, or infinity."""
         return min((flap.due for flap in self._tokens.values()), default=math.inf)
 
     def turn(self) -> None:
-        """Suspend or resume what is due."""
+        """Toggle the links that are due."""
         for token, flap in self._tokens.items():
             now = time.monotonic()
             if now < flap.due:
                 continue
             flap.late_ms = max(flap.late_ms, (now - flap.due) * 1e3)
-            with contextlib.suppress(OSError, NftError):  # tried again at the next turn
+            with contextlib.suppress(OSError, NftError):  # retried when the link is next due
                 self._cuts.suspend(token, flap.down)
                 flap.down = not flap.down
             flap.downs += flap.down
@@ -74,7 +74,7 @@ class Flaps:
                 flap.whole = all(path in seen.arrived or path in seen.failed for path in paths)
 
     def undo(self, token: str) -> dict[str, Any]:
-        """Stop flapping; the cut itself ends with the token's cut. Returns how often it went down and up, and the largest delay."""
+        """Stop toggling, and return how often the links went down and up, and the worst lateness. `Cuts` unblocks them."""
         flap = self._tokens.pop(token, None)
         if flap is None:
             return {"exercised": False, "in_place": True}
@@ -89,16 +89,16 @@ class Flaps:
         return {"exercised": False, "in_place": True, **figures, **why}
 
     def renew(self, places: dict[str, Any]) -> None:
-        """No-op: the cut renews itself."""
+        """Do nothing: `Cuts` handles restarted nodes."""
 
     def each_second(self) -> None:
-        """No-op: the cut renews itself."""
+        """Do nothing: `Cuts` renews the leases."""
 
     @property
     def tokens(self) -> list[str]:
-        """Tokens whose links flap."""
+        """The ids of the active faults."""
         return list(self._tokens)
 
     def traces(self) -> list[str]:
-        """Links that flap, also while they are up."""
+        """Return a description of each flapping fault, even while its links are up."""
         return [f"the links of {token} flap" for token in self._tokens]

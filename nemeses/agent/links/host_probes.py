@@ -1,8 +1,8 @@
-"""Probes between ssh hosts: one host's agent sends, another's receives, and the harness combines both results.
+"""Probes between ssh hosts: one host's agent sends, another's receives, and the harness combines the two results.
 
-Why it exists  network.probe has both ends of a path in one process; between machines each end is another agent's.
-Relies on      a nonce in each datagram, so that late ones of an earlier probe do not count. If a host's firewall drops our port, nothing
-               arrives before a cut either, and only the rule proves the cut.
+`probe.py` needs both ends of a path in one process, which is impossible between machines. Each datagram carries a nonce, so that late ones
+from an earlier probe do not count. If a host's firewall drops our port, nothing arrives even before a fault, and the installed rule is the
+only proof.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ NONCE_BYTES = 8
 
 
 class HostProbes:
-    """The sockets with which this host's agent sends and receives: one for each address, until the next `listen`."""
+    """This host's probe sockets: one for each address, kept until the next call of `listen`."""
 
     def __init__(self) -> None:
         self._sockets: dict[str, socket.socket] = {}
 
     def listen(self, addresses: Sequence[str]) -> dict[str, Any]:
-        """Bind a socket to each address: {"ports": {address: port}, "failed": {address: why}}."""
+        """Bind a socket to each address. Return {"ports": {address: port}, "failed": {address: reason}}."""
         for each in self._sockets.values():
             each.close()
         self._sockets = {}
@@ -36,7 +36,7 @@ class HostProbes:
             made = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM)
             made.setblocking(False)
             try:
-                made.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # degraded links let these through, so a missing one was cut
+                made.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # bypass degraded links, so that a missing probe means a blocked link
                 made.bind((address, 0))
                 self._sockets[address] = made
             except OSError as error:
@@ -45,7 +45,7 @@ class HostProbes:
         return {"ports": {address: each.getsockname()[1] for address, each in self._sockets.items()}, "failed": failed}
 
     def speak(self, nonce: str, paths: Sequence[Sequence[Any]]) -> dict[str, Any]:
-        """Send a few datagrams on each path (own address, other's address, port): {"sent": [[source, destination, number]]}."""
+        """Send a few datagrams on each path (own address, peer's address, port). Return {"sent": [[source, destination, count]]}."""
         sent = {(str(source), str(destination)): 0 for source, destination, _ in paths}
         for number in range(ROUNDS):
             if number:
@@ -55,11 +55,11 @@ class HostProbes:
                     self._sockets[source].sendto(bytes.fromhex(nonce), (destination, port))
                     sent[source, destination] += 1
                 except (KeyError, OSError):
-                    continue  # not sent, so the path is not proved open
+                    continue  # not sent, so the path is not verified as open
         return {"sent": [[source, destination, count] for (source, destination), count in sent.items()]}
 
     def heard(self, nonce: str, paths: Sequence[tuple[str, str]], wait_s: float) -> dict[str, Any]:
-        """Wait at most wait_s for datagrams on all of these paths (other's address, own address): {"arrived": [[source, destination]]}."""
+        """Wait up to `wait_s` for a datagram on each path (peer's address, own address). Return {"arrived": [[source, destination]]}."""
         wanted = set(paths)
         arrived: set[tuple[str, str]] = set()
         deadline = time.monotonic() + wait_s

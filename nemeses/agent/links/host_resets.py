@@ -1,10 +1,8 @@
-"""Resets connections between ssh hosts: each host's agent resets the other host's end.
+"""Resets TCP connections between ssh hosts. Each host's agent resets the other host's end.
 
-Why it exists  on an ssh host, only packets from outside can reset the host's own end; the peer's host can send them.
-Relies on      the same rounds as in resets, except that segments are sent as raw IP packets, which the kernel routes, and answers are read
-               on the interface that leads to the peer. The fleet of agents (harness) names the connections and checks whether they end.
-
-The controller's ssh connections are never reset.
+A host's own end can be reset only by packets from outside, which the peer's host can send. The exchange is the same as in `resets.py`,
+except that segments are sent as raw IP packets that Linux routes, and replies are read on the interface that leads to the peer. The harness
+names the connections and checks that they have ended. Its own ssh connections are never reset.
 """
 
 from __future__ import annotations
@@ -26,7 +24,7 @@ from .resets import FRESH_S, VNET, Connection, Rounds, connections
 
 
 class HostRounds(Rounds):
-    """Rounds that reset only the peers' ends."""
+    """A reset exchange that resets only the remote end of each connection."""
 
     def __init__(self, wanted: Iterable[Connection], ports: dict[str, Port]) -> None:
         super().__init__((), ports)
@@ -34,18 +32,18 @@ class HostRounds(Rounds):
         self._raw: dict[int, socket.socket] = {}
 
     def run(self) -> None:
-        """Ask and reset, until all ends were sent an RST."""
+        """Query and reset the remote ends through raw IP sockets."""
         try:
             for family in {socket.AF_INET6 if ":" in end.own else socket.AF_INET for end in self.ends}:
                 self._raw[family] = made = socket.socket(family, socket.SOCK_RAW, socket.IPPROTO_RAW)
-                made.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # degraded links let them through
+                made.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # bypass degraded links
             super().run()
         finally:
             for each in self._raw.values():
                 each.close()
 
     def _macs(self, end: Connection) -> tuple[bytes, bytes]:
-        return bytes(6), bytes(6)  # the kernel finds them
+        return bytes(6), bytes(6)  # unused: Linux adds the Ethernet header
 
     def _send(self, writers: dict[int, socket.socket], end: Connection, frame: bytes) -> None:
         with contextlib.suppress(OSError):  # without a route there are no connections either
@@ -53,7 +51,7 @@ class HostRounds(Rounds):
 
 
 class HostResets:
-    """This host's part of resets. keep: the controller's connections."""
+    """This host's commands for connection resets. `keep` lists the harness's ssh connections."""
 
     def __init__(self, keep: Sequence[Any]) -> None:
         self._keep = keep
@@ -66,7 +64,7 @@ class HostResets:
         }
 
     def between(self, addresses: Sequence[tuple[Sequence[str], Sequence[str]]]) -> list[Connection]:
-        """Established connections of (our addresses, a peer's), as seen from this end."""
+        """Return the established connections between each (our addresses, a peer's addresses), except the harness's."""
         every = connections("")
         kept = {Connection(*connection_of(each)) for each in self._keep}
         found = []
@@ -76,7 +74,7 @@ class HostResets:
         return sorted(each for each in set(found) if each not in kept and each.other not in kept)
 
     def reset(self, wanted: Sequence[Connection]) -> dict[str, Any]:
-        """Reset the far end of each. Raises OSError if a peer cannot be reached."""
+        """Reset the remote end of each connection. Raise OSError if a peer cannot be reached."""
         ports = {}
         for peer in {each.peer for each in wanted}:
             route = route_to(peer)
@@ -88,7 +86,7 @@ class HostResets:
         return {"told": len(rounds.told)}
 
     def door(self, addresses: Sequence[str]) -> dict[str, Any]:
-        """Listen for new connections at these addresses, until the next call: {"ports": {address: port}}."""
+        """Listen for test connections at these addresses until the next call. Return {"ports": {address: port}}."""
         for each in self._listeners:
             each.close()
         self._listeners = []
@@ -96,17 +94,17 @@ class HostResets:
         for address in addresses:
             with contextlib.suppress(OSError):
                 made = socket.create_server((address, 0), family=socket.AF_INET6 if ":" in address else socket.AF_INET)
-                made.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # for its answers
+                made.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # its replies bypass degraded links
                 self._listeners.append(made)
                 ports[address] = made.getsockname()[1]
         return {"ports": ports}
 
     def knock(self, paths: Sequence[tuple[str, str, int]]) -> dict[str, Any]:
-        """Connect on each path (own address, other's address, port): {"made": [[own address, other's address]]}."""
+        """Try to connect on each path (own address, peer's address, port). Return {"made": [[own address, peer's address]]}."""
         made, trying = [], {}
         for source, destination, port in paths:
             each = socket.socket(socket.AF_INET6 if ":" in source else socket.AF_INET, socket.SOCK_STREAM)
-            each.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # degraded links let it through
+            each.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # bypass degraded links
             each.setblocking(False)
             trying[each] = [source, destination]
             with contextlib.suppress(OSError):

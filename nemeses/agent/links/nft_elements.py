@@ -1,9 +1,10 @@
-"""Elements of nft sets through a raw netlink socket, to change cuts without starting the program nft.
+"""Changes and reads the elements of nft sets through a raw netlink socket, without starting the nft program.
 
-Why it exists  starting nft takes 5 ms on an idle machine and 30 on a busy one; the kernel needs a fraction of one. nft makes the table
-               itself, and also does this if the kernel does not answer as expected.
-Relies on      nfnetlink (linux/netfilter/nf_tables.h): a batch is one transaction; a key of two addresses is one after the other; in a set
-               with counters each element has one; deleting without naming an element empties the set.
+Starting nft takes 5 ms on an idle machine and 30 ms on a busy one, while Linux needs a fraction of a millisecond. The nft program still
+creates the table, and is the fallback if netlink does not answer as expected.
+
+The protocol is nfnetlink (linux/netfilter/nf_tables.h). A batch is one transaction. The key of an address pair is the two addresses
+concatenated. In a set with counters, each element has its own. A deletion that names no element empties the set.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ NESTED = 0x8000
 TABLE, SET, ELEMENTS = 1, 2, 3
 KEY, TIMEOUT, EXPRESSION, EXPRESSIONS = 1, 4, 7, 11
 LIMIT_S = 2.0
-SETS = (("cut4", "seen4", socket.AF_INET, 4), ("cut6", "seen6", socket.AF_INET6, 16))  # what is dropped, what is counted
+SETS = (("cut4", "seen4", socket.AF_INET, 4), ("cut6", "seen6", socket.AF_INET6, 16))  # (drop set, count set, family, address size)
 
 
 def _attribute(kind: int, data: bytes) -> bytes:
@@ -47,7 +48,7 @@ def _attributes(data: bytes) -> dict[int, bytes]:
 
 
 def _each(data: bytes) -> Iterable[bytes]:
-    """The bodies of a list of attributes."""
+    """Yield the payload of each attribute in a list."""
     while len(data) >= 4:
         (length,) = struct.unpack_from("=H", data)
         yield data[4:length]
@@ -65,7 +66,7 @@ def _socket() -> socket.socket:
 
 
 def _messages(asker: socket.socket) -> Iterable[tuple[int, bytes]]:
-    """(kind, body) of each answer of the kernel; never ends."""
+    """Yield (type, body) for each message from Linux, forever."""
     while True:
         data = asker.recv(1 << 18)
         while len(data) >= 16:
@@ -75,7 +76,7 @@ def _messages(asker: socket.socket) -> Iterable[tuple[int, bytes]]:
 
 
 def change(table: str, pairs: Iterable[AddressPair], lease_s: float, flush: bool) -> None:
-    """Add pairs to the table's sets in one transaction; flush: empty the sets first. Raises OSError."""
+    """Add pairs to the table's sets in one transaction, after emptying them if `flush` is true. Raise OSError on failure."""
     wanted = list(pairs)
     parts = [_message(BEGIN, REQUEST, 0, 0, NFTABLES)]
     for *names, family, _ in SETS:
@@ -97,7 +98,7 @@ def change(table: str, pairs: Iterable[AddressPair], lease_s: float, flush: bool
     with _socket() as asker:
         asker.send(b"".join(parts))
         for kind, body in _messages(asker):
-            if kind == ERROR:
+            if kind == ERROR:  # with code 0, this is an acknowledgement
                 (code,) = struct.unpack_from("=i", body)
                 if code:
                     raise OSError(-code, f"nf_tables: {os.strerror(-code)}")
@@ -107,7 +108,7 @@ def change(table: str, pairs: Iterable[AddressPair], lease_s: float, flush: bool
 
 
 def counts(table: str) -> dict[AddressPair, int]:
-    """Pairs in the table's sets -> packets counted. Raises OSError."""
+    """Return the packet count of each pair in the table's sets. Raise OSError on failure."""
     found: dict[AddressPair, int] = {}
     with _socket() as asker:
         for number, (_, name, family, size) in enumerate(SETS, 1):

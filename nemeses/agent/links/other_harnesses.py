@@ -1,8 +1,8 @@
-"""Which links other harnesses cut or degrade now.
+"""Coordinates with other harnesses about which links are blocked or degraded.
 
-Why it exists  a probe on a link that somebody else has cut proves nothing, another harness may deliver packets past our cut, and two that
-               both deliver a link's packets would deliver each twice.
-Relies on      each agent announcing its pairs in the shared record before it changes them, and announcing which cuts of others it applies.
+A probe on a link that someone else has blocked proves nothing. Another harness's forwarder may deliver packets past our block, and two
+forwarders on one link would deliver each packet twice. So each agent announces its pairs in the shared record before changing them, and
+also announces which of the others' blocks its forwarder honours.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from ..busy import stretch
 from ..network.nft import AddressPair
 from ..undo.claims import Claims
 
-CUT, DEGRADED, DROPPED = "cut", "worse", "heeded"
-DROP_S = 5.0  # an agent that is measuring may take so long to notice a cut
+CUT, DEGRADED, DROPPED = "cut", "worse", "heeded"  # announcement topics in the shared record
+DROP_S = 5.0  # an agent that is busy measuring may take this long to notice a block
 AGAIN_S = 0.01
 
 
 class OtherHarnesses:
-    """Links that other harnesses affect."""
+    """Reads other harnesses' announcements about links, and publishes this run's."""
 
     def __init__(self, claims: Claims) -> None:
         self._claims = claims
@@ -30,31 +30,34 @@ class OtherHarnesses:
 
     @property
     def cut(self) -> set[AddressPair]:
-        """Pairs that another harness cuts now."""
+        """The pairs that other harnesses currently block."""
         return set(self._by(CUT))
 
     @property
     def degraded(self) -> set[AddressPair]:
-        """Pairs that another harness degrades now."""
+        """The pairs that other harnesses currently degrade."""
         return set(self._by(DEGRADED))
 
     def _by(self, what: str) -> dict[AddressPair, str]:
         return {(source, destination): run for run, pairs in self._claims.announced(what).items() for source, destination in pairs}
 
     def who(self, pairs: Iterable[AddressPair], *what: str) -> list[str]:
-        """Which runs cut or degrade any of these pairs."""
+        """Return the runs that have announced any of these pairs under one of the topics `what`."""
         found = [self._by(each) for each in what]
         return sorted({by[pair] for pair in pairs for by in found if pair in by})
 
     def announce_cuts(self, pairs: Iterable[AddressPair]) -> None:
-        """Announce the whole set of pairs that we cut. Raises OSError if that fails, unless pairs are only removed."""
+        """Announce the full set of pairs that we block. Raise OSError on failure, unless pairs are only being removed."""
         wanted = set(pairs)
         ending, self._mine = wanted <= self._mine, wanted
         with contextlib.suppress(*([OSError] if ending else [])):
             self._claims.announce(CUT, _listed(wanted))
 
     def announce_degraded(self, pairs: Iterable[AddressPair], alone: Iterable[AddressPair] = ()) -> str:
-        """Announce the whole set of pairs that we degrade. If others degrade one of `alone`, returns which runs, and announces nothing."""
+        """Announce the full set of pairs that we degrade, and return "".
+
+        If other runs degrade one of the pairs in `alone`, announce nothing and return their ids instead.
+        """
         wanted = set(alone)
 
         def taken(others: dict[str, Any]) -> str:
@@ -64,11 +67,11 @@ class OtherHarnesses:
         return self._claims.announce(DEGRADED, _listed(pairs), taken)
 
     def announce_dropped(self, pairs: Iterable[AddressPair]) -> None:
-        """Announce the pairs that we degrade but do not deliver, because others cut them."""
+        """Announce the pairs that we degrade but do not deliver, because other runs block them."""
         self._claims.announce(DROPPED, _listed(pairs))
 
     def still_delivered(self, pairs: Iterable[AddressPair]) -> dict[AddressPair, str]:
-        """Wait until those who degrade these pairs, which we cut now, stop delivering: pair -> the run that does not."""
+        """Wait until other runs' forwarders honour our block of these pairs. Return pair -> run for those that do not in time."""
         wanted, until = set(pairs), time.monotonic() + stretch(DROP_S)
         while True:
             dropped = self._claims.announced(DROPPED)

@@ -1,10 +1,10 @@
-"""Cuts at the receiver: nft sets of source addresses, counted and then dropped in the input hook of the receiving host.
+"""Blocks links at the receiving host, with nft sets of source addresses whose packets are counted and then dropped in the input hook.
 
-Why it exists  hosts reached by ssh share no bridge of ours: each drops what it must not receive, and the sender sees no error.
-Relies on      nft and the kernel's inet family. Elements expire if nobody renews them; each run has its own table.
+Hosts reached by ssh share no bridge of ours, so each one drops what it must not receive, and the sender sees no error. This needs nft and
+Linux's inet family. Each run has its own table, and elements expire unless they are renewed.
 
-The first rules accept the controller's own ssh connections, by both ends' addresses and ports, so that they are never cut. Neighbour
-discovery is accepted too, as ARP is: without it a v6 sender would see "no route to host".
+The first rules accept the harness's own ssh connections, by the addresses and ports of both ends. They also accept IPv6 neighbour
+discovery, the counterpart of ARP; without it the sender would see "no route to host".
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from ..network.nft import AddressPair, NftError, plain, run_nft
 from .bridge_table import SETS
 
-Connection = Sequence[object]  # (client's address, port, server's address, port), as sshd's SSH_CONNECTION says it
+Connection = Sequence[object]  # (client address, port, server address, port), as in sshd's SSH_CONNECTION
 TABLE = """table inet {name} {{
   set keep4 {{ type ipv4_addr . inet_service . ipv4_addr . inet_service; }}
   set keep6 {{ type ipv6_addr . inet_service . ipv6_addr . inet_service; }}
@@ -43,7 +43,7 @@ KEPT = """ip saddr . tcp sport . ip daddr . tcp dport @keep4 accept
 
 
 class InetTable:
-    """The table of one run on one host; the same interface as BridgeTable."""
+    """One run's nft table on one host. It has the same interface as BridgeTable."""
 
     mechanism = "nft set at the receiver"
     own = True
@@ -54,12 +54,12 @@ class InetTable:
         self._pairs: list[AddressPair] = []
 
     def create(self) -> None:
-        """Make the table, replacing an old one. Raises NftError if nft or the inet family is missing."""
+        """Create the table, replacing an old one. Raise NftError if nft or the inet family is missing."""
         self.remove()
         run_nft(["-f", "-"], TABLE.format(name=self.name, kept=KEPT) + kept("inet", self.name, self.keep))
 
     def allow(self, connections: Iterable[Connection]) -> None:
-        """Do not cut these ssh connections either."""
+        """Protect more ssh connections from being blocked."""
         run_nft(["-f", "-"], kept("inet", self.name, [connection_of(each) for each in connections]))
 
     def remove(self) -> None:
@@ -68,11 +68,11 @@ class InetTable:
             run_nft(["delete", "table", "inet", self.name])
 
     def exists(self) -> bool:
-        """True if the table exists."""
+        """Return True if the table exists."""
         return self.name in tables()
 
     def put(self, pairs: Iterable[AddressPair], netns_of: Mapping[str, str]) -> None:
-        """Replace the whole set of sources in one transaction; all leases are renewed, all counters start at 0."""
+        """Replace the set of blocked sources in one transaction, which renews all leases and resets all counters."""
         self._pairs = sorted(pairs)
         by_set: dict[str, list[str]] = {name: [] for name in SETS}
         for source in sorted({source for source, _ in self._pairs}):
@@ -83,8 +83,8 @@ class InetTable:
         run_nft(["-f", "-"], "\n".join(lines) + "\n")
 
     def counts(self) -> dict[AddressPair, int]:
-        """Cut pairs -> packets dropped since the last `put`. A source's packets count for the first of its pairs."""
-        if not self._pairs:  # no need to start nft, so that a new cut begins sooner
+        """Return the packets dropped for each pair since the last `set_blocked`. A source's packets are attributed to its first pair."""
+        if not self._pairs:  # skip starting nft, so that a new fault takes effect sooner
             return {}
         packets: dict[str, int] = {}
         for item in json.loads(run_nft(["-j", "list", "table", "inet", self.name]))["nftables"]:
@@ -97,16 +97,16 @@ class InetTable:
         return {pair: packets.pop(pair[0], 0) for pair in here}
 
     def present(self, pairs: set[AddressPair]) -> set[AddressPair]:
-        """Those of the pairs that read back from the kernel."""
+        """Return those of the pairs that are found when the table is read back."""
         return pairs & set(self.counts())
 
     def refuses(self, source: str) -> str:
-        """ "": every source can be cut, except the host's own addresses."""
+        """Return "", because this mechanism can block any source without harming ssh connections."""
         return ""
 
 
 def connection_of(words: Connection) -> tuple[str, int, str, int]:
-    """An ssh connection in the kernel's spelling. Raises NftError if it is invalid."""
+    """Return an ssh connection with normalized addresses and integer ports. Raise NftError if it is invalid."""
     try:
         client, client_port, server, server_port = (str(word) for word in words)
         return plain(client), int(client_port), plain(server), int(server_port)
@@ -115,7 +115,7 @@ def connection_of(words: Connection) -> tuple[str, int, str, int]:
 
 
 def kept(family: str, table: str, connections: Iterable[tuple[str, int, str, int]]) -> str:
-    """nft commands that put connections into a table's sets, in both directions, since a node's host may be another's ssh client."""
+    """Return nft commands that protect these connections, in both directions: one node's host may be the ssh client of another."""
     lines = []
     for client, client_port, server, server_port in connections:
         for way in ((client, client_port, server, server_port), (server, server_port, client, client_port)):
@@ -125,7 +125,7 @@ def kept(family: str, table: str, connections: Iterable[tuple[str, int, str, int
 
 
 def tables() -> list[str]:
-    """Names of all runs' inet tables on this host. Raises NftError without nft."""
+    """Return the names of all runs' inet tables on this host. Raise NftError if nft is missing."""
     listed = json.loads(run_nft(["-j", "list", "tables"]))["nftables"]
     found = (item["table"] for item in listed if "table" in item)
     return [table["name"] for table in found if table["family"] == "inet" and table["name"].startswith("splitbrain_")]

@@ -1,9 +1,10 @@
-"""Resets connections: both ends get an RST that neither sent, as from a firewall that lost its state.
+"""Resets TCP connections: both ends receive an RST that neither sent, as from a firewall that has lost its state.
 
-Why it exists  a cut stalls TCP, a reset breaks it, so other code runs. We send the RSTs ourselves instead of using a rule, so that idle
-               connections are reset too, at once, and nothing has to be undone.
-Relies on      RFC 5961: an established connection answers a SYN by an acknowledgement with the number that it expects next, and accepts an
-               RST with that number. Frames are read and inserted on our ends of the nodes' veths.
+A blocked link stalls TCP, while a reset breaks it, so different code runs. We send the RSTs ourselves instead of installing a rule. That
+resets idle connections too, acts at once, and leaves nothing to undo.
+
+An RST is accepted only with the right sequence number. To learn it, we use RFC 5961: an established connection answers a SYN with an
+acknowledgement of the number that it expects next. Frames are read and injected on our ends of the nodes' veth pairs.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from ..network.ports import Port, ports_of
 ESTABLISHED = "01"
 RST, SYN, ACK = 0x04, 0x02, 0x10
 ROUNDS, ROUND_S = 6, 0.06  # a socket answers unexpected segments at most every 500 ms
-QUIET_S = 0.005  # without an answer for so long, a round has ended
+QUIET_S = 0.005  # once every end has been sent an RST, this much silence ends the round
 TRIES = 8
 ENDED_S = 0.1
 FRESH_S = 1.0
@@ -42,12 +43,12 @@ class Connection(NamedTuple):
 
     @property
     def other(self) -> Connection:
-        """The connection as seen from the other end."""
+        """The same connection as seen from the other end."""
         return Connection(self.peer, self.peer_port, self.own, self.own_port)
 
 
 def connections(netns: str) -> set[Connection]:
-    """Established TCP connections in a network namespace; a v4 peer of a v6 socket counts as v4."""
+    """Return the established TCP connections in a network namespace. IPv4-mapped addresses are returned as IPv4."""
     found = set()
     with inside(netns):
         for name in ("tcp", "tcp6"):
@@ -60,7 +61,7 @@ def connections(netns: str) -> set[Connection]:
 
 
 def _end(text: str) -> tuple[str, int]:
-    """An end as /proc prints it (0100007F:1F90) as address and port; the words are in native byte order."""
+    """Parse an endpoint from /proc (0100007F:1F90) into (address, port). The words of the address are in native byte order."""
     words, _, port = text.partition(":")
     raw = b"".join(struct.pack("=I", int(words[i : i + 8], 16)) for i in range(0, len(words), 8))
     if raw[:12] == b"\0" * 10 + b"\xff\xff":
@@ -69,7 +70,7 @@ def _end(text: str) -> tuple[str, int]:
 
 
 def segment(source: Connection, macs: tuple[bytes, bytes], flags: int, number: int, acknowledged: int = 0) -> bytes:
-    """A frame with an empty TCP segment from source.own to source.peer; macs: (source's, destination's)."""
+    """Build a frame with an empty TCP segment from source.own to source.peer. `macs` is (source MAC, destination MAC)."""
     own, peer = packed(source.own), packed(source.peer)
     head = struct.pack(">HHIIBBH", source.own_port, source.peer_port, number, acknowledged, 5 << 4, flags, 0)
     if len(own) == 16:
@@ -85,7 +86,7 @@ def segment(source: Connection, macs: tuple[bytes, bytes], flags: int, number: i
 
 
 class _Answer(NamedTuple):
-    """The parts of a segment that we need."""
+    """The fields that we need from a TCP segment; `number` is the sequence number."""
 
     connection: Connection
     flags: int
@@ -94,7 +95,7 @@ class _Answer(NamedTuple):
 
 
 def read(data: bytes) -> _Answer | None:
-    """The TCP segment in a frame (with its packet socket header), or None."""
+    """Parse the TCP segment in a frame that begins with its packet socket header. Return None if there is none."""
     frame = data[len(VNET) :]
     source, destination = addresses(frame)
     start = ETHERNET + (40 if len(source) == 16 else (frame[ETHERNET] & 15) * 4 if source else 0)
@@ -106,9 +107,10 @@ def read(data: bytes) -> _Answer | None:
 
 
 class Resets:
-    """Resets present connections; holds nothing.
+    """Resets existing connections. It keeps no state, so there is nothing to undo.
 
-    degraded: address pairs on which a new connection may be slow or fail; cutting: which other runs cut some of these pairs.
+    `degraded` lists the address pairs on which a new connection may be slow or fail. `cutting` returns the other runs that block any of the
+    given pairs.
     """
 
     def __init__(
@@ -117,7 +119,7 @@ class Resets:
         self._degraded, self._cutting = degraded, cutting
 
     def reset(self, pairs: list[tuple[str, str]], places: dict[str, dict[str, Any]]) -> dict[str, Any]:
-        """Reset every established connection between these nodes, at both ends. Returns evidence as described in harness.plane."""
+        """Reset every established connection between these pairs of nodes at both ends, and return the evidence (see `plane.py`)."""
         start = time.monotonic()
         ports = {node: ports_of(place["netns"]) for node, place in places.items()}
         wanted = {tuple(sorted(pair)) for pair in pairs}
@@ -125,7 +127,7 @@ class Resets:
         known = {address: port for by_address in ports.values() for address, port in by_address.items()}
         every = {each for found in before.values() for each in found}
         after = before
-        for _ in range(TRIES):  # the expected number of a busy connection may have changed meanwhile
+        for _ in range(TRIES):  # on a busy connection, the sequence number may move on before the RST arrives
             left = {each for found in after.values() for each in found}
             if not left:
                 break
@@ -151,7 +153,7 @@ class Resets:
         return {**evidence, **({"why": "; ".join(whys)} if whys else {})}
 
     def _between(self, places: dict[str, Any], ports: dict[str, dict[str, Port]], a: str, b: str) -> set[Connection]:
-        """Connections of a with b, as seen from a; both addresses must be on our veths."""
+        """Return the connections between nodes a and b, as seen from a. Only addresses on our veth pairs count."""
         if not places[a]["netns"] or not places[b]["netns"]:
             return set()
         theirs = {plain(address) for _, address in places[b]["addresses"]} & set(ports[b])
@@ -161,7 +163,7 @@ class Resets:
         return seen | far
 
     def _wait(self, before: dict[Any, set[Connection]], places: dict[str, Any], ports: Any) -> dict[Any, set[Connection]]:
-        """The connections that are left when all are gone, or when it is time to try again."""
+        """Wait briefly for the connections to disappear, and return those that remain."""
         deadline = time.monotonic() + ENDED_S
         while True:
             after = {pair: self._between(places, ports, *pair) & found if found else set() for pair, found in before.items()}
@@ -170,7 +172,7 @@ class Resets:
             time.sleep(0.01)
 
     def _connects(self, places: dict[str, Any], ports: Any, a: str, b: str) -> str:
-        """Try a new connection: "" if it is made or cannot be tried, else what happened."""
+        """Try a new connection from a to b. Return the error, or "" if it succeeds or cannot be tried."""
         shared = [
             (plain(x), plain(y))
             for m, x in places[a]["addresses"]
@@ -199,11 +201,11 @@ class Resets:
 
 
 class Rounds:
-    """Ask each end which number it expects, and send it an RST with that number."""
+    """Queries each end of the connections for its next sequence number, and sends it an RST with that number."""
 
     def __init__(self, wanted: Iterable[Connection], ports: dict[str, Port]) -> None:
         self.ends = {each for connection in wanted for each in (connection, connection.other)}
-        self.told: dict[Connection, int] = {}  # end -> RSTs sent to it
+        self.told: dict[Connection, int] = {}  # end -> number of RSTs sent to it
         self.ports = ports
 
     def run(self) -> None:
@@ -229,7 +231,7 @@ class Rounds:
                 each.close()
 
     def _macs(self, end: Connection) -> tuple[bytes, bytes]:
-        """(the peer's address, from which it seems to come; the end's own)"""
+        """Return (source MAC, destination MAC) for a frame to this end that appears to come from its peer."""
         return self.ports[end.peer].mac, self.ports[end.own].mac
 
     def _send(self, writers: dict[int, socket.socket], end: Connection, frame: bytes) -> None:
@@ -237,7 +239,7 @@ class Rounds:
             writers[self.ports[end.own].number].send(frame)
 
     def _listen(self, readers: dict[int, socket.socket], writers: dict[int, socket.socket], until: float) -> None:
-        """Answer every acknowledgement by an RST. On a busy connection, each acknowledgement has a newer number."""
+        """Answer every acknowledgement with an RST. On a busy connection, each acknowledgement carries a newer number."""
         while (left := until - time.monotonic()) > 0:
             quiet = QUIET_S if len(self.told) == len(self.ends) else left
             ready = select.select(list(readers.values()), [], [], min(left, quiet))[0]

@@ -1,1 +1,1 @@
-"""The kernel's network interfaces: namespaces, nft, netlink, packet sockets, and probes between nodes."""
+"""Low-level access to Linux networking: namespaces, nft, netlink, packet sockets, and probes between nodes."""

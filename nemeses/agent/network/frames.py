@@ -1,16 +1,17 @@
-"""Frames as they are on the network: a packet socket delivers them unsegmented and without checksums, and both are added here.
+"""Turns what a packet socket reads into real network frames, by segmenting it and computing its checksums.
 
-Why it exists  a lost or corrupted packet must be one packet of the network, not part of 64 KiB; and if its checksum were computed later, it
-               would match the corrupted data and hide the error.
-Relies on      the header that PACKET_VNET_HDR puts before each frame (linux/virtio_net.h), in native byte order.
+Linux leaves both jobs to the network device, so a packet socket may read 64 KiB at once without a checksum. But a lost or corrupted packet
+must be a single packet of the network. And a checksum computed after corruption would match the corrupted data and hide the error.
+
+What remains to be done is described by the header that PACKET_VNET_HDR puts before each frame (linux/virtio_net.h, native byte order).
 """
 
 from __future__ import annotations
 
 import struct
 
-VNET = 10  # bytes of that header
-BARE = bytes(VNET)  # nothing to compute, nothing to segment
+VNET = 10  # size of that header
+BARE = bytes(VNET)  # a header that requests neither a checksum nor segmentation
 NEEDS_CHECKSUM = 1
 TCP4, TCP6, UDP = 1, 4, 5
 ETHERNET = 14
@@ -18,17 +19,17 @@ FIN_PSH, CWR = 0x09, 0x80
 
 
 def add_up(data: bytes) -> int:
-    """The one's complement sum of 16-bit words (RFC 1071), as a remainder, since 2^16 = 1 mod 2^16 - 1."""
+    """Return the one's complement sum of the 16-bit words (RFC 1071). It is computed as a remainder, since 2^16 = 1 mod (2^16 - 1)."""
     return int.from_bytes(data + b"\0" if len(data) & 1 else data, "big") % 0xFFFF
 
 
 def checksum(data: bytes) -> int:
-    """The value that makes the sum of all words, itself included, all ones."""
+    """Return the Internet checksum of the data."""
     return 0xFFFF - (add_up(data) or 0xFFFF)
 
 
 def on_the_wire(data: bytes) -> list[bytes]:
-    """Turn what a packet socket read (header, frame) into frames of the network. Unknown kinds are returned unchanged."""
+    """Split a packet socket's (header, frame) into network frames with checksums. Unknown segmentation types are returned unchanged."""
     flags, kind, _, size, start, offset = struct.unpack_from("=BBHHHH", data)
     frame, kind = data[VNET:], kind & 0x7F
     if kind in (TCP4, TCP6, UDP) and flags & NEEDS_CHECKSUM and size:
@@ -68,7 +69,7 @@ def _segments(frame: bytes, kind: int, size: int, start: int) -> list[bytes]:
 
 
 def _network(network: bytes, number: int, length: int) -> bytes:
-    """Ethernet and IP header of one segment that carries `length` bytes."""
+    """Return the Ethernet and IP headers for the segment with this number, which carries `length` bytes."""
     made = bytearray(network)
     if made[ETHERNET] >> 4 == 6:
         made[18:20] = (len(made) - ETHERNET - 40 + length).to_bytes(2, "big")
@@ -81,14 +82,14 @@ def _network(network: bytes, number: int, length: int) -> bytes:
 
 
 def _pseudo(network: bytes, length: int, protocol: int) -> bytes:
-    """The part of the checksum that stands for addresses, protocol and length."""
+    """Return the pseudo-header for a TCP or UDP checksum: addresses, protocol and length."""
     if network[ETHERNET] >> 4 == 6:
         return network[22:54] + length.to_bytes(4, "big") + protocol.to_bytes(4, "big")
     return network[26:34] + bytes((0, protocol)) + length.to_bytes(2, "big")
 
 
 def addresses(frame: bytes) -> tuple[bytes, bytes]:
-    """Source and destination of a frame, as raw bytes; empty if it is not IP."""
+    """Return a frame's source and destination IP addresses as raw bytes, or empty bytes if it is not IP."""
     kind = frame[12:14]
     if kind == b"\x08\x00":
         return frame[26:30], frame[30:34]

@@ -1,7 +1,7 @@
-"""Work in a node's network namespace while the agent stays in its own.
+"""Runs a block of code in a node's network namespace.
 
-Why it exists  a probe must leave from where the node's own packets leave; a socket belongs to the namespace in which it was made.
-Relies on      setns (CAP_SYS_ADMIN over the namespace). If returning fails, the agent ends at once and its watchdog heals.
+A probe must be sent from where the node's own packets are, and a socket stays in the namespace in which it was created. This uses setns,
+which needs CAP_SYS_ADMIN over the namespace. If switching back fails, the agent exits at once and its watchdog undoes the faults.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 @contextlib.contextmanager
 def inside(path: str) -> Iterator[None]:
-    """Run a block in another network namespace; "" is our own. Raises OSError if it cannot be entered."""
+    """Run a block in the network namespace at `path`; "" means our own. Raise OSError if it cannot be entered."""
     if not path:
         yield
         return

@@ -1,7 +1,6 @@
-"""The program nft, and addresses as the kernel's tools print them.
+"""Runs the nft program, and normalizes IP addresses to the form that it prints.
 
-Why it exists  cuts, degraded links and DNS faults are nft tables on the bridge, at a host's interfaces and in nodes' namespaces.
-Relies on      the program nft.
+Blocked links, degraded links and DNS faults use nft tables: on the bridge, on a host's interfaces, and in nodes' namespaces.
 """
 
 from __future__ import annotations
@@ -18,11 +17,11 @@ NFT_LIMIT_S = 5.0
 
 
 class NftError(Refused):
-    """nft refused; the text is its message."""
+    """nft failed. The text is its message."""
 
 
 class NftMissing(NftError):
-    """There is no program nft."""
+    """The nft program is not installed."""
 
 
 def _program() -> str:
@@ -33,7 +32,7 @@ def _program() -> str:
 
 
 def run_nft(arguments: list[str], text: str = "") -> str:
-    """Run nft and return its output. Raises NftError."""
+    """Run nft with `text` on stdin and return its output. Raise NftError on failure."""
     try:
         done = subprocess.run([_program(), *arguments], input=text, capture_output=True, text=True, timeout=stretch(NFT_LIMIT_S))
     except (OSError, subprocess.TimeoutExpired) as error:
@@ -44,11 +43,11 @@ def run_nft(arguments: list[str], text: str = "") -> str:
 
 
 def _reason(said: str) -> str:
-    """The first error alone: the others follow from it, and the lines that each shows are ours."""
+    """Return only the first error message. The others follow from it, and the quoted lines are just our own input."""
     first = said.partition("Error: ")[2] or said
     return " ".join(first.partition("\n")[0].split())[:300]
 
 
 def plain(address: str) -> str:
-    """The spelling of an address that the kernel's tools print."""
+    """Return an IP address in canonical form, without a zone or prefix length."""
     return str(ipaddress.ip_address(address.partition("%")[0].partition("/")[0]))

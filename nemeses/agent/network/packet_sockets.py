@@ -1,7 +1,7 @@
-"""Packet sockets on the interfaces that lead to nodes, with filters that run in the kernel.
+"""Packet sockets on the interfaces that lead to nodes, and BPF filters for them.
 
-Why it exists  degraded links and resets both read frames of the nodes and insert others.
-Relies on      CAP_NET_RAW; classic BPF.
+Degraded links and connection resets both read the nodes' frames and inject others. This needs CAP_NET_RAW. A step of a classic BPF program
+is (opcode, steps to skip if true, steps to skip if false, operand).
 """
 
 from __future__ import annotations
@@ -15,36 +15,39 @@ SOL_PACKET, VNET_HDR, QDISC_BYPASS, IGNORE_OUTGOING = 263, 15, 20, 23
 RCVBUF_FORCE, ATTACH_FILTER = 33, 26
 ALL, IP4, IP6 = 0x0003, 0x0800, 0x86DD
 BUFFER_BYTES = 16 << 20
-MARK, PASS = 36, 0x5B  # SO_MARK; no run holds back packets with this mark (others do not use its bits for routing)
+MARK, PASS = 36, 0x5B  # no run intercepts packets with this mark; other software does not use its bits for routing
 
 
 def packed(address: str) -> bytes:
-    """An address as raw bytes."""
+    """Return an IP address as raw bytes."""
     return socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
 
 
 def packet_socket(listen: bool, outgoing: bool = False) -> socket.socket:
-    """A packet socket; frames have a header of VNET bytes. outgoing: also read frames that leave there."""
+    """Open a packet socket for reading (`listen`) or writing. Its frames begin with a virtio-net header.
+
+    With `outgoing`, it also reads the frames that leave through the interface.
+    """
     made = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
     made.setsockopt(SOL_PACKET, VNET_HDR, 1)
     made.setblocking(False)
     if listen:
         made.setsockopt(socket.SOL_SOCKET, RCVBUF_FORCE, BUFFER_BYTES)
-        with contextlib.suppress(OSError):  # kernels before 4.20: the filter below passes none of them
+        with contextlib.suppress(OSError):  # missing before Linux 4.20; our filters accept no outgoing frames anyway
             made.setsockopt(SOL_PACKET, IGNORE_OUTGOING, not outgoing)
     else:
-        made.setsockopt(SOL_PACKET, QDISC_BYPASS, 1)  # bypass the port's queues and filters, so that no frame is held twice
-        made.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # nft's egress hook is not bypassed
+        made.setsockopt(SOL_PACKET, QDISC_BYPASS, 1)  # skip the port's queues and filters, so that no frame is intercepted twice
+        made.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # for nft's egress hook, which is not skipped
     return made
 
 
 def bind_to(made: socket.socket, index: int, protocol: int) -> None:
-    """Bind to an interface by its number, which stays the same if it is renamed."""
+    """Bind to an interface by its index, which stays the same if it is renamed."""
     made.bind((socket.if_indextoname(index), protocol))
 
 
 def only_to(destinations: list[bytes]) -> bytes:
-    """A classic BPF program that passes frames to these addresses (v6: by the last four bytes; the rest is compared later)."""
+    """Return a classic BPF program that accepts frames to these addresses. IPv6 is matched by the last four bytes only."""
     fours, sixes = ([word[-4:] for word in destinations if len(word) == size] for size in (4, 16))
     half, load, equal, give = 0x28, 0x20, 0x15, 0x06
     steps = [(half, 0, 0, 12), (equal, 0, len(fours) + 2, IP4), (load, 0, 0, 30)]
@@ -56,7 +59,7 @@ def only_to(destinations: list[bytes]) -> bytes:
 
 
 def only_from_tcp(sources: list[bytes]) -> bytes:
-    """A classic BPF program that passes TCP from these addresses (v6: by the last four bytes; the rest is compared later)."""
+    """Return a classic BPF program that accepts TCP from these addresses. IPv6 is matched by the last four bytes only."""
     fours, sixes = ([word[-4:] for word in sources if len(word) == size] for size in (4, 16))
     half, byte, load, equal, give = 0x28, 0x30, 0x20, 0x15, 0x06
     steps = [(half, 0, 0, 12), (equal, 0, len(fours) + 4, IP4), (byte, 0, 0, 23), (equal, 0, len(fours) + 1, 6), (load, 0, 0, 26)]
@@ -68,6 +71,6 @@ def only_from_tcp(sources: list[bytes]) -> bytes:
 
 
 def attach(made: socket.socket, program: bytes) -> None:
-    """Let the socket receive only what the program passes."""
+    """Attach a BPF program, so that the socket receives only the frames that it accepts."""
     buffer = ctypes.create_string_buffer(program, len(program))
     made.setsockopt(socket.SOL_SOCKET, ATTACH_FILTER, struct.pack("HxxxxxxP", len(program) // 8, ctypes.addressof(buffer)))

@@ -1,7 +1,7 @@
-"""Policy routing rules through a raw netlink socket, for cuts without nft.
+"""Adds, deletes and lists policy routing rules through a raw netlink socket, for blocking links without nft.
 
-Why it exists  a fresh machine may have neither nft nor iproute2, and the agent has the standard library alone.
-Relies on      rtnetlink's fib rules (linux/fib_rules.h); a socket acts in the network namespace in which it was made.
+A fresh machine may have neither nft nor iproute2, and the agent has only the standard library. This uses rtnetlink's FIB rules
+(linux/fib_rules.h). A socket acts on the network namespace in which it was created.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Rule(NamedTuple):
 
 
 def listed() -> list[Rule]:
-    """The IP rules of the present network namespace. Raises OSError."""
+    """Return the IP rules of the current network namespace. Raise OSError on failure."""
     found = []
     for fixed, given in dump(GETRULE, bytes(12)):
         if fixed[0] in (socket.AF_INET, socket.AF_INET6):
@@ -44,7 +44,7 @@ def listed() -> list[Rule]:
 
 
 class Rules:
-    """Policy rules of the present network namespace."""
+    """A context manager for changing the policy rules of the current network namespace."""
 
     def __init__(self) -> None:
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0)  # NETLINK_ROUTE

@@ -1,7 +1,7 @@
-"""The interface on our side that leads to a node: the other end of the veth that has the node's address.
+"""Finds a node's ports: our ends of the veth pairs that carry its addresses.
 
-Why it exists  packets to a node can be seen, held and inserted on that interface, without touching the node.
-Relies on      rtnetlink's dumps: each end of a veth names the index of the other.
+On a port, packets to the node can be observed, intercepted and injected without touching the node. Ports are found through rtnetlink dumps,
+in which each end of a veth pair names the index of the other.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ ANSWER_BYTES = 1 << 18
 
 
 class Port(NamedTuple):
-    """Our end (`name`, `number`) of the veth that leads to one of a node's addresses; `mac` is the node's."""
+    """Our end of the veth pair that leads to one of a node's addresses. `number` is the interface index, and `mac` the node's MAC address."""
 
     name: str
     number: int
@@ -31,7 +31,7 @@ class Port(NamedTuple):
 
 
 class Interface(NamedTuple):
-    """A network interface; `peer`: the number of the other end of a veth."""
+    """A network interface. For a veth, `peer` is the index of the other end."""
 
     name: str
     peer: int
@@ -39,7 +39,7 @@ class Interface(NamedTuple):
 
 
 def dump(kind: int, asked: bytes) -> list[tuple[bytes, dict[int, bytes]]]:
-    """(fixed header, attributes) of all objects of one kind in the present network namespace. Raises OSError."""
+    """Send a netlink dump request with the header `asked`, and return (header, attributes) for each object. Raise OSError on failure."""
     header = len(asked)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as asker:
         asker.settimeout(2.0)
@@ -60,7 +60,7 @@ def dump(kind: int, asked: bytes) -> list[tuple[bytes, dict[int, bytes]]]:
 
 
 def attributes(data: bytes) -> dict[int, bytes]:
-    """Netlink attributes by number."""
+    """Parse netlink attributes into a dict by type."""
     found = {}
     while len(data) >= 4:
         length, kind = struct.unpack_from("=HH", data)
@@ -70,7 +70,7 @@ def attributes(data: bytes) -> dict[int, bytes]:
 
 
 def interfaces() -> dict[int, Interface]:
-    """Number -> interface, in the present network namespace."""
+    """Return the interfaces of the current network namespace, by index."""
     found = {}
     for fixed, given in dump(GET_LINK, bytes(16)):
         (index,) = struct.unpack_from("=i", fixed, 4)
@@ -80,7 +80,7 @@ def interfaces() -> dict[int, Interface]:
 
 
 def addresses() -> set[str]:
-    """All addresses in the present network namespace. Raises OSError."""
+    """Return all IP addresses in the current network namespace. Raise OSError on failure."""
     return {address for _, given in dump(GET_ADDRESS, bytes(8)) if (address := _address(given))}
 
 
@@ -90,7 +90,7 @@ def _address(given: dict[int, bytes]) -> str:
 
 
 def ports_of(netns: str) -> dict[str, Port]:
-    """Address -> our end of its veth, for the node with this namespace. Addresses on other kinds of interfaces are left out."""
+    """Return address -> port for the node with this namespace. Addresses that are not on a veth are omitted."""
     if not netns:
         return {}
     outer = interfaces()
@@ -107,5 +107,5 @@ def ports_of(netns: str) -> dict[str, Port]:
 
 
 def no_port(address: str) -> OSError:
-    """The error for an address that no veth leads to."""
+    """Return the error for an address that no veth leads to."""
     return OSError(errno.ENODEV, f"no veth on this side leads to {address}")

@@ -1,8 +1,8 @@
-"""Do packets get through? The agent sends probes between the nodes' network namespaces.
+"""Checks whether packets get through, by sending UDP probes between the nodes' network namespaces.
 
-Why it exists  a rule may read back correctly and still have no effect (wrong bridge, a kernel that ignores it); only a packet that does not
-               arrive proves a cut. The nodes' own traffic does not, since an idle pair may send nothing for a second.
-Relies on      delivery between namespaces of one host taking far less than ABSENT_S, so that a probe that is later was dropped.
+A rule may read back correctly and still have no effect, for example on the wrong bridge. Only a packet that fails to arrive proves that a
+link is blocked. The nodes' own traffic cannot prove it, since an idle pair may send nothing for a second. Delivery between namespaces of
+one host takes far less than ABSENCE_WAIT_S, so a probe that has not arrived by then was dropped.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from .netns import inside
 
 ARRIVE_S = 0.15  # the first packet may wait for address resolution
 ABSENT_S = 0.08
-ROUNDS = 4  # sends within the wait
+ROUNDS = 4  # probes per path, spread over the wait
 
 
 class Path(NamedTuple):
-    """From an address in one namespace to an address in another."""
+    """A directed path from an address in one network namespace to an address in another."""
 
     source: str
     destination: str
@@ -32,7 +32,7 @@ class Path(NamedTuple):
 
 
 class Tried(NamedTuple):
-    """The result: paths on which probes arrived, how many were sent on each, and why some could not be tried."""
+    """The paths on which probes arrived, the number sent on each path, and why some paths could not be tried."""
 
     arrived: set[Path]
     sent: dict[Path, int]
@@ -40,12 +40,12 @@ class Tried(NamedTuple):
 
 
 def can_probe(address: str) -> bool:
-    """False for link-local addresses, which name no interface: they are cut but not probed."""
+    """Return False for link-local addresses, which are unusable without an interface. They are blocked but not probed."""
     return not address.lower().startswith("fe80")
 
 
 def probe(paths: Iterable[Path], expect_arrival: bool) -> Tried:
-    """Send on all paths at once, and wait up to ARRIVE_S until all have arrived, or ABSENT_S to see that none does."""
+    """Probe all paths at once. Wait up to ARRIVAL_TIMEOUT_S if the probes are expected to arrive, otherwise ABSENCE_WAIT_S."""
     wanted = list(dict.fromkeys(paths))
     result = Tried(set(), {}, {})
     sockets: dict[tuple[str, str], socket.socket] = {}
@@ -78,7 +78,7 @@ def _open(sockets: dict[tuple[str, str], socket.socket], netns: str, address: st
 
 
 def _exchange(paths: list[Path], sockets: dict[tuple[str, str], socket.socket], result: Tried, expect_arrival: bool) -> None:
-    """Each probe carries the number of its path, and a nonce that tells it from late probes of an earlier call."""
+    """Send the probes and collect them. Each carries its path's index, and a nonce that distinguishes it from earlier calls' probes."""
     nonce = os.urandom(8)
     limit = stretch(ARRIVE_S) if expect_arrival else ABSENT_S
     listening = {sockets[path.destination_netns, path.destination] for path in paths}
@@ -99,7 +99,7 @@ def _exchange(paths: list[Path], sockets: dict[tuple[str, str], socket.socket], 
 
 
 def _listen(paths: list[Path], listening: set[socket.socket], nonce: bytes, result: Tried, until: float) -> None:
-    """Reads what has arrived even after `until`: on a busy machine the time may be over before the first read."""
+    """Collect probes until the deadline. Read waiting ones even after it, because on a busy machine it may pass before the first read."""
     while len(result.arrived) < len(paths) and (readable := select.select(list(listening), [], [], max(0.0, until - time.monotonic()))[0]):
         for ready in readable:
             try:

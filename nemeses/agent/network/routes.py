@@ -1,7 +1,6 @@
-"""The interface by which a packet leaves this host.
+"""Finds the interface through which packets to an address leave this host, as `ip route get` does (RTM_GETROUTE).
 
-Why it exists  an ssh host has no veth to its peers: packets to them are held, treated and sent on where they leave.
-Relies on      rtnetlink's answer for one destination (RTM_GETROUTE), as in `ip route get`.
+An ssh host has no veth to its peers, so packets to them are intercepted, degraded and resent on the outgoing interface.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ LOCAL, ETHERNET = 2, 1  # RTN_LOCAL; ARPHRD_ETHER
 
 
 class Route(NamedTuple):
-    """The interface by which an address is reached. own: the address is this host's."""
+    """The interface through which an address is reached. `own` says that the address belongs to this host."""
 
     name: str
     number: int
@@ -28,7 +27,7 @@ class Route(NamedTuple):
 
 
 def route_to(address: str, source: str = "") -> Route:
-    """How this host reaches an address (from one of its own). Raises OSError if it cannot."""
+    """Return the route to an address, optionally from a given source address. Raise OSError if there is none."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     words = [(DESTINATION, address), *([(SOURCE, source)] if source else [])]
     bits = 128 if family == socket.AF_INET6 else 32
@@ -51,7 +50,7 @@ def route_to(address: str, source: str = "") -> Route:
 
 
 def _interface(number: int) -> tuple[str, bool]:
-    """An interface's name, and whether it is Ethernet."""
+    """Return an interface's name, and whether it is Ethernet."""
     for fixed, given in dump(GET_LINK, bytes(16)):
         kind, index = struct.unpack_from("=Hi", fixed, 2)
         if index == number:

@@ -1,1 +1,1 @@
-"""A node's processes: which they are, pauses, and values of theirs that several harnesses may change."""
+"""Finding a node's processes, pausing them, and the per-process values that several harnesses may claim."""

@@ -1,7 +1,7 @@
-"""A child of the agent's own, on which a mechanism is tried before any node is touched.
+"""A throwaway child process on which a mechanism is tried before any node is touched.
 
-Why it exists  capabilities, ptrace policies and kernels differ; a run must know at its start what it can break, and the report how.
-Relies on      the child being like the nodes' processes, except that it is ours: what fails here fails there.
+Capabilities, ptrace policies and kernels differ between machines. A run must know at its start which faults it can inject, and its report
+must say how. What fails on our own child would also fail on the nodes' processes.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from contextlib import contextmanager
 
 @contextmanager
 def child() -> Iterator[int]:
-    """A child process that sleeps until the block ends, or this process does."""
+    """Yield the pid of a child that sleeps until the block ends or this process exits."""
     parent, pid = os.getpid(), os.fork()
     if pid == 0:
         while os.getppid() == parent:

@@ -1,9 +1,8 @@
-"""Paused nodes, by token: a node's processes are stopped, and continued when the last token of any harness has ended.
+"""Pauses nodes: their processes are stopped, and continued when the last pause of any harness has ended.
 
-Why it exists  a long pause is what leases and leaders handle worst. Every process of the node gets a SIGSTOP, because Docker's freezer has
-               no lease and a process group misses children that left it.
-Relies on      looking again: a process that forks while it is being stopped leaves a running child, so it is repeated until none runs. The
-               record of claims tells who else holds a process, and whether it was stopped before any of us came.
+Long pauses are what leases and leaders handle worst. Each process gets its own SIGSTOP, because Docker's freezer has no lease, and a
+process group misses children that have left it. A process that forks while being stopped leaves a running child, so the search is repeated
+until none runs. The record of claims tells who else keeps a process stopped, and whether it was stopped before any harness came.
 """
 
 from __future__ import annotations
@@ -24,33 +23,33 @@ from .values import ProcessValue, process_at, where_of
 STOP_LIMIT_S = 2.0
 GO_LIMIT_S = 1.0
 LOOK_EVERY_S = 0.002
-TURNS_END_S = 0.3  # for several sweeps of another agent
+TURNS_END_S = 0.3  # long enough for several sweeps of another agent
 
 
 class Stop(ProcessValue):
-    """Whether a process is stopped by a signal. One that was stopped before the first claim stays stopped."""
+    """Whether a process is stopped by a signal, as a claimable value. One that was stopped before the first claim stays stopped."""
 
     name = "stop"
     watched = False
 
     def read(self, where: str) -> Any:
-        """True if all its threads are stopped."""
+        """Return True if all of the process's threads are stopped by a signal."""
         return halted(process_at(where).pid)
 
     def write(self, where: str, value: Any) -> None:
-        """Stop or continue it."""
+        """Stop or continue the process."""
         os.kill(process_at(where).pid, signal.SIGSTOP if value else signal.SIGCONT)
 
     def combine(self, was: Any, wants: list[Any]) -> Any:
-        """Stopped while anybody claims it."""
+        """Return True: the process is stopped while anyone claims it."""
         return True
 
     def original(self, where: str, now: Any, entries: Mapping[str, Entry]) -> Any:
-        """A process whose CPU time is limited by turns is stopped most of the time, but not by its owner."""
+        """Return whether the owner had stopped the process. A stop by our own CPU throttle (`cpu_turns.py`) does not count."""
         return now and f"turns {where}" not in entries
 
     def restore_children(self, ended: Mapping[str, Entry], entries: Mapping[str, Entry]) -> dict[str, str]:
-        """A stopped process starts no children."""
+        """Do nothing: a stopped process starts no children."""
         return {}
 
 
@@ -58,7 +57,7 @@ register(Stop())
 
 
 class Pause(NamedTuple):
-    """One token's pause: which processes of which node, since when; broken: node -> why it did not stay stopped until the end."""
+    """One fault: the stopped processes of each node, and the start time. `broken` says, by node, why it did not stay stopped."""
 
     nodes: dict[str, set[Process]]
     since: float
@@ -66,15 +65,15 @@ class Pause(NamedTuple):
 
 
 class Pauses:
-    """All pauses of the run."""
+    """Manages the pauses of one run."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._claims = ledger.claims
         self._tokens: dict[str, Pause] = {}
-        self.exempt: Callable[[Process, bool], None] = lambda process, on: None  # keeps CPU turns off a process
+        self.exempt: Callable[[Process, bool], None] = lambda process, on: None  # suspends or resumes the CPU throttle for a process
 
     def pause(self, token: str, places: dict[str, dict[str, Any]]) -> dict[str, Any]:
-        """Stop every process of the nodes, until none runs."""
+        """Stop every process of the nodes, repeating until none runs, and return the evidence."""
         start = time.monotonic()
         held: dict[str, set[Process]] = {node: set() for node in places}
         self._tokens[token] = Pause(held, start, {})
@@ -84,9 +83,9 @@ class Pauses:
             for node, place in places.items():
                 found = members(place["pids"], place["netns"])
                 running = running or any(process not in held[node] or not stopped(process.pid) for process in found)
-                self._stop(found, held[node])  # it may have forked meanwhile: then look again
+                self._stop(found, held[node])  # a process may have forked meanwhile; the next pass finds the child
                 if any(self._claims.others("turns", where_of(process)) for process in found):
-                    least = TURNS_END_S  # another harness continues what it stops by turns, until it has seen our claim
+                    least = TURNS_END_S  # another harness's CPU throttle keeps continuing the process until it sees our claim
             if running:
                 time.sleep(LOOK_EVERY_S)
         shown = {node: self._proof(node, processes) for node, processes in held.items()}
@@ -109,7 +108,10 @@ class Pauses:
         return {**proof, "why": f"{node}: process {run[0]} still runs after {stretch(STOP_LIMIT_S):g} s of SIGSTOP"} if run else proof
 
     def undo(self, token: str) -> dict[str, Any]:
-        """Continue what no other token holds. exercised: there were processes, and they stayed stopped until the end."""
+        """End the fault with id `token`, continuing the processes that no other fault keeps stopped. Return the evidence.
+
+        It counts as exercised if a node had processes and they stayed stopped until the end.
+        """
         pause = self._tokens.pop(token, None)
         if pause is None:
             return {"exercised": False, "in_place": True, "nodes": {}}
@@ -134,7 +136,7 @@ class Pauses:
         return {**evidence, **({"why": "; ".join(whys)} if whys else {})}
 
     def _continue(self, nodes: dict[str, set[Process]]) -> tuple[list[str], dict[str, str]]:
-        """End our claims on these: (what was not restored, node -> why it is still stopped), in words."""
+        """Release our claims on these processes. Return (failures, node -> why it is still stopped)."""
         mine = {where_of(process): (node, process) for node, processes in nodes.items() for process in processes}
         ended = self._claims.drop("stop", mine)
         free = {where: mine[where][1] for where, each in ended.items() if each.value is False and not each.why}
@@ -145,9 +147,8 @@ class Pauses:
             time.sleep(LOOK_EVERY_S)
         for _, process in mine.values():
             self.exempt(process, False)
-        pids = sorted(
-            free[where].pid for where in still if not self._claims.others("stop", where)
-        )  # another harness may have stopped it just now
+        # Another harness may have stopped a process again just now.
+        pids = sorted(free[where].pid for where in still if not self._claims.others("stop", where))
         left = [f"processes {pids} are still stopped"] if pids else []
         notes = {}
         for where, each in ended.items():
@@ -158,17 +159,17 @@ class Pauses:
         return left + [each.why for each in ended.values() if each.why], notes
 
     def renew(self, places: dict[str, Any]) -> None:
-        """Note nodes that were started again under a pause: they run, because whoever starts a node waits until it serves."""
+        """Record that a paused node was restarted. It is left running, because whoever starts a node waits until it serves."""
         for pause in self._tokens.values():
             for node in pause.nodes.keys() & places.keys():
                 held = pause.nodes[node]
                 if all(process.alive() for process in held):
-                    continue  # others beside them, such as a health check, do not mean that the node was started
+                    continue  # extra processes, such as a health check, do not mean a restart
                 if any(process not in held for process in members(places[node]["pids"], places[node]["netns"])):
                     pause.broken[node] = f"{node} was started again during the pause, and ran"
 
     def each_second(self) -> None:
-        """Note which nodes somebody else continued."""
+        """Record any paused nodes that someone else has continued."""
         for pause in self._tokens.values():
             self._look(pause)
 
@@ -179,16 +180,16 @@ class Pauses:
 
     @property
     def tokens(self) -> list[str]:
-        """Tokens whose pauses are in effect."""
+        """The ids of the active faults."""
         return list(self._tokens)
 
     def traces(self) -> list[str]:
-        """Processes that we stopped and that are still stopped."""
+        """Return a description of each process that this run keeps stopped."""
         return [f"process {process_at(where).pid} is stopped" for _, where, _ in self._claims.mine("stop")]
 
 
 def pause_mechanism() -> dict[str, Any]:
-    """Send a child SIGSTOP, and see that it stops."""
+    """Check that SIGSTOP stops a child process, and return the result."""
     with child() as pid:
         os.kill(pid, signal.SIGSTOP)
         deadline = time.monotonic() + stretch(GO_LIMIT_S)

@@ -1,8 +1,7 @@
-"""Processes as /proc shows them: which belong to a node, whether they run, and whether a pid still means the same process.
+"""Reads processes from /proc: which belong to a node, whether they are running, and whether a pid still means the same process.
 
-Why it exists  process groups, names and pids are unreliable: servers leave their group, pids are reused. Namespaces, descent and start
-               times are not.
-Relies on      /proc of a pid namespace that contains the nodes.
+Process groups, names and pids are unreliable, because servers leave their group and pids are reused. So this uses namespaces, ancestry and
+start times instead. It needs the /proc of a pid namespace that contains the nodes.
 """
 
 from __future__ import annotations
@@ -18,18 +17,18 @@ MOVED = frozenset({OURS})
 
 
 class Process(NamedTuple):
-    """One process: a reused pid has another start time."""
+    """A process, identified by pid and start time, so that a reused pid is not mistaken for it."""
 
     pid: int
     started: int
 
     def alive(self) -> bool:
-        """True while this process exists (a zombie does not count)."""
+        """Return True if this process exists and is not a zombie."""
         found = stat(self.pid)
         return found is not None and found.started == self.started and found.state not in "ZX"
 
     def dying(self) -> bool:
-        """True if it was killed or is exiting but still exists: it needs a CPU for that, and may have to wait for one."""
+        """Return True if the process has been killed or is exiting, but still exists. Exiting needs a CPU, so it can take a while."""
         found = stat(self.pid)
         if found is None or not self.alive():
             return False
@@ -51,7 +50,7 @@ class Stat(NamedTuple):
 
 
 def stat(pid: int, tid: int | None = None) -> Stat | None:
-    """The state of a process or thread; None if it is gone."""
+    """Return the status of a process or thread, or None if it is gone."""
     path = f"/proc/{pid}/stat" if tid is None else f"/proc/{pid}/task/{tid}/stat"
     try:
         with open(path, "rb") as file:
@@ -62,18 +61,18 @@ def stat(pid: int, tid: int | None = None) -> Stat | None:
 
 
 def identify(pid: int) -> Process | None:
-    """The live process that has this pid now; None if there is none."""
+    """Return the live process that currently has this pid, or None."""
     found = stat(pid)
     return None if found is None or found.state in "ZX" else Process(pid, found.started)
 
 
 def stopped(pid: int) -> bool:
-    """True if no thread of the process can run: each is stopped (by a signal or a tracer) or dead. True if the process is gone."""
+    """Return True if every thread of the process is stopped (by a signal or a tracer) or dead, or the process is gone."""
     return _all_in(pid, "TtZX")
 
 
 def halted(pid: int) -> bool:
-    """The same for stops by signals only: a tracer, for example one that changes a clock, lets the process go on in a moment."""
+    """Like `is_stopped`, but ignore stops by a tracer, which last only a moment (while a clock is patched, for example)."""
     return _all_in(pid, "TZX")
 
 
@@ -87,7 +86,7 @@ def _all_in(pid: int, letters: str) -> bool:
 
 
 def namespace(pid: int, kind: str) -> str:
-    """Identity of a process's namespace ("net", "pid", "mnt"); "" if it cannot be read."""
+    """Return the identity of a process's namespace of this kind ("net", "pid", "mnt"), or "" if it cannot be read."""
     try:
         return os.readlink(f"/proc/{pid}/ns/{kind}")
     except OSError:
@@ -95,7 +94,7 @@ def namespace(pid: int, kind: str) -> str:
 
 
 def netns_of_path(path: str) -> str:
-    """Identity of the network namespace at this path; "" if there is none."""
+    """Return the identity of the network namespace at this path, or "" if there is none."""
     try:
         return f"net:[{os.stat(path).st_ino}]" if path else ""
     except OSError:
@@ -103,15 +102,16 @@ def netns_of_path(path: str) -> str:
 
 
 def all_pids() -> list[int]:
-    """All processes that are visible here."""
+    """Return the pids of all visible processes."""
     return [int(name) for name in os.listdir("/proc") if name.isdigit()]
 
 
 def members(seeds: Iterable[int], netns: str) -> list[Process]:
-    """All live processes of a node: the seeds, their descendants, and what shares their network namespace (and pid namespace, if any).
+    """Return all live processes of a node, given some of its pids (`seeds`) and its network namespace.
 
-    A container that joined both namespaces is another node: its control group tells them apart. A node without a network namespace of its
-    own (relay mode) consists of its seeds and their descendants. The agent and its parent never count.
+    These are the seeds and the processes that share their network namespace and, if they have their own, their pid namespace. Another
+    container that has joined both namespaces is told apart by its control group. A node without its own network namespace (relay mode)
+    consists of the seeds and their descendants. The agent and its watchdog are never included.
     """
     seeds = [pid for pid in seeds if stat(pid) is not None]
     never = {os.getpid(), os.getppid()}
@@ -128,7 +128,7 @@ def members(seeds: Iterable[int], netns: str) -> list[Process]:
 
 
 def _own(pids: set[int], seeds: list[int]) -> set[int]:
-    """Those of the pids that are in the seeds' control groups. If a limit of ours has moved the seeds, groups tell nothing."""
+    """Return the pids that are in the seeds' control groups or descend from the seeds. Return all if one of our limits has moved the seeds."""
     homes = {_group(pid) for pid in seeds}
     if not homes or MOVED in homes:
         return pids
@@ -137,7 +137,7 @@ def _own(pids: set[int], seeds: list[int]) -> set[int]:
 
 
 def _group(pid: int) -> frozenset[str]:
-    """A process's control groups, except those of version 1 that our limits use. MOVED: a limit of ours has moved it, in version 2."""
+    """Return a process's control groups, except the v1 groups that our limits use, or MOVED if a limit has moved it in v2."""
     try:
         with open(f"/proc/{pid}/cgroup") as file:
             lines = [line.strip().split(":", 2) for line in file]
@@ -149,7 +149,7 @@ def _group(pid: int) -> frozenset[str]:
 
 
 def descendants(seeds: Iterable[int]) -> set[int]:
-    """The seeds' children, their children, and so on."""
+    """Return the pids of all descendants of the seeds."""
     wanted = set(seeds)
     if not wanted:
         return set()
@@ -168,7 +168,7 @@ def descendants(seeds: Iterable[int]) -> set[int]:
 
 
 def unread_bytes(pid: int) -> int:
-    """Bytes (and connections not accepted yet) that wait in the sockets of the process's network namespace."""
+    """Return the unread bytes, plus unaccepted connections, in the sockets of the process's network namespace."""
     waiting = 0
     for name in ("tcp", "tcp6", "udp", "udp6"):
         try:

@@ -1,8 +1,8 @@
-"""Values of single processes that several harnesses may claim. A process is named by pid and start time.
+"""The base class for claimable values of a single process, which handles their inheritance by children.
 
-Why it exists  a child inherits what its parent has at that moment, also a limit or clock that we have set. Its original value is then its
-               parent's, and must be restored too, even if nobody noticed the child meanwhile.
-Relies on      /proc. If the parent has ended, any other process with the same value stands for it.
+A child inherits its parent's current values, including a limit or clock that we have set. The child's original is then its parent's
+original, and must be restored too, even if no harness ever noticed the child. If the parent has exited, any claimed process with the same
+value stands in for it.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from .process import Process, all_pids, descendants, identify, namespace, stat
 
 
 def where_of(process: Process) -> str:
-    """The name of a process in claims."""
+    """Return the claim key of a process: its pid and start time."""
     return f"{process.pid}:{process.started}"
 
 
 def process_at(where: str) -> Process:
-    """The process with this name. Raises ProcessLookupError if it has ended."""
+    """Return the process with this claim key. Raise ProcessLookupError if it has exited."""
     pid, started = where.split(":")
     process = Process(int(pid), int(started))
     if identify(process.pid) != process:
@@ -31,17 +31,17 @@ def process_at(where: str) -> Process:
 
 
 class ProcessValue(Kind):
-    """One kind of value that a process has."""
+    """A kind of claimable value that each process has."""
 
     def original(self, where: str, now: Any, entries: Mapping[str, Entry]) -> Any:
-        """The parent's original, if the process inherited what we gave its parent; else its own value."""
+        """Return the parent's original if the process inherited a value that we set, otherwise its current value."""
         giver = self._giver(
             process_at(where), now, {key.partition(" ")[2]: entries[key] for key in entries if key.startswith(f"{self.name} ")}
         )
         return now if giver is None else giver["was"]
 
     def restore_children(self, ended: Mapping[str, Entry], entries: Mapping[str, Entry]) -> dict[str, str]:
-        """Restore children that were started after the last look."""
+        """Restore unclaimed processes that inherited one of the `ended` values. Return the reasons for failures, by key."""
         whys = {}
         for process in relatives(ended):
             where = where_of(process)
@@ -58,27 +58,29 @@ class ProcessValue(Kind):
         return whys
 
     def _giver(self, process: Process, now: Any, known: Mapping[str, Entry]) -> Entry | None:
-        """The claimed process from which this one inherited its value; None if the value is its own."""
+        """Return the entry of the claimed process from which this one inherited its value, or None if the value is its own."""
         found = stat(process.pid)
         parent = identify(found.parent) if found is not None else None
         mine = known.get(where_of(parent)) if parent is not None else None
         if mine is not None:
             return mine if self.inherited(process, now, mine) else None
+        # The parent is not claimed, perhaps because the real one has exited. Try the claimed processes of the same pid
+        # namespace, and those that are gone.
         space = namespace(process.pid, "pid")
         near = (entry for where, entry in known.items() if namespace(int(where.partition(":")[0]), "pid") in (space, ""))
         return next((entry for entry in near if self.inherited(process, now, entry)), None)
 
     def inherited(self, process: Process, now: Any, entry: Entry) -> bool:
-        """True if the process has what we gave its parent."""
+        """Return True if the process has a value that we set for the process in `entry`."""
         return now in entry["ours"] and now != entry["was"]
 
     def describe(self, where: str) -> str:
-        """Describe the value, for messages."""
+        """Return the value's name for messages."""
         return f"{self.name} of process {where.partition(':')[0]}"
 
 
 def relatives(places: Iterable[str]) -> list[Process]:
-    """Processes that may have inherited from these: their descendants, and everything in the containers that they are in."""
+    """Return the processes that may have inherited from those with these keys: their descendants, and all others in their containers."""
     pids = [int(where.partition(":")[0]) for where in places]
     spaces = {namespace(pid, "pid") for pid in pids} - {"", namespace(os.getpid(), "pid")}
     found = descendants(pids) | ({pid for pid in all_pids() if namespace(pid, "pid") in spaces} if spaces else set())

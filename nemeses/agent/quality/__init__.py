@@ -1,1 +1,1 @@
-"""Degraded links: delay, loss and other kinds, by netem or by a process of ours."""
+"""Degraded links (delay, loss, duplication, reordering, corruption, rate limits), using netem or a userspace forwarder."""

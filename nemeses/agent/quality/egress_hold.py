@@ -1,12 +1,11 @@
-"""Holds original packets back on an ssh host: packets to a peer are redirected to an interface where the forwarder reads them.
+"""Intercepts outgoing packets on an ssh host, by redirecting those for a peer to a sink interface where the forwarder reads them.
 
-Why it exists  a host's peers are behind its own interface. A packet that is redirected there (not dropped) counts as sent, so the sender's
-               TCP does not notice its losses. The interface's queues stay as they are, and so does traffic to others.
-Relies on      nft and the kernel's egress hook (Linux 5.16), with elements that expire by themselves; else tc filters, which the ledger
-               knows.
+A redirected packet counts as sent, unlike a dropped one, so the sender's TCP is not told about losses. The host's own queues and its other
+traffic are unaffected. This uses nft's egress hook (Linux 5.16) with expiring elements if possible, and otherwise tc filters that are
+recorded in the ledger.
 
-Never redirected: the controller's ssh connections (of all hosts, both ways), neighbour discovery, and packets with the mark PASS: frames
-that the forwarder delivers, and our probes of the link without the fault.
+Never redirected are the harness's ssh connections (of all hosts, in both directions), neighbour discovery, and packets with the mark
+`PASS`: the forwarder's own frames, and baseline probes.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from ..undo.changes import UNDO
 from ..undo.ledger import Ledger
 from .tc_hold import TcHold, attribute, make_sink, redirect, sink_of
 
-NOBODY = ("192.0.2.1", "192.0.2.2")  # reserved for documentation, so holding these affects nobody
+NOBODY = ("192.0.2.1", "192.0.2.2")  # reserved for documentation, so intercepting them affects nobody
 LOOPBACK = Port("lo", 1, b"")
 WORD, BYTE, HEADER_LENGTH, WORD_BEHIND, EQUAL, GIVE = 0x20, 0x30, 0xB1, 0x40, 0x15, 0x06  # classic BPF
 SKB_MARK = 0x100000000 - 0x1000 + 20
@@ -51,12 +50,12 @@ CHAIN = """table netdev {name} {{
 
 
 def table_of(run: str) -> str:
-    """The name of a run's table."""
+    """Return the name of a run's table."""
     return f"splitbrain_{run}_out"
 
 
 def remove_table(name: str, how: Any = None) -> None:
-    """Delete our table if it exists. Raises OSError if it cannot be deleted."""
+    """Delete our table if it exists. Raise OSError if it cannot be deleted."""
     try:
         run_nft(["delete", "table", "netdev", name])
     except NftError as error:
@@ -68,10 +67,10 @@ UNDO["egress"] = remove_table
 
 
 class EgressHold:
-    """The table of one run on one host, and the sink; made when first needed."""
+    """Intercepts outgoing packets with one run's nft table and sink on this host. Both are created on first use."""
 
     name = "nft where they leave"
-    kind, verdict = "bridge", 'fwd to "{sink}"'  # the sink's kind of interface, and how packets get there
+    kind, verdict = "bridge", 'fwd to "{sink}"'  # the sink's interface type, and the nft statement that sends packets there
 
     def __init__(self, run: str, lease_s: float, ledger: Ledger, keep: list[Connection]) -> None:
         self.table, self.lease_s, self._ledger, self._keep = table_of(run), lease_s, ledger, keep
@@ -80,11 +79,11 @@ class EgressHold:
 
     @property
     def changes(self) -> list[tuple[str, str, Any]]:
-        """What undoes it, the last first: (kind, key, how)."""
+        """The ledger records (kind, key, undo data) of what is installed, to be undone in reverse order."""
         return [("sink", self._sink, None), ("egress", self.table, None)] if self.sink else []
 
     def put_held(self, pairs: Mapping[AddressPair, Port]) -> None:
-        """Replace the whole set in one transaction, and renew the leases. Raises OSError."""
+        """Replace the set of intercepted pairs in one transaction, which also renews their leases. Raise OSError on failure."""
         if not pairs:
             self._remove()
             return
@@ -118,7 +117,7 @@ class EgressHold:
 
 
 class FilterHold(TcHold):
-    """The same with tc filters, which have no lease."""
+    """Intercepts outgoing packets with tc filters, which have no lease."""
 
     name = "tc filters where they leave"
 
@@ -128,26 +127,27 @@ class FilterHold(TcHold):
 
     @property
     def sink(self) -> int:  # type: ignore[override]
-        """The interface to which originals are redirected."""
+        """The index of the interface to which packets are redirected."""
         return self._index
 
     def _redirect(self, index: int, preference: int, source: bytes, destination: bytes) -> None:
-        """One program for each pair, which also makes the exceptions, so that they need no filters of their own."""
+        """Add one BPF filter for the pair. It includes the exceptions, so that they need no filters of their own."""
         program = chosen(source, destination, [connection_of(each) for each in self._keep])
         options = attribute(BPF_LENGTH, struct.pack("=H", len(program) // 8)) + attribute(BPF_PROGRAM, program)
         redirect("bpf", options, BPF_ACTIONS, index, preference, len(source), self._index)
 
 
 def chosen(source: bytes, destination: bytes, keep: Iterable[tuple[str, int, str, int]]) -> bytes:
-    """A classic BPF program that matches packets from source to destination, except those of connections in `keep`."""
+    """Return a classic BPF program that matches packets from `source` to `destination`, except those of the connections in `keep`."""
     six = len(source) == 16
     ends = [((packed(a), m), (packed(b), n)) for a, m, b, n in keep]
     ports = [m << 16 | n for one, other in ends for (a, m), (b, n) in ((one, other), (other, one)) if (a, b) == (source, destination)]
-    steps: list[tuple[int, str, str, int]] = [(WORD, "", "", SKB_MARK), (EQUAL, "no", "", PASS)]  # jump if true, if false
+    # (opcode, label if true, if false, operand)
+    steps: list[tuple[int, str, str, int]] = [(WORD, "", "", SKB_MARK), (EQUAL, "no", "", PASS)]
     for at, address in ((22 if six else 26, source), (38 if six else 30, destination)):
         for i in range(0, len(address), 4):
             steps += [(WORD, "", "", at + i), (EQUAL, "", "no", int.from_bytes(address[i : i + 4], "big"))]
-    if six:
+    if six:  # do not match ICMPv6 (58) neighbour solicitations (135) and advertisements (136)
         steps += [(BYTE, "", "", 20), (EQUAL, "", "tcp", 58), (BYTE, "", "", 54), (EQUAL, "no", "", 135), (EQUAL, "no", "yes", 136)]
     tcp = len(steps)
     steps += [(BYTE, "", "", 20 if six else 23), (EQUAL, "", "yes", 6)]
@@ -162,7 +162,7 @@ def chosen(source: bytes, destination: bytes, keep: Iterable[tuple[str, int, str
 
 
 def choose_hold(run: str, lease_s: float, ledger: Ledger, keep: list[Connection]) -> tuple[EgressHold | FilterHold | None, str]:
-    """The first mechanism that works on this host, and why the better one does not ("" if it does); None if none works."""
+    """Return (the first interceptor that works on this host or None, why the better ones do not work or "")."""
     refused: list[str] = []
     holds = (EgressHold(run, lease_s, ledger, keep), FilterHold(run, ledger, keep))
     for hold in holds:

@@ -1,11 +1,13 @@
-"""The forwarder: a process that reads frames of degraded links on the sender's port, treats them, and inserts them on the receiver's.
+"""The forwarder: a process that reads the frames of degraded links on the sender's port, degrades them, and injects them on the receiver's.
 
-Why it exists  it works on kernels without netem; and neither must the agent's loop wait for packets, nor packets for the loop.
-Relies on      the originals being held back (nft_hold, tc_hold, egress_hold), or each frame would arrive twice. The process ends when its
-               pipe to the agent is closed, and then releases the originals.
+It works on kernels without netem. It is a separate process so that packets and the agent's main loop never wait for each other. The
+original frames must be intercepted (`nft_hold.py`, `tc_hold.py`, `egress_hold.py`), or each would arrive twice. When its pipe to the agent
+closes, the forwarder removes the interception and exits.
 
-Commands are JSON lines: {"lines": [...], "cut": [[source, destination]], "changes": [...], "sink": 0} -> {}; {"counts": 1} -> [[source,
-destination, {...}]].
+Commands and replies are JSON lines:
+
+    {"lines": [links], "cut": [[source, destination]], "changes": [...], "sink": 0}  ->  {}
+    {"counts": 1}                                                                   ->  [[source, destination, counters]]
 """
 
 from __future__ import annotations
@@ -27,17 +29,17 @@ from ..undo.changes import UNDO
 from .quality import Line, quality_of
 
 FRAME_BYTES = VNET + 66_000
-AT_ONCE = 64  # frames that are read on one port before the others and the queue
+AT_ONCE = 64  # frames read from one port before the other ports and the queue get a turn
 MOST_WAITING = 100_000
 NEVER_S = 3600.0
 Key = tuple[int, bytes, bytes]  # (port on which it is read, source, destination)
 
 
 class Forwarder:
-    """All degraded links of one run."""
+    """Degrades and forwards the frames of all degraded links of one run."""
 
     def __init__(self) -> None:
-        self.lines: dict[Key, tuple[Line, int]] = {}  # -> its treatment, and the port on which it is delivered
+        self.lines: dict[Key, tuple[Line, int]] = {}  # key -> (the link's model, the port on which it is delivered)
         self.names: dict[Key, tuple[str, str]] = {}
         self.readers: dict[int, socket.socket] = {}
         self.writers: dict[int, socket.socket] = {}
@@ -45,10 +47,10 @@ class Forwarder:
         self.queue: list[tuple[float, int, bytes, Key]] = []
         self.number = 0
         self.sink = 0  # the interface to which originals are redirected; 0: they are read on the senders' ports
-        self.changes: list[Any] = []  # [kind, key, how]: what undoes the holding of originals
+        self.changes: list[Any] = []  # [kind, key, undo data] for removing the interception
 
     def set(self, ask: dict[str, Any]) -> None:
-        """Set all lines. A line whose quality stays keeps its counts. Frames that wait on a line that ends are delivered at once."""
+        """Replace the set of links. Remaining links keep their counters, and the queued frames of removed links are delivered at once."""
         self.changes, self.sink = ask["changes"], ask["sink"]
         self.cut = {(packed(source), packed(destination)) for source, destination in ask["cut"]}
         wanted: dict[Key, tuple[Line, int]] = {}
@@ -93,7 +95,7 @@ class Forwarder:
             self.writers[index] = writer
 
     def receive(self, index: int) -> None:
-        """Read what has arrived on a port."""
+        """Read the frames that have arrived on a port, and deliver or queue them."""
         reader = self.readers[index]
         for _ in range(AT_ONCE):
             try:
@@ -114,7 +116,7 @@ class Forwarder:
                         heapq.heappush(self.queue, (due, self.number, made, (index, source, destination)))
 
     def deliver(self) -> float:
-        """Deliver what is due; returns the seconds until the next frame."""
+        """Deliver the frames that are due, and return the seconds until the next one."""
         now = time.monotonic()
         while self.queue and self.queue[0][0] <= now:
             _, _, frame, key = heapq.heappop(self.queue)
@@ -122,7 +124,7 @@ class Forwarder:
         return self.queue[0][0] - now if self.queue else NEVER_S
 
     def _put(self, frame: bytes, key: Key) -> None:
-        if key[1:] in self.cut:  # a cut also drops frames that wait
+        if key[1:] in self.cut:  # blocking a link also drops its queued frames
             return
         found = self.lines.get(key)
         writer = self.writers.get(found[1]) if found is not None else None
@@ -131,7 +133,7 @@ class Forwarder:
                 writer.send(frame)
 
     def counts(self) -> list[Any]:
-        """What was done to the frames of each line so far."""
+        """Return [source, destination, counters] for each link."""
         return [[*self.names[key], line.counts] for key, (line, _) in self.lines.items()]
 
 

@@ -1,9 +1,8 @@
-"""Degraded links of an ssh host by the kernel's netem, on an interface of ours through which packets pass before they leave.
+"""Degrades an ssh host's outgoing links with Linux's netem, on an ifb interface through which the packets pass before they leave.
 
-Why it exists  netem is the most exact mechanism and carries the most traffic; on the host's own interface it would replace the host's
-               queues, and also affect traffic to others.
-Relies on      nft's egress hook, which marks packets by elements that expire by themselves; a tc filter that redirects marked packets to an
-               ifb, which returns them after its own queue. All of it is tried, and a delay measured, before any peer is affected.
+netem is the most accurate mechanism and handles the most traffic. But on the host's own interface it would replace the host's queues and
+affect other traffic too. So nft's egress hook marks the packets, using expiring elements, and a tc filter redirects marked packets to the
+ifb, which returns them after its queue. The whole chain is tried out, and a delay measured, before any peer is affected.
 """
 
 from __future__ import annotations
@@ -26,21 +25,21 @@ MARKED = 0x5C
 
 
 class MarkHold(EgressHold):
-    """Redirects packets through the ifb instead of holding them."""
+    """Redirects packets through the ifb interface, which passes them on."""
 
     kind, verdict = "ifb", f"meta mark set {MARKED}"
 
     def __init__(self, run: str, lease_s: float, ledger: Ledger, keep: list[Connection]) -> None:
         super().__init__(run, lease_s, ledger, keep)
-        self._filters: dict[int, dict[str, Any]] = {}  # interface -> what undoes our filter there
+        self._filters: dict[int, dict[str, Any]] = {}  # interface index -> the undo data for our filter there
 
     @property
     def changes(self) -> list[tuple[str, str, Any]]:
-        """What undoes it, the last first: (kind, key, how)."""
+        """The ledger records (kind, key, undo data) of what is installed, to be undone in reverse order."""
         return [*super().changes, *(("tc", str(index), how) for index, how in self._filters.items())]
 
     def put_held(self, pairs: Mapping[AddressPair, Port]) -> None:
-        """Replace the whole set in one transaction, and renew the leases. Raises OSError."""
+        """Replace the set of redirected pairs in one transaction, which also renews their leases. Raise OSError on failure."""
         super().put_held(pairs)
         try:
             for index in sorted({port.number for port in pairs.values()} - set(self._filters)):
@@ -62,7 +61,7 @@ class MarkHold(EgressHold):
 
 
 class HostNetem(Netem):
-    """The mechanism."""
+    """The netem mechanism for an ssh host."""
 
     mechanism = "netem where they leave"
 
@@ -72,7 +71,7 @@ class HostNetem(Netem):
         self._held: dict[AddressPair, Port] = {}
 
     def put(self, degraded: dict[AddressPair, Degraded]) -> None:
-        """Set the whole set of degraded pairs. An ifb without queues of ours lets everything through."""
+        """Replace the set of degraded pairs. Until its queues are installed, the ifb lets everything through."""
         self._held = {pair: each.destination for pair, each in degraded.items()}
         if degraded:
             self._hold.put_held(self._held)
@@ -84,6 +83,6 @@ class HostNetem(Netem):
                 self._hold.put_held({})
 
     def each_second(self) -> None:
-        """Renew the leases. Raises OSError."""
+        """Renew the leases. Raise OSError on failure."""
         if self._held:
             self._hold.put_held(self._held)

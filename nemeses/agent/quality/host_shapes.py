@@ -1,9 +1,7 @@
-"""Degraded links of an ssh host: packets to its peers are held back where they leave, treated, and sent on there.
+"""Manages the degraded links of an ssh host, whose packets are intercepted, degraded and resent on the outgoing interface.
 
-Why it exists  between machines no agent has both ends: each host degrades the links that begin at it, and trains between the agents prove
-               it.
-Relies on      shapes, as elsewhere; the fleet of agents (harness) asking the host where a pair begins, running the trains, and then calling
-               `proved`, which starts the counting.
+Between machines, no agent has both ends of a link, so each host degrades the links that begin at it. Otherwise this works like `shapes.py`.
+The harness verifies a fault by running probe bursts between the agents, and then calls `start_counting`.
 """
 
 from __future__ import annotations
@@ -28,28 +26,28 @@ from .userspace import Userspace
 
 
 class HostLinks(Shapes):
-    """All degraded links that begin here. The fleet proves them: `prove` in the evidence says what to measure."""
+    """The degraded links that begin at this host. The key "prove" in the evidence tells the harness what to measure."""
 
     def __init__(self, way: Mechanism, run: str, others: OtherHarnesses) -> None:
-        super().__init__(way, set, others)  # cuts are made where a pair ends
+        super().__init__(way, set, others)  # `set`: no blocked pairs here, because links are blocked at the receiver
         self._sink = sink_of(run)
         self._routes: dict[str, Route | str] = {}  # address -> how this host reaches it, or why it cannot
 
     def shape(self, token: str, pairs: list[tuple[str, str]], given: dict[str, Any], places: dict[str, Any]) -> dict[str, Any]:
-        """Degrade these ordered pairs of nodes, all of which begin here. Raises OSError while another run does so on this host."""
+        """Degrade these directed pairs of nodes, which all begin at this host. Raise OSError if another run degrades links here."""
         others = [each.name for each in interfaces().values() if each.name.startswith(SINKS) and each.name != self._sink]
-        if others:  # each would treat the other's packets again, so neither could tell what its links are like
+        if others:  # each run would degrade the other's packets again, so neither would know its links' quality
             raise OSError(f"another run degrades links of this host (by {others[0]}); if it has died, `splitbrain heal` removes that")
         found = super().shape(token, pairs, given, places)
         wanted = self._wanted()
         return {**found, "prove": [[*pair, *ends, wanted[ends].quality._asdict()] for pair in pairs for ends in self._tried(*pair, wanted)]}
 
     def _tried(self, source: str, destination: str, wanted: Any) -> list[AddressPair]:
-        """The address pairs for trains: those that peers use."""
+        """Return the address pairs to measure with probe bursts: those that the nodes use to reach each other."""
         return [(a, b) for a, b in self._on_shared(source, destination) if (a, b) in wanted]
 
     def proved(self, token: str) -> dict[str, Any]:
-        """The fleet has measured: count the nodes' own packets from now on."""
+        """Start counting the nodes' own packets, now that the harness has finished measuring."""
         counts = self._counts()
         if token in self._tokens:
             self._tokens[token].base.update(counts)
@@ -72,7 +70,7 @@ class HostLinks(Shapes):
         return [(a, b) for a, b in super()._shared(source, destination) if can_probe(a) and can_probe(b)]
 
     def _shared(self, source: str, destination: str) -> list[AddressPair]:
-        """Every address of one node with every address of the other, since packets may have any of them."""
+        """Return every combination of the two nodes' addresses, since packets may use any of them."""
         mine, theirs = ([plain(address) for _, address in self._places[node]["addresses"]] for node in (source, destination))
         return [(a, b) for a in mine for b in theirs if (":" in a) == (":" in b)]
 
@@ -93,12 +91,12 @@ class HostLinks(Shapes):
         return ""
 
     def _paths(self, source: str, destination: str) -> list[Path]:
-        """None: this agent cannot measure them alone."""
+        """Return no paths, because this agent cannot measure a link alone."""
         return []
 
 
 def _route(address: str, source: str = "") -> Route | str:
-    """How this host reaches an address, or why it cannot."""
+    """Return the route to an address, or a string that says why there is none."""
     try:
         return route_to(address, source)
     except OSError as error:
@@ -108,7 +106,7 @@ def _route(address: str, source: str = "") -> Route | str:
 def choose_host_links(
     run: str, lease_s: float, ledger: Ledger, keep: list[Connection]
 ) -> tuple[HostLinks | None, dict[str, dict[str, Any]]]:
-    """(the holder, or None if nothing works; effect -> mechanism, for `open`). keep: connections that must not be affected."""
+    """Return (the manager, or None if no mechanism works; effect -> mechanism). `keep` lists connections to protect."""
     refused = netem_trial.why_not(HostNetem("try", lease_s, Ledger(), []))
     no_packets = no_socket()
     hold, why = (None, no_packets) if no_packets else choose_hold(run, lease_s, ledger, keep)

@@ -1,9 +1,9 @@
-"""Probe trains between ssh hosts: one host's agent sends, another's checks what arrived, and the harness combines the results.
+"""Probe bursts between ssh hosts: one host's agent sends, another's checks what arrived, and the harness combines the results.
 
-Why it exists  measure.py has both ends of a path, and one clock; between machines each end is another agent's, and their clocks differ.
-Relies on      datagrams with the mark PASS, which our degraded links let through: they travel with the train, and show the delay without
-               the fault. The kernel notes when each arrived, so a busy agent does not distort it. If a firewall drops our ports, that is
-               reported.
+`measure.py` needs both ends of a path and a single clock, but machines have separate agents and clocks. So each burst includes baseline
+probes with the mark `PASS`, which bypass our degraded links. The fastest of them gives the clock difference plus the normal delay, and that
+is subtracted from the others. Linux timestamps each arrival, so a busy agent does not distort the result. If a firewall drops our ports,
+that is reported. The commands call a burst a "train".
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from .measure import APART_S, GRACE_S, HEAD, Arrivals, Train, bound, enough, mis
 from .quality import Quality, quality_of
 
 TIMESTAMP = 35  # SO_TIMESTAMPNS
-SPARED = 1 << 31  # flag in a probe's number: it has the mark PASS
-FIRST, EACH = 4, 16  # which probes have an unaffected one beside them
-FORGOTTEN_S = 30.0  # then whoever asked for a train is gone
-SLACK_S = 0.005  # by so much a probe may seem to arrive before it was sent, because the clocks' difference is estimated
+SPARED = 1 << 31  # set in the number of a baseline probe
+FIRST, EACH = 4, 16  # the first 4 probes, and every 16th, are accompanied by a baseline probe
+FORGOTTEN_S = 30.0  # after this long, whoever requested the burst is assumed to be gone
+SLACK_S = 0.005  # a probe may seem to arrive this much before it was sent, because the clock difference is estimated
 
 
 class Came(NamedTuple):
-    """A datagram: the number of its probe, when it was sent (sender's clock), when it arrived (ours), whether its content is intact."""
+    """A received probe: its number, the send time (sender's clock), the arrival time (our clock), and whether it is intact (`whole`)."""
 
     number: int
     sent_at: float
@@ -36,7 +36,7 @@ class Came(NamedTuple):
 
 
 class Trains:
-    """This host's ends of the present trains, by nonce. No call waits, so that the agent can do other work meanwhile."""
+    """This host's ends of the current bursts, by nonce. No call waits for arrivals, so the agent can do other work meanwhile."""
 
     def __init__(self) -> None:
         self._readers: dict[str, tuple[float, dict[str, socket.socket]]] = {}
@@ -48,7 +48,7 @@ class Trains:
         }
 
     def listen(self, nonce: str, addresses: Sequence[str]) -> dict[str, Any]:
-        """Bind a socket to each address until `heard` has judged: {"ports": {address: port}}, without those that cannot be bound."""
+        """Bind a socket to each address until `collect` has a result. Return {"ports": {address: port}}, omitting those that fail."""
         for old in [old for old, (since, _) in self._readers.items() if time.monotonic() - since > FORGOTTEN_S]:
             self._close(old)
         readers: dict[str, socket.socket] = {}
@@ -65,9 +65,9 @@ class Trains:
             each.close()
 
     def send(self, nonce: bytes, paths: Sequence[Sequence[Any]]) -> dict[str, Any]:
-        """Send a train on each path (index, own address, other's address, port, quality).
+        """Send a burst on each path (index, own address, peer's address, port, quality).
 
-        Returns {"sent": [[index, number]], "within_s": the time after which missing packets are lost}.
+        Return {"sent": [[index, count]], "within_s": the time after which missing probes count as lost}.
         """
         qualities = [quality_of(path[4]) for path in paths]
         trains: list[tuple[Any, ...]] = [(*path[:4], train_for(quality)) for path, quality in zip(paths, qualities)]
@@ -88,9 +88,10 @@ class Trains:
         return {"sent": [[index, number] for index, number in sent.items()], "within_s": longest + GRACE_S}
 
     def heard(self, nonce: str, paths: Sequence[Sequence[Any]], whole: bool, last: bool) -> dict[str, Any]:
-        """What arrived on each path (index, quality, number sent, words for it): {"paths": [[index, the result of `judged`]]}.
+        """Check the arrivals on each path (index, quality, count sent, description). Return {"paths": [[index, result of `check_burst`]]}.
 
-        whole: check whether the links are restored. last: judge now; otherwise return nothing while packets may still arrive.
+        With `whole`, check that the links are healthy again instead of degraded. Unless `last` is true, return no paths while probes may
+        still arrive.
         """
         came = self._came.get(nonce, {})
         for reader in self._readers.get(nonce, (0.0, {}))[1].values():
@@ -103,7 +104,7 @@ class Trains:
 
 
 def _send(made: socket.socket, to: tuple[str, int], nonce: bytes, index: int, number: int, train: Train) -> bool:
-    """Send one probe, some with an unaffected one before it; False if it could not be sent."""
+    """Send one probe, sometimes preceded by a baseline probe. Return False if it could not be sent."""
     if number < FIRST or not number % EACH:
         made.setsockopt(socket.SOL_SOCKET, MARK, PASS)
         _say(made, to, HEAD.pack(nonce, index, number | SPARED, time.monotonic()))
@@ -134,12 +135,12 @@ def _take(ready: socket.socket, nonce: bytes, came: dict[int, list[Came]]) -> No
 
 
 def _settled(came: Sequence[Came], quality: Quality, sent: int) -> bool:
-    """True if everything has arrived, and no duplicates are expected."""
+    """Return True if all probes have arrived, and neither duplicates nor corrupted ones are expected."""
     return not quality.duplicate and not quality.corrupt and len({each.number for each in came if each.number < SPARED}) >= sent
 
 
 def judged(between: str, quality: Quality, sent: int, came: Sequence[Came], whole: bool) -> dict[str, Any]:
-    """{"reached": unaffected probes arrived, "why" it does not match the quality ("" if it does), "proof", "measured"}."""
+    """Check a burst against the quality. Return {"reached": baseline probes arrived, "why": the mismatch or "", "proof", "measured"}."""
     spared = [each.at - each.sent_at for each in came if each.number >= SPARED]
     if not spared:
         return {"reached": False, "why": "", "proof": "rule"}

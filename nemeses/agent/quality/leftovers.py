@@ -1,7 +1,7 @@
-"""Removes what a dead run left on links: held sets, filters and their sink, netem, tables in the nodes' namespaces.
+"""Removes what a dead run left on links: nft tables, tc filters and their sink, netem queues, and DNS tables in the nodes' namespaces.
 
-Why it exists  filters and queueing disciplines have no lease; if agent, watchdog and forwarder are all killed, only this removes them.
-Relies on      names that only this run has: of the tables, of the sink to which its filters redirect, and the handle of its netem.
+Filters and queueing disciplines have no lease. If the agent, the watchdog and the forwarder were all killed, only this module removes them.
+It finds them by names derived from the run id: those of the tables and of the sink to which the filters redirect, and the netem handle.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from .tc_hold import EGRESS, GET_FILTER, PROTOCOL, U32_ACTIONS, drop_filter, rem
 
 
 def heal_links(run: str, pids: list[int]) -> tuple[list[str], list[str]]:
-    """(what was removed, what could not be), in words."""
+    """Remove a run's leftovers on links. Return descriptions of (what was removed, what could not be)."""
     done: list[str] = []
     left: list[str] = []
     held = ("bridge", f"splitbrain_{run}_held", remove_table)
@@ -57,7 +57,7 @@ def heal_links(run: str, pids: list[int]) -> tuple[list[str], list[str]]:
 
 
 def _drop_filters(number: int, sink: int) -> int:
-    """Remove the filters on this interface that redirect to the sink; returns how many."""
+    """Remove the filters on this interface that redirect to the sink, and return their number."""
     try:
         found = dump(GET_FILTER, struct.pack("=BBHiIII", 0, 0, 0, number, 0, EGRESS, 0))
     except OSError as error:

@@ -1,9 +1,8 @@
-"""Measures a link: sends a train of probes on each path, and checks whether the result matches the quality that was asked for.
+"""Measures a link by sending a burst of probes, and checks that the result matches the requested quality.
 
-Why it exists  parameters that read back prove only what was written; a measured delay, a missing packet, a corrupted byte are the effect
-               itself.
-Relies on      netns, so that probes take the same way as the nodes' own packets. Trains are so long that an effect is missed by chance only
-               once in a million times; where that would need too many packets, the evidence says so.
+Reading parameters back proves only what was written, whereas a measured delay, a missing packet or a corrupted byte is the effect itself.
+Probes are sent from the nodes' namespaces, so they take the same path as the nodes' own packets. A burst is long enough that an effect is
+missed by chance only once in a million times. Where that would need too many packets, the evidence says so.
 """
 
 from __future__ import annotations
@@ -22,27 +21,31 @@ from ..network.probe import Path
 from .quality import Quality
 
 UNLIKELY = 1e-6
-SHORTEST, LONGEST = 8, 400  # packets of a train
-TRAIN_S = 1.0  # how long a train may take on a slow link
+SHORTEST, LONGEST = 8, 400
+TRAIN_S = 1.0  # how long a burst may take on a rate-limited link
 SMALL, LARGE = 64, 1400
 APART_S = 0.0005
 GRACE_S = 0.15
-WHOLE_MS = 20.0  # the fastest probe on a restored link takes less, even on a busy machine
+WHOLE_MS = 20.0  # on a healthy link the fastest probe takes less, even on a busy machine
 SLACK_MS = 1.0
 NO_CHECK = 11  # SO_NO_CHECK: corrupted packets are received too (v4)
-HEAD = struct.Struct("=8sIId")
+HEAD = struct.Struct("=8sIId")  # nonce, path index, probe number, send time
 BUFFER_BYTES = 4 << 20
 
 
 class Train(NamedTuple):
-    """Number and size of a train's packets."""
+    """The number of packets in a probe burst, and their size in bytes."""
 
     number: int
     size: int
 
 
 class Seen(NamedTuple):
-    """The result of a train: distinct packets, duplicates, corrupted ones, packets that were overtaken; delays; time from first to last."""
+    """The result of a burst.
+
+    It counts the probes that were sent, the distinct ones that arrived, duplicates (`copies`), corrupted ones (`broken`), and those that
+    were overtaken. `span_s` is the time from the first arrival to the last.
+    """
 
     sent: int
     arrived: int
@@ -53,14 +56,14 @@ class Seen(NamedTuple):
     span_s: float
 
     def figures(self) -> dict[str, object]:
-        """For evidence."""
+        """Return the measurements for the evidence, with the median delay."""
         middle = sorted(self.delays_ms)[len(self.delays_ms) // 2] if self.delays_ms else None
         shown = {"sent": self.sent, "arrived": self.arrived, "copies": self.copies, "broken": self.broken, "overtaken": self.overtaken}
         return {**shown, "delay_ms": None if middle is None else round(middle, 2), "span_ms": round(self.span_s * 1e3, 1)}
 
 
 def train_for(quality: Quality) -> Train:
-    """Long enough to show each chance at work, short enough for a slow link."""
+    """Return a burst that is long enough to show each random effect, yet short enough for a rate-limited link."""
     count = SHORTEST
     for name in ("loss", "duplicate", "reorder", "corrupt"):
         chance = getattr(quality, name)
@@ -75,18 +78,18 @@ def train_for(quality: Quality) -> Train:
 
 
 def takes_s(train: Train, quality: Quality) -> float:
-    """How long a link with this rate needs for the train."""
+    """Return the seconds that a link with this rate needs for the burst. Each packet has 42 bytes of Ethernet, IP and UDP headers."""
     return train.number * (train.size + 42) * 8 / (quality.rate_kbit * 1e3) if quality.rate_kbit else 0.0
 
 
 def enough(train: Train, quality: Quality) -> bool:
-    """True if an effect would be missed by chance at most once in a million times."""
+    """Return True if the burst would miss an effect by chance at most once in a million times."""
     free = train_for(quality._replace(rate_kbit=0.0)).number
     return train.number >= free and free < LONGEST
 
 
 def misfit(quality: Quality, train: Train, seen: Seen) -> str:
-    """Why the result does not match this quality; "" if it does."""
+    """Return why the measurement does not match this quality, or "" if it does."""
     missing = seen.sent - seen.arrived
     if quality.loss >= 1:
         return f"{seen.arrived} of {seen.sent} probes arrived over a link that loses all" if seen.arrived else ""
@@ -115,7 +118,7 @@ def misfit(quality: Quality, train: Train, seen: Seen) -> str:
 
 
 def not_whole(between: str, seen: Seen) -> str:
-    """Why a link that should be restored is not; "" if it is."""
+    """Return why a link that should be healthy again is not, or "" if it is. `between` names the link."""
     if seen.arrived < seen.sent:
         return f"{between}: {seen.sent - seen.arrived} of {seen.sent} probes are still missing"
     if seen.delays_ms and min(seen.delays_ms) > WHOLE_MS:
@@ -124,7 +127,7 @@ def not_whole(between: str, seen: Seen) -> str:
 
 
 def bound(netns: str, address: str) -> socket.socket:
-    """A socket for trains on this address, which also receives corrupted v4 datagrams."""
+    """Open a probe socket on this address, which also receives corrupted IPv4 datagrams."""
     with inside(netns):
         made = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM)
     try:
@@ -143,7 +146,7 @@ def bound(netns: str, address: str) -> socket.socket:
 
 
 class Arrivals:
-    """What has arrived on one path."""
+    """Accumulates the probes that arrive on one path."""
 
     def __init__(self, train: Train) -> None:
         self.train = train
@@ -167,7 +170,7 @@ class Arrivals:
 
 
 def measure(wanted: dict[Path, Quality]) -> tuple[dict[Path, Seen], dict[Path, str]]:
-    """Send a train on each path at the same time: the results, and why some paths could not be tried."""
+    """Send a burst on all paths at once. Return (the measurements, why some paths could not be tried)."""
     trains = {path: train_for(quality) for path, quality in wanted.items()}
     failed: dict[Path, str] = {}
     sockets: dict[tuple[str, str], socket.socket] = {}
@@ -225,7 +228,7 @@ def _exchange(
 
 
 def _settled(arrivals: dict[Path, Arrivals], wanted: dict[Path, Quality]) -> bool:
-    """True if everything has arrived, and no duplicates are expected."""
+    """Return True if all probes have arrived, and neither duplicates nor corrupted ones are expected."""
     return all(len(each.times) == each.sent and not wanted[path].duplicate and not wanted[path].corrupt for path, each in arrivals.items())
 
 

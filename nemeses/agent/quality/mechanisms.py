@@ -1,7 +1,7 @@
-"""The mechanism by which links are degraded here: tried in order of preference, with the reason for each refusal.
+"""Chooses the mechanism for degrading links on this machine, in order of preference, and reports why the others do not work.
 
-Why it exists  kernels, programs and capabilities differ; a run must know at its start what it can do, and its report must say how.
-Relies on      each mechanism trying itself in a network namespace of its own, before any node is touched.
+Kernels, programs and capabilities differ between machines. A run must know at its start what it can do, and its report must say how.
+Mechanisms are tried out in a separate network namespace before any node is touched.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ SHAPES = tuple(f"shape:{kind}" for kind in KINDS)
 def choose_shapes(
     run: str, lease_s: float, ledger: Ledger, bridge_table: bool, cut_now: Callable[[], set[AddressPair]]
 ) -> tuple[Shapes | None, dict[str, dict[str, Any]]]:
-    """(the holder, or None if nothing works; effect -> mechanism, for `open`). bridge_table: nft works on the bridge."""
+    """Return (the manager, or None if no mechanism works; effect -> mechanism). `bridge_table` says that nft works on the bridge."""
     refused = netem_trial.why_not(Netem("try", Ledger()))
     second, why, mend = _userspace(run, lease_s, ledger, bridge_table)
     if not refused:
@@ -41,7 +41,7 @@ def choose_shapes(
 
 
 def _userspace(run: str, lease_s: float, ledger: Ledger, bridge_table: bool) -> tuple[Userspace | None, str, str]:
-    """The mechanism without netem; else why there is none, and what would help."""
+    """Return (the userspace mechanism, "", ""), or (None, why it is unavailable, a hint)."""
     if no_packets := no_socket():
         return None, no_packets, MEND
     if not bridge_table and (no_hold := tc_hold.why_not()):
@@ -50,18 +50,18 @@ def _userspace(run: str, lease_s: float, ledger: Ledger, bridge_table: bool) -> 
 
 
 def netem_mechanism(name: str, no_second: str) -> dict[str, Any]:
-    """The answer of `open` if netem works; no_second: why nothing else can do what netem refuses."""
+    """Describe a working netem for the `open` command. `no_second` is the reason why there is no fallback, or ""."""
     return {"name": name, "works": True, **({"why": f"what it refuses cannot be made: {no_second}"} if no_second else {})}
 
 
 def reset_mechanism() -> dict[str, Any]:
-    """Resets need only packet sockets on the nodes' ports."""
+    """Report whether connection resets work. They need only packet sockets on the nodes' ports."""
     why = no_socket()
     return {"works": False, "why": why, "mend": MEND} if why else {"name": "RST to both ends", "works": True}
 
 
 def no_socket() -> str:
-    """Why we cannot open packet sockets; "" if we can."""
+    """Return why packet sockets cannot be opened, or "" if they can."""
     try:
         packet_socket(listen=False).close()
         packet_socket(listen=True).close()
@@ -71,5 +71,5 @@ def no_socket() -> str:
 
 
 def every(found: dict[str, Any]) -> dict[str, dict[str, Any]]:
-    """The same mechanism for each kind of degraded link."""
+    """Return a dict that maps each effect on link quality to this mechanism."""
     return dict.fromkeys(SHAPES, found)

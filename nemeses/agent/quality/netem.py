@@ -1,10 +1,11 @@
-"""Degraded links by the kernel's own netem, on our end of the receiver's veth.
+"""Degrades links with Linux's netem, on our end of the receiver's veth pair.
 
-Why it exists  where the kernel has it, nothing is more exact or cheaper. It is on the receiver's side, because a queue on the sender's own
-               interface would tell the sender's TCP about each loss.
-Relies on      the program tc; htb, which gives each pair a class of its own and leaves other packets alone; a port without a queueing
-               discipline of somebody else's. Each effect is tried before any node is touched (netem_trial), and measured on each link. If
-               the kernel refuses the queues of a port, none of them is left, and netem_first uses another mechanism.
+Where it is available, netem is the most accurate and cheapest mechanism. It is put on the receiver's side, because a queue on the sender's
+own interface would tell the sender's TCP about each loss. An htb qdisc gives each pair its own class and leaves other packets alone. This
+needs the tc program, and a port on which nobody else has installed a qdisc.
+
+Each effect is tried out before any node is touched (`netem_trial.py`), and measured on each link. If Linux refuses any queue of a port, all
+of that port's queues are removed and `netem_first.py` switches to another mechanism.
 """
 
 from __future__ import annotations
@@ -26,13 +27,13 @@ from .userspace import Degraded
 
 FIRST_HANDLE = 0x5B00
 UNLIMITED = "100gbit"
-Place = tuple[str, int]  # a port's name and number, since another port may get the name later
+Place = tuple[str, int]  # a port's name and index, since another port may reuse the name
 LIMIT_PACKETS = 10_000  # netem's default of 1000 is too few for a long delay
 TC_LIMIT_S = 5.0
 
 
 def _tc(lines: list[str]) -> None:
-    """Run tc commands in one batch. Raises OSError with tc's message."""
+    """Run tc commands in one batch. Raise OSError with tc's message on failure."""
     program = shutil.which("tc") or shutil.which("tc", path="/usr/sbin:/sbin")
     if program is None:
         raise OSError("the program tc is not there")
@@ -59,17 +60,17 @@ def _show(port: str) -> list[dict[str, Any]]:
 
 
 def root_of(run: str) -> str:
-    """The handle of a run's queueing discipline, by which each run recognises its own."""
+    """Return the handle of a run's root qdisc, by which the run recognises it."""
     return f"{FIRST_HANDLE + zlib.crc32(run.encode()) % 256:x}:"
 
 
 def is_on(port: str, run: str) -> bool:
-    """True if the run's queueing discipline is on the port."""
+    """Return True if the run's qdisc is installed on the port."""
     return any(each.get("handle") == root_of(run) for each in _show(port))
 
 
 def words(quality: Quality) -> str:
-    """A quality as arguments of tc. Correlated loss becomes a two-state chain, because netem's correlation changes the mean."""
+    """Return the netem arguments for a quality. Correlated loss becomes a two-state chain, because netem's correlation changes the mean."""
     said = f"limit {LIMIT_PACKETS}"
     if quality.delay_ms or quality.jitter_ms:
         said += f" delay {quality.delay_ms:g}ms" + (f" {quality.jitter_ms:g}ms" if quality.jitter_ms else "")
@@ -87,7 +88,7 @@ def words(quality: Quality) -> str:
 
 
 def commands(port: str, root: str, number: int, pair: AddressPair, quality: Quality) -> list[str]:
-    """The commands that make one pair's class, queue and filter on a port."""
+    """Return the tc commands that create one pair's class, queue and filter on a port."""
     source, destination = pair
     protocol, match, size = ("ipv6", "ip6", 128) if ":" in source else ("ip", "ip", 32)
     at = f"{root}{number:x}"
@@ -100,7 +101,7 @@ def commands(port: str, root: str, number: int, pair: AddressPair, quality: Qual
 
 
 def remove(port: str, root: str) -> None:
-    """Remove our queueing discipline from a port, and no other."""
+    """Remove the port's root qdisc if it is ours."""
     if not any(each.get("handle") == root for each in _show(port)):
         return
     with contextlib.suppress(OSError):
@@ -113,7 +114,7 @@ UNDO["netem"] = remove
 
 
 class Netem:
-    """The mechanism."""
+    """The netem mechanism for nodes on a bridge."""
 
     mechanism = "netem on the receiver's port"
     by_port = True
@@ -121,12 +122,12 @@ class Netem:
     def __init__(self, run: str, ledger: Ledger) -> None:
         self._root, self._ledger = root_of(run), ledger
         self._ports: dict[Place, dict[AddressPair, Quality]] = {}
-        self._carried: dict[AddressPair, dict[str, int]] = {}  # counted by queues that were since replaced because another pair changed
+        self._carried: dict[AddressPair, dict[str, int]] = {}  # counts of queues that were replaced when another pair changed
 
     def put(self, degraded: dict[AddressPair, Degraded]) -> None:
-        """Set the whole set of degraded pairs; ports whose pairs are unchanged are left alone.
+        """Replace the set of degraded pairs, leaving ports whose pairs are unchanged alone.
 
-        Raises OSError; then the refused port has no queues of ours, and others may have their new ones already.
+        Raise OSError on failure. The refused port then has none of our queues, and other ports may already have their new ones.
         """
         wanted: dict[Place, dict[AddressPair, Quality]] = {}
         for pair, each in degraded.items():
@@ -142,7 +143,7 @@ class Netem:
             self._fill(port, wanted[port])
 
     def _fill(self, port: Place, pairs: dict[AddressPair, Quality]) -> None:
-        """Make all of a port's queues, or none."""
+        """Create all of a port's queues, or none."""
         name = port[0]
         self._ledger.changing("netem", name, self._root)
         remove(name, self._root)
@@ -162,13 +163,13 @@ class Netem:
         self._ledger.restored("netem", port[0])
 
     def cut(self, pairs: Iterable[AddressPair]) -> None:
-        """No-op: packets are cut before they reach our queue."""
+        """Do nothing: blocked packets are dropped before they reach our queue."""
 
     def each_second(self) -> None:
-        """No-op: there are no leases."""
+        """Do nothing: queues have no leases."""
 
     def counts(self) -> dict[AddressPair, dict[str, int]]:
-        """Pair -> packets, as netem counts them. It does not count corrupted and duplicated ones, so their expected number is given."""
+        """Return netem's packet counters for each pair. Corrupted, duplicated and reordered packets are estimated from their probability."""
         found = dict(self._carried)
         for (port, _), pairs in self._ports.items():
             shown = {each.get("parent"): each for each in _show(port) if each.get("kind") == "netem"}

@@ -1,9 +1,10 @@
-"""Uses the kernel's netem as long as it accepts what is asked; if it refuses, all degraded links together use the second mechanism.
+"""Degrades links with Linux's netem, and moves all of them to the userspace mechanism if netem refuses a configuration.
 
-Why it exists  what netem accepts depends on the kernel: many refuse a queue that duplicates packets beside any other on the same port, and
-               each pair of addresses has one. The fault must not fail because of that.
-Relies on      both mechanisms taking the whole set at once, and leaving nothing when the set is empty. The second one keeps all links until
-               none is degraded; then netem is used first again.
+What netem accepts depends on the Linux version. Each address pair has its own queue, and many versions refuse a queue that duplicates
+packets beside any other queue on the same port. The fault must not fail because of that.
+
+Both mechanisms take the whole set of degraded links at once, and leave nothing behind when the set is empty. The fallback keeps all links
+until none is degraded; after that, netem is tried first again.
 """
 
 from __future__ import annotations
@@ -19,14 +20,14 @@ Counts = dict[AddressPair, dict[str, int]]
 
 
 class NetemFirst:
-    """netem, and the second mechanism for what it refuses."""
+    """A mechanism that prefers netem and falls back to userspace forwarding."""
 
     by_port = True
 
     def __init__(self, netem: Netem, second: Userspace | None, why_no_second: str) -> None:
         self._netem, self._second, self._why_no_second = netem, second, why_no_second
         self._now: Netem | Userspace = netem
-        self._carried: Counts = {}  # what netem had counted before the second mechanism took over
+        self._carried: Counts = {}  # netem's packet counts from before the fallback took over
 
     @property
     def mechanism(self) -> str:
@@ -34,7 +35,7 @@ class NetemFirst:
         return self._now.mechanism
 
     def put(self, degraded: dict[AddressPair, Degraded]) -> None:
-        """Set the whole set of degraded pairs. Raises OSError; then no link is degraded until the next set."""
+        """Replace the set of degraded pairs. Raise OSError on failure, after which no link is degraded until the next call."""
         if self._now is self._netem:
             try:
                 self._netem.put(degraded)
@@ -61,12 +62,12 @@ class NetemFirst:
         self._now = self._second
 
     def cut(self, pairs: Iterable[AddressPair]) -> None:
-        """These pairs are cut by somebody else."""
+        """Tell the fallback which pairs are blocked, so that it does not deliver their packets."""
         if self._second is not None:
             self._second.cut(pairs)
 
     def counts(self) -> Counts:
-        """Pair -> what was done to its packets so far, by either mechanism."""
+        """Return the packet counters of each pair, summed over both mechanisms."""
         found = self._now.counts()
         for pair, before in self._carried.items():
             mine = found.setdefault(pair, {})
@@ -74,5 +75,5 @@ class NetemFirst:
         return found
 
     def each_second(self) -> None:
-        """Renew leases. Raises OSError if the mechanism is gone."""
+        """Renew leases. Raise OSError if the mechanism has stopped working."""
         self._now.each_second()

@@ -1,8 +1,7 @@
-"""Does the kernel's netem do what is asked? Tried on the loopback interface of a new namespace, before any node is touched.
+"""Checks that Linux's netem works, on the loopback interface of a new network namespace, before any node is touched.
 
-Why it exists  a kernel may lack netem, tc may be too old for an argument, and a queue may accept parameters and ignore them: so each effect
-               is measured by the same probe trains as on nodes' links.
-Relies on      unshare (CAP_SYS_ADMIN); addresses in 127.0.0.0/8 as the ends of links.
+Linux may lack netem, tc may be too old for an argument, and a queue may accept parameters but ignore them. So each effect is measured with
+the same probe bursts as on the nodes' links. This needs unshare (CAP_SYS_ADMIN), and uses addresses in 127.0.0.0/8 as the ends of links.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ if TYPE_CHECKING:
 
 LOOPBACK = Port("lo", 1, b"")
 SIFFLAGS, UP = 0x8914, 0x1
-TRIED = (  # at the same time on one port; duplicates separately, because many kernels refuse them beside others
+TRIED = (  # each group is tried at once on one port; duplication is separate, because many kernels refuse it beside others
     (
         Quality(delay_ms=30, jitter_ms=5),
         Quality(loss=0.5, correlation=0.5),
@@ -39,7 +38,7 @@ TRIED = (  # at the same time on one port; duplicates separately, because many k
 
 
 def why_not(way: Netem) -> str:
-    """Try an unused instance: "" if all effects work, else the reason."""
+    """Try out an unused Netem instance in a child process. Return "" if all effects work, otherwise the reason."""
     reading, writing = os.pipe()
     child = os.fork()
     if child == 0:

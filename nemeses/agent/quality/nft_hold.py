@@ -1,8 +1,8 @@
-"""Holds original packets back with nft: a second set of address pairs on the bridge, whose elements expire by themselves.
+"""Drops the original frames of degraded links with nft, so that only the forwarder's copies arrive.
 
-Why it exists  frames of a degraded link must not also arrive the ordinary way. The forward path drops them after the packet socket on the
-               sender's port has seen them.
-Relies on      a table of its own (splitbrain_RUN_held), after that of cuts (priority -200), so that a cut counts what it drops.
+The bridge's forward chain drops the frames after the packet socket on the sender's port has seen them. The address pairs are kept in sets
+whose elements expire by themselves. They have their own table (splitbrain_RUN_held), which runs after the table of blocked links (priority
+-200), so that a blocked link still counts what it drops.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ TABLE = """table bridge {name} {{
 
 
 def remove_table(name: str, how: Any = None) -> None:
-    """Delete our table if it exists. Raises OSError if it cannot be deleted."""
+    """Delete our table if it exists. Raise OSError if it cannot be deleted."""
     try:
         run_nft(["delete", "table", "bridge", name])
     except NftError as error:
@@ -41,10 +41,10 @@ UNDO["held"] = remove_table
 
 
 class NftHold:
-    """The table of one run; made when it is first needed."""
+    """Intercepts frames with one run's nft table, which is created on first use."""
 
     name = "nft on the bridge"
-    sink = 0  # the forwarder reads them on the sender's port
+    sink = 0  # no redirection: the forwarder reads the frames on the sender's port
 
     def __init__(self, run: str, lease_s: float, ledger: Ledger) -> None:
         self.table, self.lease_s, self._ledger = f"splitbrain_{run}_held", lease_s, ledger
@@ -52,11 +52,11 @@ class NftHold:
 
     @property
     def changes(self) -> list[tuple[str, str, Any]]:
-        """What undoes it: (kind, key, how)."""
+        """The ledger records (kind, key, undo data) of what is currently installed."""
         return [("held", self.table, None)] if self._made else []
 
     def put_held(self, pairs: Mapping[AddressPair, Port]) -> None:
-        """Replace the whole set in one transaction, and renew the leases. Raises OSError."""
+        """Replace the set of intercepted pairs in one transaction, which also renews their leases. Raise OSError on failure."""
         if not pairs and not self._made:
             return
         text = ""

@@ -1,10 +1,10 @@
-"""The quality of a link: what happens to a frame, as a pure function of the frame, the time and random draws.
+"""The model of a degraded link: it decides what happens to each frame, given the frame, the time and a random number generator.
 
-Why it exists  all kinds (delay, loss, ...) of all tokens apply to the same ordered pair; here they are combined, and can be tested in
-               simulated time without a network.
-Relies on      neither a clock nor a socket. Times are in seconds, chances between 0 and 1.
-Source         the kinds and their meaning are those of Linux's netem (tc-netem(8)); but a correlated chance is a two-state Markov chain,
-               which keeps the mean, while netem's does not.
+The effects (delay, loss, ...) of all faults on one directed link are combined here. The model uses neither a clock nor a socket, so it can
+be tested in simulated time. Times are in seconds unless a name says otherwise, and probabilities are between 0 and 1.
+
+The effects and their meaning follow Linux's netem (tc-netem(8)), except that correlation is a two-state Markov chain. That preserves the
+mean probability, which netem's correlation does not.
 """
 
 from __future__ import annotations
@@ -13,12 +13,16 @@ from collections.abc import Iterable
 from random import Random
 from typing import Any, NamedTuple
 
-QUEUE_S = 1.0  # a link with a rate holds what it sends within a second; the rest is dropped
-MAC_BYTES = 14  # never corrupted: a misdirected frame would be another fault
+QUEUE_S = 1.0  # a rate-limited link queues one second of traffic and drops the rest
+MAC_BYTES = 14  # the Ethernet header is never corrupted: a misdirected frame would be a different fault
 
 
 class Quality(NamedTuple):
-    """How a link is degraded. reorder: the chance that a frame is not delayed; correlation: of each chance with the previous draw."""
+    """How a link is degraded.
+
+    `reorder` is the probability that a frame skips the delay. `correlation` is the probability that a random decision repeats the previous
+    one.
+    """
 
     delay_ms: float = 0.0
     jitter_ms: float = 0.0
@@ -34,7 +38,7 @@ CHANCES = ("loss", "duplicate", "reorder", "corrupt")
 
 
 def quality_of(given: dict[str, Any]) -> Quality:
-    """From JSON. ValueError for invalid numbers."""
+    """Build a Quality from JSON data. Raise ValueError for an invalid number."""
     made = Quality(**{key: float(value) for key, value in given.items()})
     if not all(0 <= getattr(made, name) <= 1 for name in (*CHANCES, "correlation")):
         raise ValueError("a chance lies between 0 and 1")
@@ -44,7 +48,7 @@ def quality_of(given: dict[str, Any]) -> Quality:
 
 
 def combined(qualities: Iterable[Quality]) -> Quality:
-    """Several tokens on one link: delays add up, chances are independent, the smallest rate applies."""
+    """Combine several faults on one link: delays add up, probabilities are independent, and the lowest rate applies."""
     every = list(qualities)
     chances = {}
     for name in CHANCES:
@@ -62,7 +66,7 @@ def combined(qualities: Iterable[Quality]) -> Quality:
 
 
 class Dice:
-    """True with this chance; with `correlation`, the last result is repeated."""
+    """A callable that returns True with probability `chance`. With probability `correlation`, it repeats its last result instead."""
 
     def __init__(self, chance: float, correlation: float, rng: Random) -> None:
         self._chance, self._correlation, self._rng = chance, correlation, rng
@@ -75,7 +79,7 @@ class Dice:
 
 
 class Line:
-    """The treatment of one ordered pair's frames, with counts of what was done."""
+    """Applies a Quality to the frames of one directed link, and counts what it did."""
 
     def __init__(self, quality: Quality, rng: Random) -> None:
         self.quality, self._rng = quality, rng
@@ -84,7 +88,7 @@ class Line:
         self.counts = dict.fromkeys(("seen", "lost", "duplicated", "reordered", "corrupted", "delayed", "limited", "overflowed"), 0)
 
     def take(self, frame: bytes, now: float, head: int = 0) -> list[tuple[float, bytes]]:
-        """The frames to deliver for this one, and when. head: bytes before the frame that are not part of it."""
+        """Return (delivery time, frame) for each copy of this frame to deliver. The first `head` bytes are a header, not part of the frame."""
         quality, counts = self.quality, self.counts
         counts["seen"] += 1
         if self._lost():
@@ -113,12 +117,12 @@ class Line:
             return now
         self.counts["delayed"] += 1
         spread = self._rng.uniform(-1, 1) * quality.jitter_ms if quality.jitter_ms else 0.0
-        # jitter does not reorder: that is a kind of its own
+        # Jitter must not reorder frames, because reordering is a separate effect.
         self._last = max(self._last, now + max(0.0, quality.delay_ms + spread) / 1e3)
         return self._last
 
     def _sent(self, size: int, now: float) -> float | None:
-        """When the last bit has left a link with this rate; None if too much is queued already."""
+        """Return when the frame's last bit leaves the rate-limited link, or None if the queue is full."""
         begin = max(self._free, now)
         if begin - now > QUEUE_S:
             return None

@@ -1,8 +1,8 @@
-"""Degraded links, by token: delay, loss and the other kinds of several tokens apply to the same ordered pair, and end one by one.
+"""Manages the faults that degrade links (delay, loss, ...). One such fault is called a shape, as in traffic shaping.
 
-Why it exists  a fault names nodes and one kind; a mechanism needs addresses, ports and the whole treatment of a pair. Here it is known
-               which tokens affect which pair now; effects are proved by probe trains, and counted on the nodes' own packets.
-Relies on      a mechanism (netem in the kernel, else userspace) that takes the whole set of degraded address pairs at once.
+A fault names nodes and one effect, but a mechanism (netem or the userspace forwarder) needs addresses, bridge ports and the combined effect
+on every link at once. This module translates between the two, so that faults on the same link can overlap and end one by one. It verifies
+effects with probe bursts, and counts them on the nodes' own packets.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from .measure import enough, measure, misfit, not_whole, train_for
 from .quality import Quality, combined, quality_of
 from .userspace import Degraded
 
-EXERCISED = {  # kind -> the counter that shows its effect on the nodes' own packets
+EXERCISED = {  # Quality field -> the counter that shows its effect on the nodes' own packets
     "delay_ms": "delayed",
     "jitter_ms": "delayed",
     "loss": "lost",
@@ -33,34 +33,34 @@ EXERCISED = {  # kind -> the counter that shows its effect on the nodes' own pac
 
 
 class Mechanism(Protocol):
-    """How links are degraded."""
+    """A way of degrading links."""
 
-    by_port: bool  # it handles everything that goes to a port, so only one run can use it there
+    by_port: bool  # True if it takes over all traffic to a port, so that only one run can use it there
 
     @property
     def mechanism(self) -> str:
-        """The name of what is in use now."""
+        """The name of the mechanism in use."""
         ...
 
     def put(self, degraded: dict[AddressPair, Degraded]) -> None:
-        """Set the whole set of degraded pairs. Raises OSError."""
+        """Replace the set of degraded pairs. Raise OSError on failure."""
         ...
 
     def cut(self, pairs: Iterable[AddressPair]) -> None:
-        """These pairs are cut by somebody else: do not deliver their packets."""
+        """Replace the set of blocked pairs, whose packets must not be delivered."""
         ...
 
     def counts(self) -> dict[AddressPair, dict[str, int]]:
-        """Pair -> what was done to its packets so far."""
+        """Return the packet counters of each pair."""
         ...
 
     def each_second(self) -> None:
-        """Renew leases. Raises OSError if the mechanism is gone."""
+        """Renew leases. Raise OSError if the mechanism has stopped working."""
         ...
 
 
 class Shape(NamedTuple):
-    """One token's ordered pairs of nodes and quality, and the counters when it began."""
+    """One fault: its directed pairs of nodes, their quality, its start time, and the packet counters at the start (`base`)."""
 
     pairs: tuple[tuple[str, str], ...]
     quality: Quality
@@ -69,18 +69,18 @@ class Shape(NamedTuple):
 
 
 class Shapes:
-    """All degraded links of the run."""
+    """Manages the degraded links of one run."""
 
     def __init__(self, way: Mechanism, cut_now: Callable[[], set[AddressPair]], others: OtherHarnesses) -> None:
         self._by, self._ours_cut, self._others = way, cut_now, others
-        self._dropped: set[AddressPair] = set()  # pairs that we do not deliver because other harnesses cut them
+        self._dropped: set[AddressPair] = set()  # pairs that we do not deliver because other harnesses block them
         self._tokens: dict[str, Shape] = {}
         self._places: dict[str, dict[str, Any]] = {}
         self._ports: dict[str, dict[str, Port]] = {}  # node -> address -> port
-        self._broken: dict[str, str] = {}  # token -> why its effect was interrupted
+        self._broken: dict[str, str] = {}  # fault id -> why its effect was interrupted
 
     def shape(self, token: str, pairs: list[tuple[str, str]], given: dict[str, Any], places: dict[str, Any]) -> dict[str, Any]:
-        """Degrade these ordered pairs of nodes. Returns evidence as described in harness.plane."""
+        """Degrade these directed pairs of nodes with the quality `given`, and return the evidence (see `plane.py`)."""
         try:
             quality = quality_of(given)
         except (TypeError, ValueError) as error:
@@ -101,11 +101,11 @@ class Shapes:
                 raise
         took_ms = (time.monotonic() - start) * 1e3
         shown = self._proofs(pairs, {**why_not, **waits})
-        for pair in shown:  # nothing to prove yet; `renew` is called when the node is up again
+        for pair in shown:  # a link to a node that is down cannot be verified yet; `reapply` degrades it after the restart
             if (pair["src"], pair["dst"]) in waits:
                 pair["waits"] = pair.pop("why")
         if token in self._tokens:
-            self._tokens[token].base.update(self._by.counts())  # without our own probes
+            self._tokens[token].base.update(self._by.counts())  # so that our own probes are not counted
         whys = [pair["why"] for pair in shown if pair.get("why")] or ([] if in_place(shown) else list(waits.values()))
         evidence = {
             "mechanism": self._by.mechanism,
@@ -117,7 +117,7 @@ class Shapes:
         return {**evidence, **({"why": "; ".join(dict.fromkeys(whys))} if whys else {})}
 
     def undo(self, token: str) -> dict[str, Any]:
-        """End one token's effect. exercised: what it asks for happened to the nodes' own packets."""
+        """End the fault with id `token` and return the evidence. It counts as exercised if it affected the nodes' own packets."""
         shape = self._tokens.get(token)
         if shape is None:
             return {"exercised": False, "in_place": True, "pairs": []}
@@ -147,31 +147,31 @@ class Shapes:
         return {**evidence, **({"why": why} if why else {})}
 
     def renew(self, places: dict[str, Any]) -> None:
-        """Nodes were started again, with another namespace, another port, perhaps another address."""
+        """Degrade the links of restarted nodes, which have a new namespace, a new port and possibly a new address."""
         concerned = {node for shape in self._tokens.values() for pair in shape.pairs for node in pair}
         if concerned & set(places):
             self._learn(places)
             self._put()
 
     def each_second(self) -> None:
-        """Renew the leases, and notice if the mechanism is gone."""
+        """Renew the leases, and recover if the mechanism has stopped working. Called every second."""
         if self._tokens:
             try:
                 self._by.each_second()
             except OSError as error:
                 self._begin_again(error)
             except NftError:
-                pass  # it is tried again each second; a lease lasts longer
+                pass  # retried every second, and a lease lasts longer than that
 
     def _put_again(self) -> None:
-        """A new set was refused, which may have removed the effects of existing tokens too."""
+        """Reinstall the remaining faults after a new set was refused, which may have removed their effects too."""
         try:
             self._put()
         except OSError as error:
             self._begin_again(error)
 
     def _begin_again(self, error: OSError) -> None:
-        """The mechanism was lost, so links were not degraded for a moment. Degrade them again, and note it for their tokens."""
+        """Degrade the links again after the mechanism failed, and record the interruption for every active fault."""
         self._broken.update(dict.fromkeys(self._tokens, str(error)))
         with contextlib.suppress(OSError, NftError):
             self._put()
@@ -185,16 +185,16 @@ class Shapes:
 
     @property
     def tokens(self) -> list[str]:
-        """Tokens whose effects are in place."""
+        """The ids of the active faults."""
         return list(self._tokens)
 
     @property
     def now(self) -> set[AddressPair]:
-        """Address pairs that are degraded now: their packets may be late or lost."""
+        """The address pairs that are currently degraded, so that their packets may be late or lost."""
         return set(self._wanted())
 
     def _claim(self, token: str) -> None:
-        """Only one harness may deliver a link's packets: two would each deliver them, unaware of each other's treatment."""
+        """Announce this fault's links. Raise OSError if another harness degrades them, because both would deliver each packet."""
         wanted = self._wanted()
         mine = {pair for ends in self._tokens[token].pairs for pair in self._shared(*ends)}
         near = {pair for pair in self._others.degraded if self._by.by_port and pair[1] in {destination for _, destination in mine}}
@@ -209,10 +209,10 @@ class Shapes:
             self.look()
 
     def look(self) -> None:
-        """Called often: stop delivering what other harnesses cut."""
+        """Stop delivering on links that other harnesses block. Called on every sweep."""
         found = self._others.cut & set(self._wanted())
         if found != self._dropped:
-            with contextlib.suppress(OSError):  # each_second will notice it
+            with contextlib.suppress(OSError):  # `tick` will notice the failure
                 self._by.cut(self._ours_cut() | found)
                 self._others.announce_dropped(found)
                 self._dropped = found
@@ -221,12 +221,12 @@ class Shapes:
         return self._ours_cut() | self._others.cut
 
     def cut(self, pairs: set[AddressPair]) -> None:
-        """These pairs are cut from now on: do not deliver what waits for them."""
-        with contextlib.suppress(OSError):  # each_second will notice it
+        """Tell the mechanism which pairs this run blocks, so that it does not deliver their queued packets."""
+        with contextlib.suppress(OSError):  # `tick` will notice the failure
             self._by.cut(pairs | self._dropped)
 
     def traces(self) -> list[str]:
-        """Links that we degrade, in words."""
+        """Return a description of each link that this run degrades."""
         return [f"the link from {source} to {destination} is degraded" for source, destination in sorted(self._counts())]
 
     def _learn(self, places: dict[str, Any]) -> None:
@@ -235,7 +235,7 @@ class Shapes:
             self._ports[node] = ports_of(place["netns"])
 
     def _shared(self, source: str, destination: str) -> list[AddressPair]:
-        """Address pairs of two nodes on the networks that both are on."""
+        """Return the address pairs of two nodes on the networks that they share."""
         ours, theirs = self._places[source]["addresses"], self._places[destination]["addresses"]
         every = [(plain(a), plain(b)) for m, a in ours for n, b in theirs if m == n]
         return [(a, b) for a, b in every if (":" in a) == (":" in b)]
@@ -260,7 +260,7 @@ class Shapes:
             for source, destination in shape.pairs:
                 for a, b in self._shared(source, destination):
                     mine, other = self._ports[source].get(a), self._ports[destination].get(b)
-                    if mine is not None and other is not None:  # a node that is down has none; `renew` is called when it is up again
+                    if mine is not None and other is not None:  # a node that is down has no port; `reapply` is called after its restart
                         found.setdefault((a, b), []).append(shape.quality)
                         ends[a, b] = (mine, other)
         return {pair: Degraded(combined(qualities), *ends[pair]) for pair, qualities in found.items()}

@@ -1,9 +1,10 @@
-"""Holds original packets back with tc: filters on the receiver's port redirect them to a bridge without ports, where they end.
+"""Drops the original frames of degraded links with tc filters, so that only the forwarder's copies arrive.
 
-Why it exists  the programs nft and tc may be missing; this uses netlink directly, and needs only kernel features that most have (clsact,
-               u32, mirred).
-Relies on      the ledger, since filters have no lease. The forwarder also removes them when its pipe is closed, and they end with their
-               port.
+Filters on the receiver's port redirect the frames to a sink: a bridge without ports, which discards them. The programs nft and tc may be
+missing, so this speaks netlink directly, and needs only common Linux features (clsact, u32, mirred).
+
+Filters have no lease, so they are recorded in the ledger. The forwarder also removes them when its pipe closes, and they disappear with
+their port.
 """
 
 from __future__ import annotations
@@ -28,19 +29,19 @@ NEW_LINK, DEL_LINK, NEW_QDISC, DEL_QDISC, NEW_FILTER, DEL_FILTER, GET_FILTER = 1
 REQUEST, ACK, EXCLUSIVE, CREATE = 0x1, 0x4, 0x200, 0x400
 CLSACT, CLSACT_HANDLE, INGRESS, EGRESS = 0xFFFFFFF1, 0xFFFF0000, 0xFFFFFFF2, 0xFFFFFFF3
 STOLEN, EGRESS_REDIRECT, TERMINAL, NESTED = 4, 1, 1, 0x8000
-FIRST = 0x5B00  # preference of our first filter
+FIRST = 0x5B00  # preference (priority) of our first filter
 U32_ACTIONS = 7
 SINKS = "sbh-"
-PROTOCOL = {4: 0x0800, 16: 0x86DD, 0: 0x0003}  # by the size of addresses; 0: any protocol
+PROTOCOL = {4: 0x0800, 16: 0x86DD, 0: 0x0003}  # address size in bytes -> EtherType; 0 means any protocol
 
 
 def attribute(kind: int, data: bytes) -> bytes:
-    """A netlink attribute."""
+    """Encode a netlink attribute."""
     return struct.pack("=HH", 4 + len(data), kind) + data + bytes(-len(data) % 4)
 
 
 def _ask(kind: int, flags: int, body: bytes, fine: tuple[int, ...] = ()) -> int:
-    """Send one request; returns 0, or the error's number if it is in `fine`. Raises OSError."""
+    """Send one netlink request. Return 0, or the error number if it is in `tolerated`; raise OSError for any other error."""
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as asker:
         asker.settimeout(2.0)
         asker.send(struct.pack("=IHHII", 16 + len(body), kind, REQUEST | ACK | flags, 1, 0) + body)
@@ -51,6 +52,7 @@ def _ask(kind: int, flags: int, body: bytes, fine: tuple[int, ...] = ()) -> int:
 
 
 def _traffic(index: int, handle: int, parent: int, info: int) -> bytes:
+    """Encode a struct tcmsg."""
     return struct.pack("=BBHiIII", 0, 0, 0, index, handle, parent, info)
 
 
@@ -59,7 +61,7 @@ def _info(preference: int, size: int) -> int:
 
 
 def redirect(kind: str, options: bytes, at: int, index: int, preference: int, size: int, sink: int) -> None:
-    """Redirect what a filter matches on this port's egress to the sink. at: the attribute that holds the filter's actions."""
+    """Add an egress filter that redirects its matches to the sink. `at` is the type of the attribute that holds the filter's actions."""
     mirred = struct.pack("=IIiiiiI", 0, 0, STOLEN, 0, 0, EGRESS_REDIRECT, sink)
     action = attribute(1, b"mirred\0") + attribute(2 | NESTED, attribute(2, mirred))
     options += attribute(at | NESTED, attribute(1 | NESTED, action))
@@ -68,8 +70,8 @@ def redirect(kind: str, options: bytes, at: int, index: int, preference: int, si
 
 
 def _filter(index: int, preference: int, source: bytes, destination: bytes, sink: int) -> None:
-    """Match what goes from source to destination."""
-    first = 12 if len(source) == 4 else 8
+    """Add a u32 filter that redirects packets from `source` to `destination` to the sink."""
+    first = 12 if len(source) == 4 else 8  # offset of the source address in the IP header; the destination follows it
     words = source + destination
     keys = b"".join(struct.pack("=4s4sii", b"\xff" * 4, words[i : i + 4], first + i, 0) for i in range(0, len(words), 4))
     select = struct.pack("=BBBxHHhhI", TERMINAL, 0, len(words) // 4, 0, 0, 0, 0, 0) + keys
@@ -77,13 +79,13 @@ def _filter(index: int, preference: int, source: bytes, destination: bytes, sink
 
 
 def drop_filter(index: int, preference: int, size: int) -> None:
-    """Remove one filter; no-op if it is gone."""
+    """Remove one filter, if it still exists."""
     gone = (errno.ENOENT, errno.ENODEV, errno.EINVAL)
     _ask(DEL_FILTER, 0, _traffic(index, 0, EGRESS, _info(preference, size)), gone)
 
 
 def undo_port(index: str, how: dict[str, Any]) -> None:
-    """Remove our filters from a port, and the qdisc for filters if we made it."""
+    """Remove our filters from a port, and also its clsact qdisc if we created that and it is now empty."""
     for preference, size in how["filters"]:
         drop_filter(int(index), preference, size)
     if how["made"] and not _filtered(int(index)):
@@ -92,7 +94,7 @@ def undo_port(index: str, how: dict[str, Any]) -> None:
 
 
 def _filtered(index: int) -> bool:
-    """True if there are filters on this port; others may have added theirs meanwhile."""
+    """Return True if the port has any filters. Others may have added theirs to our qdisc."""
     try:
         return any(dump(GET_FILTER, _traffic(index, 0, parent, 0)) for parent in (INGRESS, EGRESS))
     except OSError as error:
@@ -102,7 +104,7 @@ def _filtered(index: int) -> bool:
 
 
 def open_port(index: int, ledger: Ledger) -> dict[str, Any]:
-    """Make the qdisc for filters on a port if there is none; returns what undo_port needs."""
+    """Create the clsact qdisc on a port if it has none, and return the undo data for `undo_port`."""
     ledger.changing("tc", str(index), {"made": False, "filters": []})
     body = _traffic(index, CLSACT_HANDLE, CLSACT, 0) + attribute(1, b"clsact\0")
     there = _ask(NEW_QDISC, CREATE | EXCLUSIVE, body, (errno.EEXIST,))
@@ -112,7 +114,7 @@ def open_port(index: int, ledger: Ledger) -> dict[str, Any]:
 
 
 def remove_sink(name: str, how: Any = None) -> None:
-    """Remove the bridge without ports."""
+    """Remove the sink interface, if it exists."""
     body = struct.pack("=BxHiII", 0, 0, 0, 0, 0) + attribute(3, name.encode() + b"\0")
     _ask(DEL_LINK, 0, body, (errno.ENODEV,))
 
@@ -122,7 +124,7 @@ UNDO["sink"] = remove_sink
 
 
 def make_sink(name: str, kind: str = "bridge") -> int:
-    """Make a bridge without ports (or another kind of interface), and return its number. An existing one is used."""
+    """Create the sink interface unless it exists, and return its index."""
     linked = attribute(18 | NESTED, attribute(1, kind.encode() + b"\0"))
     body = struct.pack("=BxHiII", 0, 0, 0, 1, 1) + attribute(3, name.encode() + b"\0") + linked  # up
     _ask(NEW_LINK, CREATE | EXCLUSIVE, body, (errno.EEXIST,))
@@ -130,30 +132,30 @@ def make_sink(name: str, kind: str = "bridge") -> int:
 
 
 def sink_of(run: str) -> str:
-    """The name of a run's sink."""
+    """Return the name of a run's sink interface."""
     return f"{SINKS}{hashlib.sha256(run.encode()).hexdigest()[:10]}"
 
 
 class TcHold:
-    """The filters of one run."""
+    """Intercepts frames with one run's tc filters."""
 
     name = "tc filters on the receiver's port"
-    sink = 0  # the forwarder reads them on the sender's port
+    sink = 0  # the forwarder reads the frames on the sender's port, not on the sink
 
     def __init__(self, run: str, ledger: Ledger) -> None:
         self._sink, self._ledger = sink_of(run), ledger
-        self._held: dict[AddressPair, tuple[int, int]] = {}  # -> (port, preference)
+        self._held: dict[AddressPair, tuple[int, int]] = {}  # pair -> (port index, filter preference)
         self._ports: dict[int, dict[str, Any]] = {}
         self._index = 0
 
     @property
     def changes(self) -> list[tuple[str, str, Any]]:
-        """What undoes it: (kind, key, how)."""
+        """The ledger records (kind, key, undo data) of what is currently installed."""
         sink = [("sink", self._sink, None)] if self._index else []
         return sink + [("tc", str(index), how) for index, how in self._ports.items()]
 
     def put_held(self, pairs: Mapping[AddressPair, Port]) -> None:
-        """Replace the whole set, filter by filter. Raises OSError."""
+        """Replace the set of intercepted pairs, filter by filter. Raise OSError on failure."""
         if pairs and not self._index:
             self._ledger.changing("sink", self._sink, None)
             self._index = make_sink(self._sink)
@@ -188,14 +190,14 @@ class TcHold:
     def _release(self, pair: AddressPair) -> None:
         index, preference = self._held.pop(pair)
         size = 16 if ":" in pair[0] else 4
-        with contextlib.suppress(OSError):  # it ends with its port in any case
+        with contextlib.suppress(OSError):  # at the latest, the filter disappears with its port
             drop_filter(index, preference, size)
         how = self._ports[index]
         how["filters"] = [each for each in how["filters"] if each[0] != preference]
 
 
 def why_not() -> str:
-    """Try it on the loopback interface of a new namespace: "" if it works, else the reason."""
+    """Try out the filters on the loopback interface of a new namespace. Return "" if they work, otherwise the reason."""
     child = os.fork()
     if child == 0:
         code = 1

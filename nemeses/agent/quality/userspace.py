@@ -1,8 +1,8 @@
-"""Degrades links without the kernel's netem: the original packets are held back, and a process of ours (forwarder) delivers them.
+"""Degrades links without netem: the original frames are dropped, and a process of ours (`forwarder.py`) delivers copies.
 
-Why it exists  many kernels lack netem (cloud images, WSL2), but all have packet sockets and a way to drop packets.
-Relies on      `hold`, which drops the pairs' original frames after the packet socket has seen them: an nft set whose elements expire by
-               themselves, else tc filters that the ledger knows.
+Many kernels lack netem (cloud images, WSL2), but all have packet sockets and some way to drop packets. An Interceptor drops the original
+frames after the packet socket has seen them. It uses an nft set whose elements expire by themselves if possible, and otherwise tc filters
+that are recorded in the ledger.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ ANSWER_LIMIT_S = 5.0
 
 
 class Degraded(NamedTuple):
-    """The quality of one ordered address pair, and the ports of its two nodes."""
+    """The quality of one directed address pair, and the bridge ports of its two nodes."""
 
     quality: Quality
     source: Port
@@ -32,27 +32,27 @@ class Degraded(NamedTuple):
 
 
 class Hold(Protocol):
-    """Keeps the original frames of pairs from their destinations."""
+    """Keeps the original frames of degraded pairs from reaching their destinations."""
 
     name: str
 
     @property
     def sink(self) -> int:
-        """The interface to which it redirects them, for the forwarder; 0: it drops them, and the forwarder reads the sender's port."""
+        """The index of the interface on which the forwarder reads redirected frames, or 0 if it reads them on the sender's port."""
         ...
 
     @property
     def changes(self) -> list[tuple[str, str, Any]]:
-        """What undoes it: (kind, key, how)."""
+        """The ledger records (kind, key, undo data) of what is currently installed."""
         ...
 
     def put_held(self, pairs: Mapping[AddressPair, Port]) -> None:
-        """Replace the whole set (pair -> port of its destination), and renew the leases."""
+        """Replace the set of intercepted pairs (pair -> the destination's port), and renew their leases."""
         ...
 
 
 class Userspace:
-    """The mechanism: one process, forked when it is first needed."""
+    """The userspace mechanism for degrading links. It controls one forwarder process, which is forked on first use."""
 
     by_port = False
 
@@ -66,14 +66,14 @@ class Userspace:
         self._cut: set[AddressPair] = set()
 
     def put(self, degraded: dict[AddressPair, Degraded]) -> None:
-        """Set the whole set of degraded pairs. Frames may be lost for a few milliseconds. Raises OSError."""
+        """Replace the set of degraded pairs. Frames may be lost for a few milliseconds. Raise OSError on failure."""
         if degraded and self._pipe is None:
             self._start()
         if self._pipe is None:
             return
         ending, before = set(self._degraded) - set(degraded), self._degraded
         self._degraded = degraded
-        if ending:  # first deliver what waits, then let the originals through again
+        if ending:  # deliver the queued frames before letting the originals through again
             self._tell()
         try:
             self._hold.put_held({pair: each.destination for pair, each in degraded.items()})
@@ -84,19 +84,19 @@ class Userspace:
             raise
 
     def cut(self, pairs: Iterable[AddressPair]) -> None:
-        """These pairs are cut: do not deliver their packets."""
+        """Replace the set of blocked pairs, whose packets must not be delivered."""
         self._cut = set(pairs)
         if self._degraded:
             self._tell()
 
     def each_second(self) -> None:
-        """Renew the leases. Raises OSError if the process is gone."""
+        """Renew the leases. Raise OSError if the forwarder has exited."""
         if self._degraded:
             self.counts()
             self._hold.put_held({pair: each.destination for pair, each in self._degraded.items()})
 
     def counts(self) -> dict[AddressPair, dict[str, int]]:
-        """Pair -> what was done to its frames so far. Raises OSError if the process is gone; the originals then pass again."""
+        """Return the frame counters of each pair. If the forwarder has exited, let the originals through again and raise OSError."""
         if self._pipe is None or not self._degraded:
             return {}
         try:
@@ -156,7 +156,7 @@ class Userspace:
 
 
 def _let_go(keep: int) -> None:
-    """Close all inherited descriptors: whoever waits for the end of the agent's pipes must not wait for this process."""
+    """Close all inherited descriptors except `keep`, so that the agent's pipes close when the agent exits."""
     nothing = os.open("/dev/null", os.O_RDWR)
     for number in (0, 1, 2):
         os.dup2(nothing, number)

@@ -1,8 +1,8 @@
-"""How each kind of change is undone: one table for the agent, its watchdog and `heal`.
+"""The table of undo functions for the ledger's changes, shared by the agent and its watchdog.
 
-Why it exists  if the agent dies, another process must undo what the agent did.
-Relies on      each change being noted in the ledger, with everything that undoing it needs, before it is made. Undoing must be idempotent,
-               also for a change that was never made. The functions raise OSError if they fail.
+If the agent dies, another process must undo its changes. So each change is recorded in the ledger before it is made, with all the data
+needed to undo it. An undo function must be idempotent, and must also accept a change that was recorded but never made. It raises OSError on
+failure.
 """
 
 from __future__ import annotations
@@ -10,4 +10,4 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-UNDO: dict[str, Callable[[str, Any], None]] = {}  # kind -> f(key, how)
+UNDO: dict[str, Callable[[str, Any], None]] = {}  # kind -> undo(key, how), where `how` is the recorded data

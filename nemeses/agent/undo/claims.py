@@ -1,10 +1,28 @@
-"""Claims of several harnesses on the same value: the strictest applies while they last, and the last to end restores the original.
+"""Lets several harnesses change the same value, such as a CPU quota, and still restore its original.
 
-Why it exists  two harnesses may break one node at the same time. Without claims, each would restore what it found, which the other had set.
-Relies on      the shared record: a value is noted there before it is changed. A claim lasts as long as its run's lease; claims of a dead
-               run are ended by the next harness that looks.
+Idea. If two harnesses limit one node and each restores what it found, one of them restores the other's limit. So a harness does not write a
+value directly, but adds a claim to the shared record (`shared_record.py`). The value is computed from the original and all current claims
+(for a limit, the strictest wins), and the last claim to end restores the original. The record has one entry per value:
 
-If a value is neither the original nor what we set last, its owner has changed it, and that is the new original.
+    was      the original value
+    by       the claims: run id -> what that run requests
+    ours     the values that a harness may have set: the last one and, during a write, the next one
+    owners   true if the value's owner (anyone but a harness, such as an administrator) has changed it meanwhile
+
+Invariant. The entry is saved before the value is written. So wherever an agent is killed, the value is either `was` or in `ours`, and any
+other process can restore it. Any third value must have been set by the owner, and becomes the new original. Kinds for which that conclusion
+does not hold opt out (`Kind.watched`).
+
+Example, with a CPU quota of 100 %:
+
+    A claims 20    was=100  by={A: 20}         the quota is 20
+    B claims 5     was=100  by={A: 20, B: 5}   the quota is 5
+    A ends         was=100  by={B: 5}          the quota is 5
+    B ends         the entry is removed        the quota is 100
+
+A run's claims last as long as its lease, which it renews every second. Once that has expired, the next harness that notices ends them.
+
+Sources. Saving before writing is the write-ahead rule of database recovery. Leases are from Gray and Cheriton, "Leases" (1989).
 """
 
 from __future__ import annotations
@@ -17,12 +35,15 @@ from ..errors import describe
 from .kinds import GONE, KINDS, Entry, Kind
 from .shared_record import Content, Record
 
-HALF_DONE_S = 0.02
-GRACE_S = 4.0  # after a lease has ended, so that the dead run's own watchdog can heal first
+HALF_DONE_S = 0.02  # time for the owner to finish a change that spans two files
+GRACE_S = 4.0  # extra time after a lease expires, so that the dead run's own watchdog can clean up first
 
 
 class Taken(NamedTuple):
-    """A claim that is held: the original, the present value, other runs that claim it, and why it is not as it should be."""
+    """The result of claiming a value.
+
+    `was` is the original, `value` the value now set, `others` the other runs that claim it, and `why` the reason for a failure, or "".
+    """
 
     was: Any
     value: Any
@@ -31,7 +52,11 @@ class Taken(NamedTuple):
 
 
 class Dropped(NamedTuple):
-    """A claim that has ended: the present value, runs that still claim it, whether its owner has changed it, what failed."""
+    """The result of releasing a claim.
+
+    `value` is the value now set, `others` the runs that still claim it, `owners` whether its owner changed it meanwhile, and `why` the
+    reason for a failure, or "".
+    """
 
     value: Any
     others: tuple[str, ...]
@@ -40,24 +65,28 @@ class Dropped(NamedTuple):
 
 
 class LeaseLost(BaseException):
-    """Other harnesses took this run for dead, and have undone its faults."""
+    """Other harnesses considered this run dead and have undone its faults."""
 
 
 class Claims:
-    """The claims of one run."""
+    """The claims of one run. A value is identified by its kind and a key, `where`, such as a process or a control group."""
 
     def __init__(self) -> None:
-        self._holds = False
-        self._many = 100  # entries in the record, before those that are gone are removed
+        self._holds = False  # whether this run has a lease in the record
+        self._many = 100  # stale entries are pruned when the record has more than twice this many
         self.begin("", 8.0)
 
     def begin(self, run: str, lease_s: float, place: str = "") -> None:
-        """Set whose claims these are, how long they last without renewal, and where the record is ("": the shared one)."""
+        """Set the run id, the duration of its lease, and the record's location ("" for the default, shared one)."""
         self.run, self.lease_s, self.record = run, lease_s, Record(place)
 
     def take(self, kind: str, wants: Mapping[str, Any]) -> dict[str, Taken]:
-        """Claim these values: where -> what we want. Those that are gone are left out."""
+        """Claim values of one kind and apply the combined claims. `wants` maps each key to what this run requests.
+
+        Return the results by key, omitting values that no longer exist.
+        """
         rule = KINDS[kind]
+        # Callers repeat their claims many times a second. If all are still in force, skip the lock and the write.
         done = self._standing(rule, wants)
         if len(done) == len(wants):
             return done
@@ -75,6 +104,7 @@ class Claims:
                     changed = changed or entry["by"].get(self.run) != want
                     entry["by"][self.run] = want
                     values[where] = _plan(rule, entry, changed)
+            # Write-ahead: the originals and the planned values are in the record before any value changes.
             self.record.save(content)
             for where, value in values.items():
                 entry = entries[f"{kind} {where}"]
@@ -85,14 +115,15 @@ class Claims:
         return done
 
     def _standing(self, rule: Kind, wants: Mapping[str, Any]) -> dict[str, Taken]:
-        """Our claims that are in force already, so that the record need not change."""
+        """Return the requested claims that are already in force, stopping at the first one that is not."""
         entries, found = self.record.read()["things"], dict[str, Taken]()
         for where, want in wants.items():
             entry = entries.get(f"{rule.name} {where}")
+            # Two values in "ours" mean that a write failed or was interrupted.
             if entry is None or entry["by"].get(self.run) != want or len(entry["ours"]) != 1:
                 break
             try:
-                if entry["ours"][0] not in (None, rule.read(where)):
+                if entry["ours"][0] not in (None, rule.read(where)):  # None: a kind that claimants write themselves
                     break
             except Exception:
                 break
@@ -100,7 +131,10 @@ class Claims:
         return found
 
     def drop(self, kind: str, places: Iterable[str]) -> dict[str, Dropped]:
-        """End our claims on these values; other runs' claims go on. Those that are gone are left out."""
+        """Release this run's claims on these keys, leaving other runs' claims in force.
+
+        Return the results by key, omitting values that no longer exist.
+        """
         wanted = [where for where in places if self.run in self.record.read()["things"].get(f"{kind} {where}", {"by": ()})["by"]]
         if not wanted:
             return {}
@@ -110,7 +144,7 @@ class Claims:
         return done
 
     def end(self, run: str | None = None) -> tuple[list[str], list[str]]:
-        """End all claims of a run, ours by default: (what was restored, what could not be), in words."""
+        """Release all claims of a run, by default this one. Return descriptions of (what was restored, what could not be)."""
         run = self.run if run is None else run
         given: list[str] = []
         left: list[str] = []
@@ -119,7 +153,7 @@ class Claims:
         with self.record.changing() as content:
             by_kind: dict[str, list[str]] = {}
             for key, entry in content["things"].items():
-                if run in entry["by"] or not entry["by"]:  # claimed by nobody: whoever restored it was interrupted
+                if run in entry["by"] or not entry["by"]:  # an entry without claims is left from an interrupted restore
                     kind, _, where = key.partition(" ")
                     by_kind.setdefault(kind, []).append(where)
             for kind, places in by_kind.items():
@@ -128,13 +162,17 @@ class Claims:
                     continue
                 for where, dropped in self._drop(content, run, kind, places).items():
                     (left if dropped.why else given).append(f"{KINDS[kind].describe(where)}" + (f": {dropped.why}" if dropped.why else ""))
+            # After a failure the run stays in the record, so that another harness retries once its lease has expired.
             if not left:
                 content["runs"].pop(run, None)
         self._holds = self._holds and run != self.run
         return given, left
 
     def renew(self) -> None:
-        """Each second: renew our lease, and end the claims of dead runs. Raises LeaseLost."""
+        """Renew this run's lease and release the claims of dead runs. Called every second.
+
+        Raise LeaseLost if another harness has removed this run from the record.
+        """
         content, now = self.record.read(), time.monotonic()
         if self._holds and self.run not in content["runs"]:
             raise LeaseLost
@@ -149,21 +187,21 @@ class Claims:
             self.end(run)
 
     def others(self, kind: str, where: str) -> list[str]:
-        """Which other runs claim a value."""
+        """Return the other runs that claim this value."""
         entry = self.record.read()["things"].get(f"{kind} {where}", {"by": ()})
         return sorted(set(entry["by"]) - {self.run})
 
     def value(self, kind: str, where: str) -> Any:
-        """What its claimants have set last; None if nobody claims the value."""
+        """Return the value that the claimants set last, or None if nobody claims it."""
         return (self.record.read()["things"].get(f"{kind} {where}", {"ours": ()})["ours"] or [None])[-1]
 
     def mine(self, *kinds: str) -> list[tuple[str, str, Any]]:
-        """(kind, where, what we want) of our claims on what still exists."""
+        """Return (kind, key, request) for each of this run's claims of these kinds whose value still exists."""
         found = [(*key.partition(" ")[::2], entry["by"][self.run]) for key, entry in self._things() if self.run in entry["by"]]
         return [each for each in found if each[0] in kinds and _there(KINDS[each[0]], each[1])]
 
     def of_others(self) -> list[tuple[str, str, list[str]]]:
-        """(kind, where, the runs) of everything that other runs claim."""
+        """Return (kind, key, run ids) for each value that other runs claim."""
         found = [(*key.partition(" ")[::2], sorted(set(entry["by"]) - {self.run})) for key, entry in self._things()]
         return [(kind, where, runs) for kind, where, runs in found if runs]
 
@@ -171,9 +209,10 @@ class Claims:
         return list(self.record.read()["things"].items())
 
     def announce(self, what: str, value: Any, unless: Callable[[dict[str, Any]], str] = lambda others: "") -> str:
-        """Tell other harnesses what we do where nothing needs restoring; an empty value ends it.
+        """Publish `value` under the topic `what`, to tell other harnesses of a fault that needs no restoring.
 
-        unless: checks what others have announced, while nobody can change it. If it objects, its text is returned and nothing is announced.
+        An empty value withdraws the announcement. `unless` is called with the other runs' announcements while the record is locked. If it
+        returns an objection, nothing is published and the objection is returned. Otherwise the result is "".
         """
         if self.record.read()["runs"].get(self.run, {}).get(what) == (value or None):
             return ""
@@ -188,7 +227,7 @@ class Claims:
         return ""
 
     def announced(self, what: str) -> dict[str, Any]:
-        """What other live runs have announced."""
+        """Return what other live runs have announced under the topic `what`, by run id."""
         return self._announced(self.record.read(), what)
 
     def _announced(self, content: Content, what: str) -> dict[str, Any]:
@@ -201,28 +240,32 @@ class Claims:
         content["runs"].setdefault(self.run, {})["until"] = time.monotonic() + self.lease_s
 
     def _forget(self, content: Content) -> None:
-        """A run that claims and announces nothing needs no lease."""
+        """Remove this run's lease if it has no claims and no announcements left."""
         about = content["runs"].get(self.run, {})
         if not set(about) - {"until"} and not any(self.run in entry["by"] for entry in content["things"].values()):
             content["runs"].pop(self.run, None)
             self._holds = False
 
     def _drop(self, content: Content, run: str, kind: str, places: Iterable[str]) -> dict[str, Dropped]:
+        """Release a run's claims on these keys, and write the values that result. The caller holds the record's lock."""
         rule, entries = KINDS[kind], content["things"]
         values: dict[str, Any] = {}
         wanted: dict[str, Any] = {}
         ended: dict[str, Entry] = {}
+        # First remove the claims and plan the new values, without writing any.
         for where in places:
             known = entries[f"{kind} {where}"]
             wanted[where] = known["by"].pop(run, None)
             try:
                 entry, _ = _look(rule, where, entries)
-            except Exception:  # it cannot be read: writing it tells why
+            except Exception:  # the value is unreadable; the attempt to write it reports why
                 entry = known
             if entry is None:
-                ended[where] = known
+                ended[where] = known  # the process is gone, but its children may have inherited the value
             else:
                 values[where] = _plan(rule, entry, True)
+        # Write-ahead, as for a new claim. If we are killed from here on, an entry without claims tells others to finish
+        # restoring.
         self.record.save(content)
         done = {}
         for where, value in values.items():
@@ -230,9 +273,10 @@ class Claims:
             others, had = tuple(sorted(entry["by"])), list(entry["ours"])
             why = _put(rule, where, entries, value)
             if why:
-                if wanted[where] is not None:  # else it was claimed by nobody, which is tried again too
-                    entry["by"][run] = wanted[where]  # whoever heals next tries again
+                if wanted[where] is not None:  # otherwise the entry has no claims, which also causes a retry
+                    entry["by"][run] = wanted[where]  # put the claim back, so that the next cleanup retries
             elif not others:
+                # The last claim has ended. Keep the values that we had set: they identify the children that inherited them.
                 ended[where] = {**entry, "ours": had}
                 entries.pop(f"{kind} {where}", None)
             if why is not None:
@@ -243,11 +287,15 @@ class Claims:
 
 
 def _concerns(content: Content, run: str) -> bool:
+    """Return True if the record has a lease or claim of this run, or an entry left from an interrupted restore."""
     return run in content["runs"] or any(run in entry["by"] or not entry["by"] for entry in content["things"].values())
 
 
 def _look(rule: Kind, where: str, entries: dict[str, Entry]) -> tuple[Entry | None, bool]:
-    """An entry, brought up to date, and whether its owner has changed the value; None if it is gone."""
+    """Create or update the entry for a value. Return (the entry, whether the value must be recomputed).
+
+    The entry is None if the value no longer exists.
+    """
     key = f"{rule.name} {where}"
     entry = entries.get(key)
     try:
@@ -255,7 +303,9 @@ def _look(rule: Kind, where: str, entries: dict[str, Entry]) -> tuple[Entry | No
         if entry is None:
             entry = entries[key] = {"was": rule.original(where, now, entries), "ours": [], "by": {}}
         elif rule.watched and entry["ours"] and now not in (entry["was"], *entry["ours"]):
-            time.sleep(HALF_DONE_S)  # the owner may be about to change a second file of the group
+            # No harness set this value, so its owner did. Wait in case the owner is about to write a second file of the same
+            # control group, then adopt the result as the new original.
+            time.sleep(HALF_DONE_S)
             entry["was"], entry["owners"] = rule.read(where), True
             return entry, True
     except GONE:
@@ -265,16 +315,17 @@ def _look(rule: Kind, where: str, entries: dict[str, Entry]) -> tuple[Entry | No
 
 
 def _plan(rule: Kind, entry: Entry, changed: bool) -> Any:
-    """The value that should be set, noted in the entry as ours before it is."""
+    """Return the value to set, and add it to the entry's "ours". Without claims, that is the original."""
     value = entry["was"]
     if entry["by"]:
         value = rule.combine(value, list(entry["by"].values())) if changed else entry["ours"][-1]
+    # Keep the previous value too: until the write has happened, either may be in force.
     entry["ours"] = [*entry["ours"][-1:], value]
     return value
 
 
 def _put(rule: Kind, where: str, entries: dict[str, Entry], value: Any) -> str | None:
-    """Set a value unless it is set already: "", or why that failed; None if it is gone."""
+    """Write a value unless it is already set. Return "" on success, the reason on failure, or None if it no longer exists."""
     key = f"{rule.name} {where}"
     try:
         if value is not None and rule.read(where) != value:
@@ -299,7 +350,7 @@ def _there(rule: Kind, where: str) -> bool:
 
 
 def _tidy(entries: dict[str, Entry]) -> None:
-    """Remove entries whose values are gone."""
+    """Remove the entries of values that no longer exist."""
     for key in list(entries):
         kind, _, where = key.partition(" ")
         if kind in KINDS and not _there(KINDS[kind], where):
@@ -307,14 +358,14 @@ def _tidy(entries: dict[str, Entry]) -> None:
 
 
 class Released(NamedTuple):
-    """What could not be restored, and notes on the rest, in words."""
+    """Messages about released claims: what could not be restored (`left`), and notes on the rest."""
 
     left: list[str]
     notes: list[str]
 
 
 def released(node: str, *ended: Mapping[str, Dropped], still: str = "limits it") -> Released:
-    """What came of ending claims on a node's values. still: what another harness may go on doing."""
+    """Summarize the results of releasing a node's claims. `still` completes the note "another harness still ..."."""
     every = [dropped for each in ended for dropped in each.values()]
     left = [f"{node}: {dropped.why}" for dropped in every if dropped.why]
     others = sorted({run for dropped in every for run in dropped.others})

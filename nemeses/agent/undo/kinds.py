@@ -1,7 +1,7 @@
-"""Kinds of values that several harnesses may change: how each is read, written, combined and restored.
+"""The interface and registry for kinds of claimable values: how each is read, written, combined and restored.
 
-Why it exists  agents, watchdogs and `splitbrain heal` must be able to restore a value that another process has changed.
-Relies on      each kind registering itself when its file is imported.
+Agents, watchdogs and `splitbrain heal` must be able to restore a value that another process changed. They look its kind up by the name
+stored in the shared record. Each kind registers itself when its module is imported.
 """
 
 from __future__ import annotations
@@ -10,37 +10,40 @@ from collections.abc import Mapping
 from typing import Any
 
 GONE = (FileNotFoundError, ProcessLookupError)
-Entry = dict[str, Any]  # {"was": the original, "ours": what we may have set last, "by": {run: what it wants}}
+Entry = dict[str, Any]  # {"was": the original, "ours": values that a harness may have set, "by": {run: its request}}
 
 
 class Kind:
-    """One kind of value. `where` names one value for as long as it exists; one of GONE is raised once it does not."""
+    """A kind of value that harnesses can claim (see `claims.py`).
+
+    The key `where` identifies one value for as long as it exists. After that, the methods raise one of GONE_ERRORS.
+    """
 
     name = ""
-    watched = True  # only its owner and we change it, so another value must be the owner's
+    watched = True  # whether a value that no harness set is taken as the owner's change, and so as the new original
 
     def read(self, where: str) -> Any:
-        """The present value, as JSON."""
+        """Return the current value in a form that JSON can store."""
         raise NotImplementedError
 
     def write(self, where: str, value: Any) -> None:
-        """Set the value. Raises OSError."""
+        """Set the value. Raise OSError on failure."""
         raise NotImplementedError
 
     def combine(self, was: Any, wants: list[Any]) -> Any:
-        """The value while these claims last; None if the claimants set it themselves."""
+        """Return the value to set, given the original (`was`) and the claimants' requests, or None if they write it themselves."""
         raise NotImplementedError
 
     def original(self, where: str, now: Any, entries: Mapping[str, Entry]) -> Any:
-        """The original of a value that nobody claims yet: the present one, unless it was inherited from a process that we changed."""
+        """Return the original of a value that nobody claims yet: its current value, unless inherited from a process that we changed."""
         return now
 
     def restore_children(self, ended: Mapping[str, Entry], entries: Mapping[str, Entry]) -> dict[str, str]:
-        """Restore processes that inherited values whose claims have all ended: where -> why it failed."""
+        """Restore processes that inherited a value whose claims have all ended. Return the reasons for failures, by key."""
         return {}
 
     def describe(self, where: str) -> str:
-        """The value's name, for messages."""
+        """Return the value's name for messages."""
         return f"{self.name} of {where}"
 
 
@@ -48,5 +51,5 @@ KINDS: dict[str, Kind] = {}
 
 
 def register(kind: Kind) -> None:
-    """Make a kind known to agents, watchdogs and `heal`."""
+    """Register a kind, so that agents, watchdogs and `heal` can restore its values."""
     KINDS[kind.name] = kind

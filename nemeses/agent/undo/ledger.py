@@ -1,8 +1,17 @@
-"""What must be undone: kept by the agent, and through a pipe by its watchdog.
+"""The undo log of one run, kept in memory by the agent and mirrored through a pipe to its watchdog.
 
-Why it exists  the agent may be killed at any moment, and the watchdog must know what to heal. Each change is noted before it is made, so
-               the watchdog may undo a change that was never made, but misses none.
-Relies on      undoing being idempotent. What other harnesses may change too (limits, stops, clocks) is in the claims instead.
+The agent may be killed at any moment, and the watchdog must then know what to undo. So the agent sends a record of each change before
+making it, and cancels the record only after undoing it. This is the write-ahead rule of database recovery. The invariant is that the
+watchdog receives a record of every change that is in effect. It may also undo a change that was never made or is already undone, so undo
+functions must be idempotent. For example:
+
+    agent                                  watchdog's copy
+    record_change("cgroup", path, data)    {("cgroup", path): data}
+    creates the group                      if the agent dies around here, the watchdog removes the group if it exists
+    removes the group
+    record_undone("cgroup", path)          {}
+
+Values that other harnesses may change too (limits, stopped processes, clocks) are tracked by `claims.py` instead.
 """
 
 from __future__ import annotations
@@ -17,34 +26,34 @@ from .claims import Claims
 
 
 class Ledger:
-    """The changes of one run, and its claims."""
+    """The changes that one run must undo, and its claims. `pipe` leads to the watchdog; the watchdog's own copy has none."""
 
     def __init__(self, pipe: int | None = None) -> None:
         self.run, self.lease_s = "", 8.0
-        self.changes: dict[tuple[str, str], Any] = {}  # (kind, key) -> what UNDO[kind] needs to undo it
+        self.changes: dict[tuple[str, str], Any] = {}  # (kind, key) -> the data that the kind's undo function needs
         self.claims = Claims()  # on values that other harnesses may change too
         self.group_users: dict[str, set[tuple[str, str]]] = {}  # control group that we made -> its users (controller, node)
         self._pipe = pipe
 
     def note(self, what: str, *details: Any) -> None:
-        """Note something here and in the watchdog."""
+        """Apply a record to this ledger and send it to the watchdog."""
         self.learn({"note": what, "details": list(details)})
         self.send({"note": what, "details": list(details)})
 
     def changing(self, kind: str, key: str, how: Any) -> None:
-        """Note a change before it is made. UNDO[kind](key, how) will undo it. how: JSON."""
+        """Record a change that is about to be made. The undo function of `kind` gets `key` and `how`, which must be JSON data."""
         self.note("did", kind, key, how)
 
     def restored(self, kind: str, key: str) -> None:
-        """The change was undone."""
+        """Record that a change has been undone."""
         self.note("undid", kind, key)
 
     def alive(self) -> None:
-        """Tell the watchdog that the agent lives."""
+        """Send a heartbeat to the watchdog."""
         self.send({"beat": 1})
 
     def send(self, line: dict[str, Any]) -> None:
-        """Send one line to the watchdog. If that is gone, the agent notices by its other pipe."""
+        """Send one line to the watchdog. Errors are ignored: the agent notices a dead watchdog through their other pipe."""
         if self._pipe is not None:
             try:
                 os.write(self._pipe, json.dumps(line).encode() + b"\n")
@@ -52,7 +61,7 @@ class Ledger:
                 pass
 
     def learn(self, line: dict[str, Any]) -> None:
-        """Apply one line."""
+        """Apply one record to this ledger."""
         what, details = line["note"], line["details"]
         if what == "run":
             self.run, self.lease_s, *place = details
@@ -63,7 +72,7 @@ class Ledger:
             self.changes.pop((details[0], details[1]), None)
 
     def undo(self) -> list[str]:
-        """Undo everything; what failed, in words."""
+        """Release all claims and undo all changes. Return a description of each failure."""
         return self._claim_nothing() + self._undo_changes()
 
     def _claim_nothing(self) -> list[str]:
@@ -74,6 +83,7 @@ class Ledger:
 
     def _undo_changes(self) -> list[str]:
         left = []
+        # Newest first, because a later change may depend on an earlier one.
         for (kind, key), how in reversed(list(self.changes.items())):
             try:
                 UNDO[kind](key, how)

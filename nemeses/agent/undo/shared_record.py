@@ -1,9 +1,17 @@
-"""The record that all harnesses on one machine share: original values, who claims what, and until when.
+"""The file in which all fault agents on a machine record original values, claims and leases.
 
-Why it exists  two harnesses may break one node at the same time, and the last to end must restore what the first one found, even if the
-               first one is dead. So the originals are kept where every fault agent on the machine can read them.
-Relies on      a folder in shared memory (helper containers share their host's), one for each user and pid namespace; a lock on it that ends
-               with its holder; a file that is replaced as a whole. Folder and file exist only while something is claimed.
+Two harnesses may inject faults into one node at the same time, and the last to finish must restore what the first one found, even if the
+first is dead. So the originals are kept in a JSON file in shared memory, which helper containers share with their host. There is one such
+folder for each user and pid namespace. `claims.py` explains the entries. For example, with one paused process (pid 812, started at tick
+4471):
+
+    {"runs": {"r1": {"until": 5012.3}},
+     "things": {"stop 812:4471": {"was": false, "ours": [true], "by": {"r1": 1}}}}
+
+"until" is the end of the run's lease on the monotonic clock. Invariants:
+- A writer holds flock(2) on the folder. Linux releases the lock if its holder dies.
+- The file is replaced atomically by rename(2), so readers need no lock and never see a partial write.
+- The last writer removes the file and the folder once no run has a claim or a lease.
 """
 
 from __future__ import annotations
@@ -22,15 +30,16 @@ from ..busy import stretch
 
 SHARED = "/dev/shm"
 HOST = "host"
-LOCK_S = 6.0  # a process that hangs with the lock is killed by its watchdog after a lease
+LOCK_S = 6.0  # a process that hangs while holding the lock is killed by its watchdog after one lease
 AGAIN_S = 0.002
-Content = dict[str, Any]  # {"runs": {run: {"until": ..., ...}}, "things": {key: {"was": ..., "ours": [...], "by": {run: want}}}}
+Content = dict[str, Any]  # {"runs": {run: {"until": ..., topic: announcement}}, "things": {"KIND KEY": entry}}
 
 
 def shared_place(by_network: bool = False) -> str:
-    """The folder for all agents that may affect the same processes; without shared memory, only those in one container share it.
+    """Return the folder shared by all agents that may affect the same processes.
 
-    by_network: one folder for each network namespace. A run has an agent on each ssh host, and some hosts are namespaces of one machine.
+    Without shared memory, only the agents in one container share it. With `by_network`, each network namespace gets its own folder: a run
+    has an agent on each ssh host, and several such hosts may be namespaces of one machine.
     """
     spaces = "-".join(str(os.stat(f"/proc/self/ns/{space}").st_ino) for space in (("pid", "net") if by_network else ("pid",)))
     above = SHARED if os.access(SHARED, os.W_OK) else tempfile.gettempdir()
@@ -38,7 +47,7 @@ def shared_place(by_network: bool = False) -> str:
 
 
 class Record:
-    """The record in a folder; "" is the shared one, HOST the one that is shared on this host only."""
+    """The record in the folder `place`. "" selects the default shared folder, and HOST the one for this ssh host alone."""
 
     def __init__(self, place: str = "") -> None:
         self.place = shared_place(place == HOST) if place in ("", HOST) else place
@@ -47,11 +56,11 @@ class Record:
         self._content: Content = empty()
 
     def read(self) -> Content:
-        """The present content, which must not be changed. Cheap while nobody changes it."""
+        """Return the current content, without locking. The result is cached, so the caller must not modify it."""
         try:
             with open(self._file, "rb") as file:
                 about = os.fstat(file.fileno())
-                if (about.st_ino, about.st_mtime_ns) != self._seen:
+                if (about.st_ino, about.st_mtime_ns) != self._seen:  # every save creates a new file
                     self._content = json.loads(file.read())
                     self._seen = (about.st_ino, about.st_mtime_ns)
         except FileNotFoundError:
@@ -60,7 +69,10 @@ class Record:
 
     @contextlib.contextmanager
     def changing(self) -> Iterator[Content]:
-        """The content, locked, to be changed; saved at the end, and by `save` before. Raises OSError."""
+        """Lock the record and yield its content for modification. Raise OSError on failure.
+
+        Changes are saved when the block ends without an exception. Call `save` to write them earlier.
+        """
         folder = self._lock()
         try:
             try:
@@ -70,13 +82,16 @@ class Record:
                 content = empty()
             before = json.dumps(content)
             yield content
+            # An empty record is saved even if unchanged, to remove the folder that locking has created.
             if json.dumps(content) != before or not (content["runs"] or content["things"]):
                 self.save(content)
         finally:
             os.close(folder)
 
     def save(self, content: Content) -> None:
-        """Write the content. Call it within `changing`, before doing what must be possible to undo."""
+        """Write the content, or remove the record if it is empty. Call this inside `transaction`, before making a change that needs
+        undoing.
+        """
         if not (content["runs"] or content["things"]):
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(self._file)
@@ -88,7 +103,7 @@ class Record:
         os.replace(f"{self._file}.new", self._file)
 
     def _lock(self) -> int:
-        """The locked folder's descriptor; closing it unlocks."""
+        """Create the folder if necessary, lock it, and return its descriptor. Closing the descriptor releases the lock."""
         deadline = time.monotonic() + stretch(LOCK_S)
         while True:
             with contextlib.suppress(FileExistsError):
@@ -96,15 +111,18 @@ class Record:
             try:
                 folder = os.open(self.place, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
             except FileNotFoundError:
-                continue  # just removed by a run that claims nothing any more
+                continue  # another run has just removed the empty record
             try:
                 about = os.fstat(folder)
+                # Anyone can create this folder in shared memory, and we write the values found in it, possibly as root.
                 if about.st_uid != os.geteuid() or stat.S_IMODE(about.st_mode) & 0o022:
                     raise PermissionError(1, f"{self.place} belongs to another user, who could change the values that we restore")
                 while not _taken(folder):
                     if time.monotonic() > deadline:
                         raise TimeoutError(110, f"another harness has held {self.place} for {stretch(LOCK_S):g} s")
                     time.sleep(AGAIN_S)
+                # The previous holder may have removed the folder while we waited. A lock on a removed folder excludes nobody,
+                # so in that case start over.
                 if _same(folder, self.place):
                     return folder
             except BaseException:
@@ -114,11 +132,12 @@ class Record:
 
 
 def empty() -> Content:
-    """The content of a record in which nobody claims anything."""
+    """Return the content of a record without claims."""
     return {"runs": {}, "things": {}}
 
 
 def _taken(folder: int) -> bool:
+    """Try to lock the folder without blocking, and return True on success."""
     try:
         fcntl.flock(folder, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
@@ -127,6 +146,7 @@ def _taken(folder: int) -> bool:
 
 
 def _same(folder: int, place: str) -> bool:
+    """Return True if the path `place` still refers to the open folder."""
     try:
         there = os.stat(place)
     except FileNotFoundError:

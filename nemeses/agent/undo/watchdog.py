@@ -1,8 +1,15 @@
-"""The watchdog: the agent's parent process, which only waits, and heals if the agent dies or hangs.
+"""The watchdog: the agent's parent process, which undoes the agent's faults if the agent dies or hangs.
 
-Why it exists  a killed agent leaves stopped processes and wrong clocks, for which the kernel has no lease.
-Relies on      the ledger's lines through a pipe (end of file: the agent is gone), and one line a second as a sign of life. If the watchdog
-               itself dies, the agent sees the end of its other pipe, heals and ends.
+Linux has no lease that would resume a stopped process or reset a patched clock, so a killed agent would leave them behind. The agent
+therefore forks at startup, and the two processes watch each other through two pipes, whose closing Linux reports however a process dies
+(see pipe(7)):
+
+    agent --- ledger records, and a heartbeat every second ---> watchdog
+    agent <--- no data; the pipe closes when the watchdog dies --- watchdog
+
+The invariant is that if either process dies, the other undoes the faults, and the watchdog starts undoing only once the agent is dead. For
+example, the agent pauses a node and is then killed. The watchdog reads end of file, releases the run's claims, and the node continues. If
+both are killed at once, `leftovers.py` has to clean up later.
 """
 
 from __future__ import annotations
@@ -16,7 +23,11 @@ from .ledger import Ledger
 
 
 def fork_agent() -> tuple[bool, int, int]:
-    """Fork: in the agent (True, pipe for the ledger, pipe that ends with the watchdog); in the watchdog (False, its pipe, agent's pid)."""
+    """Fork, making this process the watchdog and the child the agent.
+
+    In the agent, return (True, the ledger pipe, the pipe that closes when the watchdog dies). In the watchdog, return (False, the ledger
+    pipe, the agent's pid).
+    """
     ledger_read, ledger_write = os.pipe()
     life_read, life_write = os.pipe()
     child = os.fork()
@@ -30,16 +41,18 @@ def fork_agent() -> tuple[bool, int, int]:
 
 
 def watch(pipe: int, agent: int) -> int:
-    """Wait for the agent's end, and undo what it left. 0 if it ended cleanly, else 3."""
+    """Mirror the agent's ledger until the agent exits, then undo what it left. Return 0 if the agent exited cleanly, otherwise 3."""
+    # The watchdog must outlive the agent: ignore the terminal's signals, and pass SIGTERM on to the agent.
     for number in (signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, lambda *_: os.kill(agent, signal.SIGTERM))
     ledger, rest, status = Ledger(), b"", None
     while True:
+        # `status` is set once we have killed the agent. From then on, only read what is already in the pipe.
         silent = not select.select([pipe], [], [], ledger.lease_s if status is None else 0.0)[0]
         if silent and status is not None:
-            break  # everything is read; a child of the agent may still hold the pipe open
-        if silent:  # silent for a whole lease: it hangs, and has lost what it held
+            break  # the pipe is drained; do not wait for its end, since a child of the agent may hold it open
+        if silent:  # no heartbeat for a whole lease: the agent hangs, and its leases have expired
             os.kill(agent, signal.SIGKILL)
             status = os.waitpid(agent, 0)[1]
             continue
@@ -49,9 +62,10 @@ def watch(pipe: int, agent: int) -> int:
         *lines, rest = (rest + data).split(b"\n")
         for line in lines:
             record = json.loads(line)
-            if "note" in record:
+            if "note" in record:  # otherwise a heartbeat
                 ledger.learn(record)
     if status is None:
         status = os.waitpid(agent, 0)[1]
+    # This also runs after a clean exit, which is harmless because undoing is idempotent.
     ledger.undo()
     return 0 if status == 0 else 3
