@@ -24,6 +24,7 @@ from splitbrain.harness.target import Access, Node, Quorum, Recipe, Service, Sit
 from splitbrain.targets.order_service.app.database import RedisError
 from splitbrain.targets.order_service.client import DatabaseClient, OrderClient
 from splitbrain.targets.order_service.patterns import OPTIONS, configured
+from splitbrain.targets.quorum_runtime import program_files, start_command
 from splitbrain.targets.quorum_store.client import PORT
 
 NODE = Path(__file__).parent / "app"
@@ -62,20 +63,19 @@ class OrderService(Target):
         self.settle_s = max(4.0, SETTLED_ROUNDS * options["repair"])
 
     def role(self, index: int) -> str:
-        """Databases first."""
+        """Return the node's role: the first three nodes are databases."""
         return DATABASE if index < DATABASES else APPLICATION
 
     def serves(self, node: Node) -> bool:
-        """Clients connect only to the application."""
+        """Return True for instances of the application; clients do not connect to the databases."""
         return node.role == APPLICATION
 
     def recipe(self) -> Recipe:
-        """Debian's Redis (its server is a symlink into redis-tools), Python, and the application's files."""
-        files = {path.name: path for path in sorted(NODE.glob("*.py")) if path.name != "__init__.py"}
-        return Recipe(apt=("redis-server", "redis-tools"), python=True, files=files, binaries=("redis-server",))
+        """Return Debian's Redis (its server is a symlink into redis-tools), Python, and the application's files."""
+        return Recipe(apt=("redis-server", "redis-tools"), python=True, files=program_files(NODE), binaries=("redis-server",))
 
     def service(self, node: Node, site: Site) -> Service:
-        """A database, or an instance of the application."""
+        """Return the service of a database, or of an instance of the application."""
         if node.role == DATABASE:
             given = {"port": PORT, "bind": site.listen(node), "dir": site.data(node), "protected-mode": "no", "daemonize": "no"}
             kept = {"appendonly": "yes", "appendfsync": self.opt["appendfsync"], "save": ""}
@@ -98,34 +98,33 @@ class OrderService(Target):
             **{name: self.opt[name] for name in ("r", "w", "stamps")},
             **self.configured,
         }
-        argv = [site.program("python3"), "-I", "-B", site.file("start.py"), f"{site.conf(node)}/node.json"]
-        return Service(argv, files={"node.json": json.dumps(config, indent=1)})
+        return Service(start_command(node, site, "orders.py"), files={"node.json": json.dumps(config, indent=1)})
 
     def client_class(self) -> type:
-        """The application's client, with the capability Orders."""
+        """Return the application's client, which has the Orders capability."""
         return OrderClient
 
     def client(self, access: Access) -> Client:
-        """For a database a client that reads its data, with the capability Replica."""
+        """Return the application's client, or for a database, a Replica client that reads its data."""
         return DatabaseClient(access) if access.node.role == DATABASE else OrderClient(access)
 
     def holders(self, key: str, nodes: Sequence[Node]) -> Sequence[str]:
-        """Every database has every offer."""
+        """Return all databases, since each holds every offer."""
         return [node.name for node in nodes if node.role == DATABASE]
 
     def quorum(self, nodes: int) -> Quorum:
-        """The quorum sizes of the databases."""
+        """Return the quorum sizes of the databases."""
         return Quorum(DATABASES, self.opt["r"], self.opt["w"])
 
     async def figures(self, access: Access) -> Mapping[str, Any]:
-        """The counters of an instance's patterns, and the number of requests it sent to databases."""
+        """Return the counters of an instance's patterns, and the number of requests that it sent to databases."""
         if access.node.role == DATABASE:
             return {}
         status = await self._status(access)
         return {"messages": status["messages"], "files": status["files"], **status["counts"]}
 
     async def ready(self, access: Access) -> str | None:
-        """None if a database answers, or an instance reaches the databases it needs."""
+        """Return None if a database answers or an instance reaches the databases it needs; otherwise the reason."""
         try:
             if access.node.role == DATABASE:
                 client = DatabaseClient(access)

@@ -1,7 +1,7 @@
-"""order_service's clients: one of the application, for the workload `orders`, and one of a database, to read its own data.
+"""order_service's clients: one for the application, which the `orders` workload uses, and one that reads a database's own data.
 
-Why it exists  load goes to the application; databases are read only to compare them.
-Relies on      the application speaking quorum_store's protocol, one JSON object per line, and marking each failure as definite or not.
+Load goes to the application; the databases are read only to compare them. The application speaks quorum_store's protocol, one JSON object
+per line, and marks each failure as definite or not.
 """
 
 from __future__ import annotations
@@ -23,28 +23,28 @@ class OrderClient(QuorumClient):
     read = write = cas = add = remove = elements = None  # type: ignore[assignment]
 
     async def offer(self, offer: str, units: int, closes: float, ext: Ext = None) -> None:
-        """Open an offer with this number of units; closes: seconds since 1970."""
+        """Open an offer with this number of units. `closes` is in seconds since 1970."""
         await self._call({"op": "offer", "offer": offer, "units": units, "closes": float(closes)})
 
     async def order(self, offer: str, order: str, ext: Ext = None) -> int:
-        """Take a unit: its number."""
+        """Order a unit and return its number."""
         return int(await self._call({"op": "order", "offer": offer, "order": order}))
 
     async def change(self, offer: str, order: str, text: Any, ext: Ext = None) -> None:
-        """Give an order another text."""
+        """Give an order a new text."""
         await self._call({"op": "change", "offer": offer, "order": order, "text": text})
 
     async def orders(self, offers: Sequence[str], ext: Ext = None) -> Mapping[str, Any]:
-        """offer -> order -> {"unit", "text"}."""
+        """Return offer -> order -> {"unit", "text"}."""
         found: Mapping[str, Any] = await self._call({"op": "orders", "offers": list(offers)})
         return found
 
     async def dump(self, prefix: str = "", ext: Ext = None) -> Mapping[str, Any]:
-        """An instance has no data of its own."""
+        """Return nothing: an instance has no data of its own."""
         return {}
 
     async def report(self) -> Mapping[str, Any]:
-        """The offers that differ between databases."""
+        """Return the report of the offers that differ between databases."""
         found: Mapping[str, Any] = await self._call({"op": "report"})
         return found
 
@@ -69,14 +69,14 @@ class DatabaseClient:
             self.writer.transport.abort()
 
     async def dump(self, prefix: str = "", ext: Ext = None) -> Mapping[str, Any]:
-        """Offer -> its sorted entries in this database."""
+        """Return offer -> its sorted entries in this database."""
         (places,) = await self.ask(["KEYS", "gset/*"])
         chosen = sorted(place for place in places if place.startswith(f"gset/{prefix}"))
         sets = await self.ask(*(["SMEMBERS", place] for place in chosen))
         return {place.partition("/")[2]: [json.loads(text) for text in sorted(texts)] for place, texts in zip(chosen, sets, strict=True)}
 
     async def ask(self, *commands: Command) -> list[Any]:
-        """The replies to the commands. Raises RedisError if one of them is an error."""
+        """Send the commands and return their replies. Raise RedisError if one of them is an error."""
         assert self.writer is not None, "open() comes first"
         self.writer.write(b"".join(map(encoded, commands)))
         replies = [await asyncio.wait_for(decoded(self.reader), self.access.timeout_s) for _ in commands]

@@ -1,8 +1,7 @@
-"""The switches of order_service: for each pattern its options, the application's file that implements it, and that file's settings.
+"""The switches of order_service: for each pattern, its options, the file that implements it, and that file's settings.
 
-Why it exists  a pattern that is off is not loaded, and its naive counterpart replaces it; this file derives the files to load from a run's
-               options.
-Relies on      app/<file>.py having `install(node, settings)`; kinds of cells being app/kind_<name>.py. Files are installed in this order.
+A pattern that is off is not loaded, and its naive counterpart takes its place. Each file, in app/ or `quorum_runtime`, has a function
+`install(node, settings)`; they are installed in the order of PATTERNS. A kind of cell is the file kind_<name>.py.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ Settings = dict[str, Any]
 
 
 class Pattern(NamedTuple):
-    """`settings(options)` for the file, None if it is off; the kinds of cells it needs."""
+    """A pattern's file, a function that returns its settings (None if it is off), and the kinds of cells that it needs."""
 
     file: str
     settings: Callable[[Options], Settings | None]
@@ -30,7 +29,7 @@ def _when(option: str, *values: Any) -> Callable[[Options], Settings | None]:
 
 
 def _each(option: str) -> Callable[[Options], Settings | None]:
-    """On if the option is a number of seconds above 0."""
+    """Return a settings function that turns the pattern on if the option is a number of seconds above 0."""
     return lambda opt: {"interval": opt[option]} if opt[option] else None
 
 
@@ -86,7 +85,7 @@ PATTERNS: tuple[Pattern, ...] = (
 
 
 def configured(opt: Options) -> dict[str, Any]:
-    """The application's "patterns" (file -> settings) and "kinds". UsageError for options that do not fit."""
+    """Return the application's "patterns" (file -> settings) and "kinds". Raise UsageError for options that do not fit."""
     for name in ("r", "w"):
         if not 1 <= opt[name] <= 3:
             raise UsageError(f"{name}={opt[name]} of 3 databases", way_out=f"-o {name}=1, 2 or 3")

@@ -1,6 +1,6 @@
 """quorum_store: Splitbrain's own replicated store: the patterns of Dynamo and its successors, each with a switch.
 
-Runs       the program in node/ on each node (only Python's standard library); any node serves any request
+Runs       the program in quorum_runtime/ and node/ on each node (only Python's standard library); any node serves any request
 Ready      the node reaches as many replicas as a request needs
 Primary    none: every node coordinates
 Options    mode=lww (N, R, W per request, last write wins) | abd (atomic registers by majorities) | paxos (with cas); the
@@ -22,15 +22,15 @@ from splitbrain.harness.errors import UsageError
 from splitbrain.harness.options import Option
 from splitbrain.harness.promise import OBJECTS, Promise
 from splitbrain.harness.target import Access, Node, Quorum, Recipe, Service, Site, Target
+from splitbrain.targets.quorum_runtime import program_files, start_command
+from splitbrain.targets.quorum_runtime.levels import held_by, number_of
+from splitbrain.targets.quorum_runtime.ring import Ring
 from splitbrain.targets.quorum_store.client import PORT, QuorumClient
-from splitbrain.targets.quorum_store.node.levels import held_by, number_of
-from splitbrain.targets.quorum_store.node.ring import Ring
 from splitbrain.targets.quorum_store.patterns import client_of, configured
 from splitbrain.targets.quorum_store.patterns import options as pattern_options
 
 SETTLED_ROUNDS = 6  # number of full repairs after which every difference has been repaired
 NODE = Path(__file__).parent / "node"
-FILES = tuple(sorted(path.name for path in NODE.glob("*.py") if path.name != "__init__.py"))
 LEVELS = ("", "LOCAL", "ONE", "TWO", "THREE", "QUORUM", "ALL")
 
 
@@ -44,7 +44,7 @@ def _level(write: str, read: str, **more: Any) -> dict[str, Any]:
 
 
 class QuorumStore(Target):
-    """The store on any cluster that has Python."""
+    """The quorum_store target, for any cluster that has Python."""
 
     name: ClassVar[str] = "quorum_store"
     title: ClassVar[str] = "Splitbrain's own replicated store: Dynamo-style quorums (lww) or atomic registers (abd)"
@@ -110,11 +110,11 @@ class QuorumStore(Target):
             )
 
     def recipe(self) -> Recipe:
-        """Python and the node's files."""
-        return Recipe(python=True, files={name: NODE / name for name in FILES})
+        """Return Python and the files of the node's program."""
+        return Recipe(python=True, files=program_files(NODE))
 
     def service(self, node: Node, site: Site) -> Service:
-        """The node's program with its configuration."""
+        """Return the node's program with its configuration."""
         config = {
             "node": node.name,
             "cluster": site.run_id,
@@ -125,8 +125,7 @@ class QuorumStore(Target):
             **self._quorums(len(site.nodes)),
             **configured(self.opt),
         }
-        argv = [site.program("python3"), "-I", "-B", site.file("start.py"), f"{site.conf(node)}/node.json"]
-        return Service(argv, files={"node.json": json.dumps(config, indent=1)})
+        return Service(start_command(node, site, "registers.py"), files={"node.json": json.dumps(config, indent=1)})
 
     def _quorums(self, nodes: int) -> dict[str, int]:
         n = self.opt["n"] or nodes
@@ -136,18 +135,18 @@ class QuorumStore(Target):
         return {"n": n, "r": r, "w": w}
 
     def client_class(self) -> type:
-        """The client for the active patterns: Register, Set and Replica, or the capabilities that replace them."""
+        """Return the client for the active patterns: Register, Set and Replica, or the capabilities that replace them."""
         return client_of(self.opt)
 
     def holders(self, key: str, nodes: Sequence[Node]) -> Sequence[str] | None:
-        """The next n nodes on the ring. Unknown for attached containers, which may have other names there."""
+        """Return the next n nodes on the ring, or None for attached containers, whose names on the ring may differ."""
         names = [node.name for node in nodes]
         if self.opt["n"] in (0, len(names)):
             return names
         return None if any(node.label for node in nodes) else held_by(_ring(*names), key, self.opt["n"])
 
     async def figures(self, access: Access) -> Mapping[str, Any]:
-        """The counters of the node's patterns, the number of messages it sent to other nodes, and its loaded files."""
+        """Return the counters of the node's patterns, the number of messages that it sent to other nodes, and its loaded files."""
         client = QuorumClient(access)
         try:
             await client.open()
@@ -157,7 +156,7 @@ class QuorumStore(Target):
         return {**{name: status[name] for name in ("messages", "files", "trips") if name in status}, **status["counts"]}
 
     def quorum(self, nodes: int) -> Quorum | None:
-        """The quorum sizes in mode lww, except for LOCAL, which uses no quorum."""
+        """Return the quorum sizes in mode lww, or None in other modes and for LOCAL, which uses no quorum."""
         opt = self.opt
         if opt["mode"] != "lww" or "LOCAL" in (opt["read_level"], opt["write_level"]):
             return None
@@ -166,7 +165,7 @@ class QuorumStore(Target):
         return Quorum(of["n"], r, w)
 
     async def ready(self, access: Access) -> str | None:
-        """None if this node reaches the replicas that a request needs."""
+        """Return None if this node reaches the replicas that a request needs; otherwise the reason."""
         client = QuorumClient(access)
         try:
             await client.open()

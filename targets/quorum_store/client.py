@@ -1,7 +1,6 @@
-"""quorum_store's client: one connection, one JSON object per line, one request at a time.
+"""quorum_store's clients, which translate a workload's calls into its protocol: one JSON object per line, one request at a time.
 
-Why it exists  it translates a workload's calls (Register, Set, Replica) into the store's protocol.
-Relies on      the node marking each failure as definite or not; a lost connection or a timeout proves nothing.
+The node marks each failure as definite or not. A lost connection or a timeout says nothing about the outcome.
 """
 
 from __future__ import annotations
@@ -28,8 +27,10 @@ PAUSE_S = 0.02  # before it reconnects: a node that is down refuses at once
 
 
 class QuorumClient:
-    """A client of one node. `ext` may carry n, r, w or level of a request (mode lww); the default is the target's read_level or
-    write_level."""
+    """A client of one node.
+
+    In mode lww, `ext` may carry a request's n, r, w or level; the default is the target's read_level or write_level.
+    """
 
     errors: ClassVar[ErrorTable] = ErrorTable((ConnectionRefusedError,))
 
@@ -53,7 +54,7 @@ class QuorumClient:
             self.writer.transport.abort()
 
     async def read(self, key: str, ext: Ext = None) -> Any:
-        """The value of a register."""
+        """Return the value of a register."""
         return await self._call({"op": "read", "key": key}, ext)
 
     async def write(self, key: str, value: Any, ext: Ext = None) -> None:
@@ -61,7 +62,7 @@ class QuorumClient:
         await self._call({"op": "write", "key": key, "value": value}, ext)
 
     async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool:
-        """Compare and set; False: there was another value. Not in mode abd: quorums of registers cannot agree on it."""
+        """Compare and set; return False if the register had another value. Mode abd lacks this, since it needs consensus."""
         return bool(await self._call({"op": "cas", "key": key, "old": old, "new": new}, ext))
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
@@ -73,29 +74,29 @@ class QuorumClient:
         await self._call({"op": "remove", "name": name, "element": element}, ext)
 
     async def elements(self, name: str, ext: Ext = None) -> Sequence[Any]:
-        """All elements of a set."""
+        """Return all elements of a set."""
         found: Sequence[Any] = await self._call({"op": "elements", "name": name}, ext)
         return found
 
     async def dump(self, prefix: str = "", ext: Ext = None) -> Mapping[str, Any]:
-        """This node's own data."""
+        """Return this node's own data."""
         held: Mapping[str, Any] = await self._call({"op": "dump", "prefix": prefix})
         return held
 
     async def status(self) -> Mapping[str, Any]:
-        """{"ready", "says"}: whether the node reaches the replicas it needs."""
+        """Return the node's status, in which "ready" and "says" tell whether it reaches the replicas that it needs."""
         says: Mapping[str, Any] = await self._call({"op": "status"})
         return says
 
     def _session(self) -> dict[str, Any]:
-        """State that a session keeps across clients; outside a run each client is a separate session."""
+        """Return the state that a session keeps across clients. Outside a run, each client is its own session."""
         if self.access.session is None:
             self.access = self.access._replace(session={})
         assert self.access.session is not None
         return self.access.session
 
     async def direct(self, command: str, **fields: Any) -> Any:
-        """A command to a directed node (option directed; node/directed.py)."""
+        """Send a command to a directed node (option directed; node/directed.py)."""
         return await self._call({"op": command, **fields})
 
     async def _call(self, request: dict[str, Any], ext: Ext = None) -> Any:
@@ -108,8 +109,7 @@ class QuorumClient:
         return await self._exchange({**request, **asked})
 
     async def _trust_its_clock(self, bound: float) -> None:
-        """Raise if the node's clock is certainly wrong. Asks for the time only if the last answer did not show that the clock may be
-        right."""
+        """Raise Definite if the node's clock is certainly wrong. Measure it anew unless the last answer showed that it may be right."""
         off = self.clock.off(bound)
         if off is None or off.least() > bound:
             await self._exchange({"op": "time"})
@@ -139,20 +139,20 @@ class QuorumClient:
 
 
 class AbdClient(QuorumClient):
-    """Atomic registers have no compare-and-set, and their sets only grow."""
+    """A client for mode abd, whose registers have no compare-and-set and whose sets only grow."""
 
     remove = None  # type: ignore[assignment]
     cas = None  # type: ignore[assignment]
 
 
 class GrowOnlyClient(QuorumClient):
-    """Sets without removal."""
+    """A client for sets without removal."""
 
     remove = None  # type: ignore[assignment]
 
 
 class CounterClient(QuorumClient):
-    """Counters instead of sets: both capabilities have a method `add`."""
+    """A client for counters. It has no sets, because both capabilities have a method `add`."""
 
     elements = None  # type: ignore[assignment]
 
@@ -161,19 +161,19 @@ class CounterClient(QuorumClient):
         await self._call({"op": "count", "name": name, "amount": element}, ext)
 
     async def value(self, name: str, ext: Ext = None) -> int:
-        """A counter's value."""
+        """Return a counter's value."""
         return int(await self._call({"op": "value", "name": name}, ext))
 
 
 class LockClient(QuorumClient):
-    """Locks with a lease, each protecting a number. Tokens belong to the connection: a new one holds no locks."""
+    """A client for locks with a lease, each protecting a number. Fencing tokens belong to the client: a new one holds no locks."""
 
     def __init__(self, access: Access) -> None:
         super().__init__(access)
         self.tokens: dict[str, int] = {}
 
     async def acquire(self, name: str, ext: Ext = None) -> Any:
-        """True with the fencing token as ext; False: it is taken."""
+        """Try to take the lock. Return True with the fencing token as ext, or False if it is taken."""
         token = await self._call({"op": "acquire", "name": name})
         if token is False:
             return False
@@ -181,7 +181,7 @@ class LockClient(QuorumClient):
         return Result(True, {"token": token})
 
     async def holds(self, name: str, ext: Ext = None) -> bool:
-        """Whether this client still holds it, by its node's clock."""
+        """Return True if this client still holds the lock, by its node's clock."""
         return name in self.tokens and bool(await self._call({"op": "holds", "name": name, "token": self.tokens[name]}))
 
     async def release(self, name: str, ext: Ext = None) -> None:
@@ -203,11 +203,13 @@ class LockClient(QuorumClient):
 
 
 class SessionClient(QuorumClient):
-    """Registers with session guarantees: keeps for each key the tags that this session read and wrote, and sends those that the guarantees
-    need."""
+    """A client for registers with session guarantees.
+
+    For each key it keeps the tags that the session read and wrote, and sends those that the guarantees need.
+    """
 
     async def read(self, key: str, ext: Ext = None) -> Any:
-        """The value of a register, recent enough for the guarantees."""
+        """Return a value of the register that is recent enough for the guarantees."""
         after = self._after(key, ("read-your-writes", "wrote"), ("monotonic-reads", "saw"))
         answer = await self._call({"op": "read", "key": key, **after}, ext)
         self._keep("saw", key, answer["tag"])
@@ -264,7 +266,7 @@ class EventsClient(QuorumClient):
                 return
 
     async def value(self, name: str, ext: Ext = None) -> int:
-        """An account's balance, from the log, or with projections from this node's read model."""
+        """Return an account's balance: from the log, or with projections from this node's read model."""
         if self.access.options["projections"] == "off":
             answer = await self._call({"op": "state", "name": name}, ext)
         else:
@@ -298,7 +300,7 @@ class MergingClient(QuorumClient):
         await self._call({"op": "replace", "key": name, "value": value, "context": held["context"]}, ext)
 
     async def elements(self, name: str, ext: Ext = None) -> Sequence[Any]:
-        """The union of all siblings."""
+        """Return the union of all siblings."""
         return _merged((await self._call({"op": "siblings", "key": name}, ext))["values"])
 
 
@@ -307,10 +309,10 @@ def _merged(values: Sequence[Sequence[Any]]) -> list[Any]:
 
 
 class CausalClient(QuorumClient):
-    """Registers whose session sends a clock of everything it has read and written, over all keys."""
+    """A client for registers whose session sends a vector clock of everything that it has read and written, over all keys."""
 
     async def read(self, key: str, ext: Ext = None) -> Any:
-        """The value of a register, from a node that has everything this session has seen."""
+        """Return the value of a register, once the node has everything that this session has seen."""
         answer = await self._call({"op": "read", "key": key, "after": self._clock()}, ext)
         self._keep(answer["clock"])
         return answer["value"]

@@ -1,8 +1,8 @@
-"""A client's side of the skew monitor: measures how far its node's wall clock is from its own, with its normal requests.
+"""The client's side of the skew monitor: uses ordinary requests to measure how far its node's wall clock is from its own.
 
-Why it exists  nodes trust a majority of nodes. If its clocks were wrong in the same way at the start, only clients can notice.
-Relies on      the client's own clock being right within `bound` / 4, like nodes' clocks; node/skew.py adding its clock to each answer;
-               node/lines.py to evaluate round trips.
+Nodes trust a majority of nodes, so if most of them started with the same wrong time, only clients can notice. The client's own clock must
+be right within `bound` / 4, like the nodes'. node/skew.py adds the node's clock to each answer, and node/lines.py evaluates the round
+trips.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.targets.quorum_store.node.intervals import Interval
+from splitbrain.targets.quorum_runtime.intervals import Interval
 from splitbrain.targets.quorum_store.node.lines import Line, Seen
 
 CLOCKLESS = frozenset({"read", "elements", "value", "siblings", "state", "events", "projection", "dump", "status"})  # need no clock
@@ -25,14 +25,14 @@ class NodeClock:
         self.seen: Seen | None = None
 
     def brought(self) -> dict[str, Any]:
-        """Sent with a request: how far the node's line is ahead of ours."""
+        """Return the fields to send with a request: how far the node's timeline is ahead of ours."""
         return {} if self.seen is None else {"clock": list(self.seen.line.now())}
 
     def told(self, answer: Mapping[str, Any], sent: float) -> None:
-        """Process an answer to a request sent at this time (monotonic)."""
+        """Update the measurement from the answer to a request that was sent at the monotonic time `sent`."""
         if "clock" in answer:
             self.seen = self.line.measured(answer["clock"], sent, time.monotonic(), self.seen)
 
     def off(self, bound: float) -> Interval | None:
-        """How far the node's wall clock is from true time, including the possible error of our own; None before the first answer."""
+        """Return the offset of the node's wall clock from true time, allowing for our own error, or None before the first answer."""
         return None if self.seen is None else self.seen.clock().wider(bound / 4)

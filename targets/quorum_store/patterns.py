@@ -1,7 +1,7 @@
-"""The switches of quorum_store: for each pattern its options, the node's file behind it, and what that file is told.
+"""The switches of quorum_store: for each pattern, its options, the file that implements it, and that file's settings.
 
-Why it exists  a pattern that is off is not loaded by the nodes at all; which files a run loads is decided here, from its options alone.
-Relies on      node/<file>.py having `install(node, settings)`; kinds of cells being node/kind_<name>.py.
+The nodes do not load a pattern that is off; this module decides from the options alone which files a run loads. Each file, in node/ or
+`quorum_runtime`, has a function `install(node, settings)`. A kind of cell is the file kind_<name>.py.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ Settings = dict[str, Any]
 
 
 class Pattern(NamedTuple):
-    """A pattern: its options; `settings(options)` for the node's file, None where it is off; kinds of cells that it keeps; its client."""
+    """A pattern's file and options, a function that returns its settings (None if it is off), and the kinds of cells that it needs."""
 
     file: str
     options: Mapping[str, Option]
     settings: Callable[[Options], Settings | None]
     kinds: tuple[str, ...] = ()
-    client: type[QuorumClient] | None = None  # whose capabilities are what this pattern is for; the first that is on counts
-    modes: tuple[str, ...] = ("lww",)  # in which it may be on: elsewhere it could break what the mode promises
+    client: type[QuorumClient] | None = None  # the client with its capabilities; the first active pattern's is used
+    modes: tuple[str, ...] = ("lww",)  # where it is allowed; elsewhere it could break the mode's guarantees
 
 
 def _only_for(opt: Options, *modes: str) -> bool:
@@ -105,7 +105,7 @@ def _fencing(opt: Options) -> Settings | None:
     return {} if opt["fencing"] else None
 
 
-ABOUT_EVENTS = {"snapshots": 0, "projections": "off", "retries": "off"}  # options of the event log, as they are without one
+ABOUT_EVENTS = {"snapshots": 0, "projections": "off", "retries": "off"}  # options that need the event log, with their "off" values
 
 
 def _events(how: str) -> Callable[[Options], Settings | None]:
@@ -123,7 +123,7 @@ def _events(how: str) -> Callable[[Options], Settings | None]:
 
 
 def _snapshots(flaw: str) -> Callable[[Options], Settings | None]:
-    """Snapshots with this flaw ("none": as they should be)."""
+    """Return the settings function for snapshots with this flaw ("none" for correct ones)."""
 
     def settings(opt: Options) -> Settings | None:
         if opt["snapshot_flaw"] != "none" and opt["snapshots"] <= 0:
@@ -134,7 +134,7 @@ def _snapshots(flaw: str) -> Callable[[Options], Settings | None]:
 
 
 def _compaction(*flaws: str) -> Callable[[Options], Settings | None]:
-    """Compaction with one of these flaws ("none": as it should be)."""
+    """Return the settings function for compaction with one of these flaws ("none" for the correct one)."""
 
     def settings(opt: Options) -> Settings | None:
         how, flaw = opt["compaction"], opt["compaction_flaw"]
@@ -156,7 +156,7 @@ FLAWS = ("none", "order", "tombstones", "hints")
 
 
 def _numbered(opt: Options, asked: str) -> Settings:
-    """Settings of a pattern whose nodes number their own writes: a number that a power cut took back would be given twice."""
+    """Return the settings of a pattern whose nodes number their own writes. Refuse fsync=never, which could reuse a number."""
     if opt["fsync"] == "never":
         raise UsageError(f"{asked} needs each node's own numbers on its disk, and fsync=never may lose them", way_out="-o fsync=always")
     return {}
@@ -358,7 +358,7 @@ PATTERNS: tuple[Pattern, ...] = (
     ),
     Pattern("compaction_naive", {}, _compaction("order"), modes=ALL),
     Pattern("compaction_forgetful", {}, _compaction("tombstones", "hints"), modes=ALL),
-    # the last one: it puts itself before what all others do
+    # This must be last, because it wraps what all the others have installed.
     Pattern(
         "directed",
         {"directed": Option(False, "messages, background work and clocks wait for commands: what `splitbrain spec replay` runs on")},
@@ -369,12 +369,12 @@ PATTERNS: tuple[Pattern, ...] = (
 
 
 def options() -> dict[str, Option]:
-    """The options of all patterns."""
+    """Return the options of all patterns."""
     return {name: option for pattern in PATTERNS for name, option in pattern.options.items()}
 
 
 def configured(opt: Options) -> dict[str, Any]:
-    """The nodes' "patterns" (file -> settings) and "kinds". UsageError for options that do not fit."""
+    """Return the nodes' "patterns" (file -> settings) and "kinds". Raise UsageError for options that do not fit."""
     patterns: dict[str, Settings] = {}
     kinds: dict[str, None] = {}
     for pattern in PATTERNS:
@@ -389,5 +389,5 @@ def configured(opt: Options) -> dict[str, Any]:
 
 
 def client_of(opt: Options) -> type[QuorumClient]:
-    """The client that goes with the patterns that are on."""
+    """Return the client class for the patterns that are on."""
     return next((p.client for p in PATTERNS if p.client is not None and p.settings(opt) is not None), QuorumClient)

@@ -1,14 +1,13 @@
-"""Claims: a unit belongs to the order whose name a majority of the databases stores for it, and a stored name never changes.
+"""Unique claims: a unit belongs to the order whose name a majority of the databases stores for it, and a stored name never changes.
 
-Why it exists  independent databases cannot agree on who was first. But a majority of write-once keys can name only one order, because two
-               majorities share a database.
-Relies on      SET NX: the first claim of a key stays. Databases that lose no data (appendfsync always): one that restarts without a claim
-               would accept another.
-Source         the write-once registers of Paxos's acceptors (Lamport: Paxos made simple, 2001), with one ballot and no leader.
+Independent databases cannot agree on who was first. But a majority of write-once keys (SET NX) can name only one order, because any two
+majorities share a database. The databases must not lose data (appendfsync always): one that restarts without a claim would accept another.
 
-Two concurrent orders may both end without a majority. Once all databases have answered and no order has a majority, none ever will: all
-withdraw, and the next round uses new keys. Until then no order may continue: if a database is down, such a unit waits for it. An order that
-cannot find out whether it has the unit is refused; the unit may then stay claimed and unsold. But no unit is ever sold twice.
+Concurrent orders may all end up without a majority. Once every database has answered and no order has one, none ever will, so all withdraw
+and the next round uses new keys. Until then no order may continue: if a database is down, such a unit waits for it. An order that cannot
+find out whether it has the unit is refused, and the unit may stay claimed and unsold. But no unit is ever sold twice.
+
+Source: the write-once registers of Paxos acceptors (Lamport: Paxos made simple, 2001), with one ballot and no leader.
 """
 
 from __future__ import annotations
@@ -18,9 +17,10 @@ from collections import Counter
 from itertools import count
 from typing import Any
 
-from .node import Node
+from splitbrain.targets.quorum_runtime.node import Node
+from splitbrain.targets.quorum_runtime.quorum import Failure, NoQuorum, majority
+
 from .offer import Offer
-from .quorum import Failure, NoQuorum, majority
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
@@ -28,21 +28,21 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     databases = list(node.replicas.peers)
 
     async def sell(offer: str, order: str, found: Offer, deadline: float) -> int:
-        """A unit that belongs only to this order."""
+        """Claim a free unit for this order and return it."""
         for unit in sorted(found.free, key=lambda unit: wish(order, unit)):
             if await owner(f"{offer}/{unit}", order, deadline) == order:
                 return unit
         raise Failure(f"{offer} is sold out", definite=True)
 
     async def opened(offer: str, terms: str, deadline: float) -> str:
-        """The offer's permanent terms: these if it had none. A Failure is indefinite: these terms may have been stored."""
+        """Return the offer's permanent terms, which are these if it had none. A Failure is indefinite: they may have been stored."""
         try:
             return await owner(f"{offer}/terms", terms, deadline)
         except Failure as failure:
             raise Failure(f"these terms of {offer} may have been stored: {failure}", definite=False) from None
 
     async def owner(unit: str, order: str, deadline: float) -> str:
-        """The permanent owner of the unit: this order if it had none."""
+        """Claim the unit and return its permanent owner, which is this order if it had none."""
         for claim_round in count():
             place = f"claim/{unit}/{claim_round}"
             commands = [["SET", place, order, "NX"], ["GET", place]]
@@ -62,9 +62,9 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
 
 def wish(order: str, unit: int) -> bytes:
-    """A unit's position in the sequence that an order tries.
+    """Return the sort key of a unit in the sequence that an order tries.
 
-    Concurrent orders mostly try different units. An order that is repeated, even at two instances at once, finds the unit it already has
-    before any other free one.
+    Concurrent orders mostly try different units. A repeated order, even at two instances at once, finds the unit that it already has before
+    any other free one.
     """
     return hashlib.sha1(ascii((order, unit)).encode()).digest()

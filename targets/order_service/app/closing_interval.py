@@ -1,23 +1,23 @@
 """Closing time under clock skew: an offer is open only while even the latest possible current time is before its end.
 
-Why it exists  no two clocks agree. An application that models time as an interval can keep a promise about time; in return it stops selling
-               early, by the uncertainty of its clock.
-Relies on      true_time.py for the interval.
-Source         Corbett et al.: Spanner, OSDI 2012, section 3 (TrueTime); Sheehy: There is no now, ACM Queue 2015.
+No two clocks agree. An application that models time as an interval (true_time.py) can still keep a promise about time. In return it stops
+selling early, by the uncertainty of its clock.
+
+Source: Corbett et al.: Spanner, OSDI 2012, section 3 (TrueTime); Sheehy: There is no now, ACM Queue 2015.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
-from .node import Node
+from splitbrain.targets.quorum_runtime.node import Node
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Close offers by the interval."""
 
     def closed(closes: float) -> str:
-        """Why the offer takes no more orders; "" while it does."""
+        """Return why the offer takes no more orders, or "" while it does."""
         true = node.shared["time"]()
         if true is None:
             return "too few databases have reported their time"

@@ -1,14 +1,13 @@
 """Closing time, the naive way: `now < closing`.
 
-Why it exists  it is the usual code, and correct only as long as this machine's clock is.
-Relies on      the wall clock, on purpose.
+This is the usual code. It trusts the wall clock on purpose, and is correct only as long as this machine's clock is.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
-from .node import Node
+from splitbrain.targets.quorum_runtime.node import Node
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:

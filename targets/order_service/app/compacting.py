@@ -1,7 +1,7 @@
-"""The common part of both compactions: checks offers that were written to, and removes entries chosen by the caller.
+"""The part that both compactions share: it checks the offers that were written to, and removes the entries that the caller chooses.
 
-Why it exists  compaction.py and compaction_hasty.py differ only in which entries may be removed.
-Relies on      versions: readers use only the text with the greatest tag.
+Readers use only the version of a text with the greatest tag. compaction.py and compaction_hasty.py differ only in when older versions may
+be removed.
 """
 
 from __future__ import annotations
@@ -11,7 +11,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from .node import Node
+from splitbrain.targets.quorum_runtime.node import Node
+
 from .report import sums
 
 ROUND_S = 2.0
@@ -19,12 +20,12 @@ State = dict[str, list[Any]]  # a database's copy of an offer: text of an entry 
 
 
 def together(states: list[State]) -> State:
-    """The union of these copies."""
+    """Return the union of these copies."""
     return {text: entry for state in states for text, entry in state.items()}
 
 
 def superseded(states: list[State]) -> set[str]:
-    """Entries (as texts) in any of these copies that are older than a version that all copies have."""
+    """Return the entries (as texts) in any of these copies that are older than a version that all copies have."""
     newest: dict[str, list[Any]] = {}
     for text in set.intersection(*(set(state) for state in states)):
         if states[0][text][0] == "changed":
@@ -35,13 +36,15 @@ def superseded(states: list[State]) -> set[str]:
 
 
 def in_the_background(node: Node, interval_s: float, old: Callable[[list[State]], set[str]]) -> None:
-    """Compact offers for which this instance sent entries. `old` gets the copies of the databases that answered, and returns the texts to
-    remove."""
+    """Periodically compact the offers for which this instance sent entries.
+
+    `old` gets the copies of the databases that answered, and returns the entries to remove.
+    """
     touched: set[str] = set()
     databases = list(node.replicas.peers)
 
     def sent(message: dict[str, Any], _took_s: float) -> None:
-        """A database has stored something: a hint or a repair may bring old versions back."""
+        """Mark an offer whenever a database stores entries of it, since a hint or repair may bring old versions back."""
         if message["op"] == "join" and message["kind"] == "gset":
             touched.add(message["key"])
 
@@ -57,7 +60,7 @@ def in_the_background(node: Node, interval_s: float, old: Callable[[list[State]]
             node.count("entries compacted", len(gone))
 
     async def remember() -> None:
-        """At the start check all offers, since the instance that sent an offer's last entries may have been killed."""
+        """Mark all offers at the start, since the instance that sent an offer's last entries may have been killed."""
         while not (found := await sums(node)):
             pass  # no database answered within REPORT_S
         touched.update(offer for held in found.values() for offer in held)

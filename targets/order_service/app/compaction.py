@@ -1,22 +1,23 @@
 """Compaction: removes replaced versions of a text once no database needs them.
 
-Why it exists  replaced versions are never read again, but fill up the databases.
-Relies on      the newer version being in every database before an older one is removed. A read may miss a version that only one database
-               has; if the older one is gone too, the order has lost both (compaction_hasty.py). While a database is down, nothing is
-               removed.
-Source         O'Neil et al.: The log-structured merge-tree, Acta Informatica 1996; Kafka's log compaction.
+Replaced versions are never read again but fill up the databases. An older version is removed only when a newer one is in every database, so
+nothing is removed while a database is down. Otherwise a read could miss a version that only one database has, and find the older one gone
+too (compaction_hasty.py).
+
+Source: O'Neil et al.: The log-structured merge-tree, Acta Informatica 1996; Kafka's log compaction.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Node
+
 from .compacting import State, in_the_background, superseded
-from .node import Node
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Compact each `interval` seconds; settings {"interval"}."""
+    """Compact every `settings["interval"]` seconds."""
 
     def old(copies: list[State]) -> set[str]:
         return superseded(copies) if len(copies) == len(node.replicas.peers) else set()

@@ -1,12 +1,12 @@
-"""Makes a Redis server look like a replica to the shared patterns: translates `get` and `join` into Redis commands.
+"""Makes a Redis server look like a replica to the shared runtime, by translating `get` and `join` into Redis commands.
 
-Why it exists  hints, quorums and read repair work with any store in which sending a state twice has the same effect as once.
-Relies on      immutable entries: a set of them only grows (SADD), so databases are merged by sending missing entries.
+Hints, quorums and read repair work with any database in which sending a state twice has the same effect as sending it once. Entries are
+immutable and a set of them only grows (SADD), so databases are merged by sending the missing entries.
 
-Each request is one transaction that begins with ECHO of its number: it identifies the answer's request, and reads happen atomically with
-the write before them. An error instead of an answer (the server is loading its data, its disk is full) ends the connection.
+Each request is one transaction that begins with an ECHO of its number. That matches the answer to its request, and makes reads atomic with
+the write before them. An error in place of an answer (the server is loading its data, or its disk is full) closes the connection.
 
-A cell `key` of the kind `gset` is the Redis set `gset/key`; of the kind `record` the string `record/key`, in which the last write to arrive
+A cell `key` of kind `gset` is the Redis set `gset/key`. One of kind `record` is the string `record/key`, where the last write to arrive
 wins.
 """
 
@@ -16,7 +16,7 @@ import asyncio
 import json
 from typing import Any
 
-from . import peer
+from splitbrain.targets.quorum_runtime import peer
 
 Command = list[Any]
 ANY_TEXT = "surrogatepass"  # JSON strings may have lone surrogates, and customers send them
@@ -30,7 +30,7 @@ class Peer(peer.Peer):
     """A database. In addition to get, join and ping it accepts {"op": "commands", "commands": [[..], ..]} and returns {"replies": [..]}."""
 
     async def ask(self, message: dict[str, Any], timeout_s: float) -> dict[str, Any]:
-        """Send a replica's request."""
+        """Translate a request to a replica into Redis commands, and their replies into the replica's answer."""
         replies = (await super().ask({**message, "commands": commands_for(message)}, timeout_s))["replies"]
         if wrong := [str(reply) for reply in replies if isinstance(reply, RedisError)]:
             return {"error": wrong[0]}
@@ -39,12 +39,12 @@ class Peer(peer.Peer):
         return {"state": state_of(message["kind"], replies[0])} if message["op"] == "get" else {}
 
     def request(self, message: dict[str, Any], number: int) -> bytes:
-        """One transaction."""
+        """Encode the request as one transaction."""
         commands: list[Command] = [["MULTI"], ["ECHO", number], *message["commands"], ["EXEC"]]
         return b"".join(map(encoded, commands))
 
     async def answer(self, reader: asyncio.StreamReader) -> tuple[int, dict[str, Any]]:
-        """The result of EXEC, after a QUEUED line for each command."""
+        """Read one transaction's result: the reply to EXEC, which follows a QUEUED line for each command."""
         while not isinstance(reply := await decoded(reader), list):
             if isinstance(reply, RedisError):
                 raise reply
@@ -52,7 +52,7 @@ class Peer(peer.Peer):
 
 
 def commands_for(message: dict[str, Any]) -> list[Command]:
-    """A replica's request as Redis commands."""
+    """Translate a request to a replica into Redis commands."""
     if message["op"] == "commands":
         return list(message["commands"])
     if message["op"] == "ping":
@@ -66,20 +66,20 @@ def commands_for(message: dict[str, Any]) -> list[Command]:
 
 
 def state_of(kind: str, reply: Any) -> Any:
-    """A cell's state in the form of kind_gset.py and kind_record.py."""
+    """Convert a Redis reply to a cell's state, in the form that kind_gset.py and kind_record.py use."""
     if kind == "gset":
         return {text: json.loads(text) for text in reply}
     return None if reply is None else json.loads(reply)
 
 
 def encoded(command: Command) -> bytes:
-    """A command in Redis's protocol (RESP 2)."""
+    """Encode a command in Redis's protocol (RESP 2)."""
     words = [str(word).encode(errors=ANY_TEXT) for word in command]
     return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
 
 
 async def decoded(reader: asyncio.StreamReader) -> Any:
-    """The next reply: text, a number, None, a list, or a RedisError as a value."""
+    """Read the next reply: text, a number, None, a list, or a RedisError as a value."""
     try:
         line = (await reader.readuntil(b"\r\n"))[:-2]
         kind, rest = line[:1], line[1:].decode(errors=ANY_TEXT)

@@ -1,9 +1,9 @@
-"""Digest reads: one database returns the data, the others only a checksum; if they differ, all are read.
+"""Digest reads: one database returns the data and the others only a checksum. If these differ, the read is repeated with a majority.
 
-Why it exists  reading from one database is cheap, but its data may be incomplete. Checksums from a majority, 40 bytes each, show whether it
-               is complete.
-Relies on      writes to a majority (w=2): each of them is in at least one database that returned a checksum.
-Source         Cassandra's digest requests; DeCandia et al.: Dynamo, SOSP 2007, section 4.7.
+Reading from one database is cheap, but its data may be incomplete. Checksums from a majority, 40 bytes each, reveal that. Writes must go to
+a majority (w=2), so that each write is in at least one database that returned a checksum.
+
+Source: Cassandra's digest requests; DeCandia et al.: Dynamo, SOSP 2007, section 4.7.
 """
 
 from __future__ import annotations
@@ -11,9 +11,10 @@ from __future__ import annotations
 import hashlib
 from typing import Any
 
-from .levels import Plan
-from .node import Node
-from .quorum import Failure, NoQuorum, majority
+from splitbrain.targets.quorum_runtime.levels import Plan
+from splitbrain.targets.quorum_runtime.node import Node
+from splitbrain.targets.quorum_runtime.quorum import Failure, NoQuorum, majority
+
 from .report import SUM
 
 
@@ -41,5 +42,5 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
 
 def digest(state: dict[str, Any]) -> str:
-    """The checksum that a database gives for these entries."""
+    """Return the checksum that a database computes for these entries."""
     return hashlib.sha1("\n".join(sorted(state)).encode()).hexdigest()

@@ -1,16 +1,17 @@
-"""Changes as new entries: an order's text is never overwritten; each version is an entry, and the one with the greatest tag counts.
+"""Changes as new entries: an order's text is never overwritten. Each version is an entry, and the one with the greatest tag counts.
 
-Why it exists  a write that arrives late, twice, or at only one database then destroys nothing: it adds an entry with its time.
-Relies on      a greater tag for each change than for those its writer has seen: it reads first, and the stamps (stamps_*.py) follow either
-               the tags it read (logical time) or the wall clock.
-Source         Helland: Immutability changes everything, CIDR 2015; Fowler: Event sourcing, 2005.
+A write that arrives late, twice, or at only one database then destroys nothing. Each change needs a greater tag than those that its writer
+has seen. So the writer reads first, and its timestamps (stamps_*.py) follow either the tags that it read (logical time) or the wall clock.
+
+Source: Helland: Immutability changes everything, CIDR 2015; Fowler: Event sourcing, 2005.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
-from .node import Node
+from splitbrain.targets.quorum_runtime.node import Node
+
 from .offer import Offer
 
 
@@ -21,7 +22,7 @@ class Entries:
         self.node = node
 
     async def write(self, offer: str, order: str, text: Any, found: Offer, deadline: float) -> None:
-        """Add a version that follows the one it read."""
+        """Add a version that follows the one in `found`."""
         node = self.node
         if order in found.texts:
             node.stamps.observe(found.texts[order][0][0])
@@ -29,7 +30,7 @@ class Entries:
         await node.shared["shop"].write(offer, [*found.entries(order), ["changed", order, text, tag]], deadline)
 
     async def texts(self, offer: str, found: Offer, deadline: float) -> dict[str, Any]:
-        """The current text of each order."""
+        """Return the current text of each order."""
         return {order: text for order, (_, text) in found.texts.items()}
 
 

@@ -1,10 +1,9 @@
-"""Full repair: compares the databases' checksums in the background, and sends each its missing entries.
+"""Full repair: compares the databases' checksums in the background, and sends each database its missing entries.
 
-Why it exists  hints expire or are lost with their node, and reads repair only the data they read; this finds every difference, whatever its
-               cause.
-Relies on      report.py for what differs; immutable entries: the union of all copies is complete, and adding an entry twice has no further
-               effect.
-Source         DeCandia et al.: Dynamo, SOSP 2007, section 4.7 (there the stores compare themselves; these are independent).
+Hints expire or are lost with their node, and reads repair only what they read; this finds every difference, whatever its cause. Entries are
+immutable, so the union of all copies is complete, and adding an entry twice does no harm.
+
+Source: DeCandia et al.: Dynamo, SOSP 2007, section 4.7. There the replicas compare themselves; here the databases are independent.
 """
 
 from __future__ import annotations
@@ -14,14 +13,15 @@ import random
 import time
 from typing import Any
 
-from .node import Node
+from splitbrain.targets.quorum_runtime.node import Node
+
 from .report import apart, sums
 
 REPAIR_S = 2.0
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Compare each `interval` seconds; settings {"interval"}."""
+    """Compare the databases about every `settings["interval"]` seconds."""
 
     async def repair(offer: str, databases: list[str]) -> None:
         """Give each of these databases all entries that the others have for an offer."""

@@ -1,10 +1,9 @@
-"""A cell that is overwritten: on each database the last write to arrive stays.
+"""A cell that is overwritten: on each database, the last write to arrive stays.
 
-Why it exists  the naive way to store changing data. Two databases that get two writes in different orders, or one write each, differ for
-               good, and nothing shows which one is right.
-Relies on      nothing, and promises nothing.
+This is the naive way to store changing data, and it guarantees nothing. Two databases that get two writes in different orders, or one write
+each, differ permanently, and nothing shows which is right.
 
-State: the value; None: never written.
+The state is the value, or None if it was never written.
 """
 
 from __future__ import annotations
@@ -15,10 +14,10 @@ EMPTY = None
 
 
 def join(one: Any, other: Any) -> Any:
-    """The second one."""
+    """Return the second state, unless it is empty."""
     return one if other is None else other
 
 
 def show(state: Any) -> Any:
-    """The value."""
+    """Return the value."""
     return state

@@ -1,13 +1,13 @@
 """Computes an offer from its entries, which are only added and never changed.
 
-Why it exists  an entry never changes, so all copies of it are equal, and their order of arrival does not matter. If databases differ, there
-               is no conflict to resolve: the union of their entries is complete.
-Relies on      kind_gset.py: a state is {JSON text: entry}.
-Source         Helland: Immutability changes everything, CIDR 2015.
+All copies of an entry are equal, and their order of arrival does not matter. If databases differ there is no conflict to resolve: the union
+of their entries is complete. A state is {JSON text: entry} (kind_gset.py), with these entries:
 
-["offered", units, closes]        closes: seconds since 1970. Written once; if two were written at once, the smaller one counts
-["placed", order, unit]           an order took a unit
-["changed", order, text, tag]     a new version of the order's text; the one with the greatest tag is current
+    ["offered", units, closes]        closes: seconds since 1970. Written once; of two concurrent ones the smaller counts
+    ["placed", order, unit]           an order took a unit
+    ["changed", order, text, tag]     a new version of the order's text; the one with the greatest tag is current
+
+Source: Helland: Immutability changes everything, CIDR 2015.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ Tag = list[Any]
 
 
 class Offer(NamedTuple):
-    """units, closes; placed: order -> its unit; texts: order -> (tag, text) of its current version."""
+    """An offer of `units` items until `closes`. `placed` maps an order to its unit, and `texts` to its current (tag, text)."""
 
     units: int
     closes: float
@@ -31,12 +31,12 @@ class Offer(NamedTuple):
         return sorted(set(range(self.units)) - set(self.placed.values()))
 
     def entries(self, order: str) -> list[list[Any]]:
-        """The entries of this order."""
+        """Return the entries that establish the offer and this order."""
         return [["offered", self.units, self.closes], ["placed", order, self.placed[order]]]
 
 
 def folded(state: dict[str, list[Any]]) -> Offer | None:
-    """The offer described by these entries; None if there is none."""
+    """Return the offer that these entries describe, or None if there is none."""
     offered: list[list[Any]] = []
     placed: dict[str, int] = {}
     texts: dict[str, tuple[Tag, Any]] = {}

@@ -1,12 +1,12 @@
-"""The application's requests: open an offer, order a unit of it, change an order, read what was sold.
+"""The application's requests: open an offer, order a unit of it, change an order, and read what was sold.
 
-Why it exists  the business logic only; the patterns keep it consistent, and are called here by name.
-Relies on      node.shared: "opening" (stores an offer's terms), "selling" (who gets a unit), "changes" (how an order changes), "closed"
-               (when an offer ends); each is set by a pattern or by its naive counterpart.
+This is only the business logic. Patterns, or their naive counterparts, keep it consistent through four entries of `node.shared`: "opening"
+(stores an offer's terms), "selling" (who gets a unit), "changes" (how an order changes) and "closed" (when an offer ends).
 
-A refusal (sold out, over, no such offer) is definite. A write that too few databases confirmed in time is not: it may have been stored. An
-entry is written together with the entries it depends on, since a read may have found those in only one database: an offer before its order,
-an order before its text. A read that needs one database asks only the offer's first connected one, as most client libraries do.
+A refusal (sold out, over, no such offer) is a definite failure. A write that too few databases confirmed in time is not: it may have been
+stored. An entry is written together with the entries that it depends on (an order with its offer, a text with its order), since a read may
+have found those in only one database. A read that needs one database asks only the offer's first connected one, as most client libraries
+do.
 """
 
 from __future__ import annotations
@@ -15,23 +15,24 @@ import asyncio
 import json
 from typing import Any
 
-from . import kind_gset
-from .levels import Plan
-from .node import Message, Node
+from splitbrain.targets.quorum_runtime import kind_gset
+from splitbrain.targets.quorum_runtime.levels import Plan
+from splitbrain.targets.quorum_runtime.node import Message, Node
+from splitbrain.targets.quorum_runtime.quorum import Failure
+
 from .offer import Offer, folded
-from .quorum import Failure
 
 MOST_UNITS = 10_000  # each order examines all of them
 
 
 class Shop:
-    """Offers in the databases."""
+    """Reads and writes offers in the databases."""
 
     def __init__(self, node: Node) -> None:
         self.node = node
 
     def plan(self, offer: str) -> Plan:
-        """The databases that a read of an offer asks."""
+        """Return the plan that says which databases a read of this offer asks."""
         plan, peers = self.node.levels.plan(offer, {}), self.node.replicas.peers
         if plan.r > 1 or self.node.coordinator.after_reading:  # repairs need the answers of all
             return plan
@@ -39,28 +40,28 @@ class Shop:
         return Plan((connected or plan.names)[:1], [], 1, plan.w)
 
     async def read(self, offer: str, deadline: float) -> Offer | None:
-        """An offer as r databases know it."""
+        """Return the offer as r databases know it, or None."""
         return folded(await self.node.coordinator.fetch(self.plan(offer), "gset", offer, deadline))
 
     async def there(self, offer: str, deadline: float) -> Offer:
-        """The offer. Failure if there is none."""
+        """Return the offer. Raise Failure if it does not exist."""
         found = await self.read(offer, deadline)
         if found is None:
             raise Failure(f"there is no offer {offer}", definite=True)
         return found
 
     async def write(self, offer: str, entries: list[list[Any]], deadline: float) -> None:
-        """Return when w databases have the entries."""
+        """Store the entries, and return when w databases have them."""
         state = {text: entry for each in entries for text, entry in kind_gset.write(each).items()}
         await self.node.coordinator.store(self.node.levels.plan(offer, {}), "gset", offer, state, deadline)
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operations offer {offer, units, closes}, order {offer, order}, change {offer, order, text}, orders {offers}."""
+    """Add the operations offer {offer, units, closes}, order {offer, order}, change {offer, order, text} and orders {offers}."""
     shop = node.shared["shop"] = Shop(node)
 
     def wanted(message: Message, **kinds: type) -> list[Any]:
-        """A request's fields, if they have these types; else the request is refused and logged."""
+        """Return the request's fields if they have these types; otherwise refuse the request and log it."""
         for name, kind in kinds.items():
             if not isinstance(message.get(name), kind) or isinstance(message[name], bool):
                 raise node.refusal(f"{message.get('op')} needs {name}, a {kind.__name__}, not {str(message.get(name))[:80]!r}")
@@ -82,7 +83,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         await shop.write(name, [["offered", units, closes]], deadline)
 
     async def order(message: Message, deadline: float) -> int:
-        """The unit of the order."""
+        """Place the order and return its unit."""
         name, buyer = wanted(message, offer=str, order=str)
         found = await shop.there(name, deadline)
         if buyer not in found.placed:  # else it is a retry
@@ -100,7 +101,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         await node.shared["changes"].write(name, buyer, message.get("text"), found, deadline)
 
     async def orders(message: Message, deadline: float) -> dict[str, Any]:
-        """offer -> order -> {"unit", "text"}; null for an offer that does not exist."""
+        """Return offer -> order -> {"unit", "text"}, with null for an offer that does not exist."""
         names = [str(name) for name in wanted(message, offers=list)[0]]
         return dict(zip(names, await asyncio.gather(*(shown(name, deadline) for name in names))))
 

@@ -1,8 +1,7 @@
 """Changes in place, the naive way: an order's text is a record, and a new text overwrites it.
 
-Why it exists  it is the usual code for a single database. With three, each keeps the last write it received: one that missed a write still
-               has the old text, and no quorum can tell which of two texts is newer.
-Relies on      every write reaching every database in the same order.
+This is the usual code for a single database, and is correct only if every write reaches every database in the same order. With three, each
+keeps the last write that it received. One that missed a write still has the old text, and no quorum can tell which of two texts is newer.
 """
 
 from __future__ import annotations
@@ -10,7 +9,8 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from .node import Node
+from splitbrain.targets.quorum_runtime.node import Node
+
 from .offer import Offer
 
 
@@ -26,7 +26,7 @@ class Records:
         await self.node.coordinator.store(plan, "record", f"{offer}/{order}", text, deadline)
 
     async def texts(self, offer: str, found: Offer, deadline: float) -> dict[str, Any]:
-        """The text of each order, from r databases."""
+        """Return the text of each order, read from r databases."""
         plan = self.node.shared["shop"].plan(offer)
         read = (self.node.coordinator.fetch(plan, "record", f"{offer}/{order}", deadline) for order in found.placed)
         return dict(zip(found.placed, await asyncio.gather(*read)))

@@ -1,9 +1,9 @@
 """The report: lists the offers that differ between databases.
 
-Why it exists  independent stores do not notice that they differ. A checksum of each offer's entries, computed by the database itself, costs
-               40 bytes to compare, however large the offer is.
-Relies on      Redis running a short Lua script. Entries are sorted first: a set has no order.
-Source         DeCandia et al.: Dynamo, SOSP 2007, section 4.7: hashes are exchanged, not data.
+Independent databases do not notice that they differ. Each computes a checksum of every offer's sorted entries in a short Lua script, so
+comparing an offer costs 40 bytes, however large it is.
+
+Source: DeCandia et al.: Dynamo, SOSP 2007, section 4.7 (exchange hashes, not data).
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from .node import Message, Node
+from splitbrain.targets.quorum_runtime.node import Message, Node
 
 REPORT_S = 2.0
 SUM = """
@@ -32,7 +32,7 @@ return found
 
 
 async def sums(node: Node) -> dict[str, dict[str, str]]:
-    """Database -> offer -> checksum, of the databases that answer."""
+    """Return database -> offer -> checksum, for the databases that answer."""
     message = {"op": "commands", "commands": [["EVAL", SUMS, 0]]}
     answers = await node.replicas.ask(list(node.replicas.peers), message, time.monotonic() + REPORT_S).all()
     found = {}
@@ -43,13 +43,13 @@ async def sums(node: Node) -> dict[str, dict[str, str]]:
 
 
 def apart(found: dict[str, dict[str, str]]) -> list[str]:
-    """Offers whose checksums differ between these databases."""
+    """Return the offers whose checksums differ between these databases."""
     offers = sorted({offer for held in found.values() for offer in held})
     return [offer for offer in offers if len({held.get(offer) for held in found.values()}) > 1]
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operation report: {"databases": {name: how many offers it has}, "apart": [offer, ..]}."""
+    """Add the operation report, which returns {"databases": {name: number of offers}, "apart": [offers that differ]}."""
 
     async def report(message: Message, deadline: float) -> dict[str, Any]:
         found = await sums(node)

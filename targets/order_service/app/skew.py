@@ -1,34 +1,32 @@
-"""The skew monitor: measures how far this machine's clock is from true time; beyond a bound it raises an alarm, and the clock is not used
-until it is right.
+"""The skew monitor: measures how far this machine's clock is from true time (true_time.py).
 
-Why it exists  a wrong clock causes no error message, only orders that are accepted too late. With a monitor the error is bounded, and
-               operators are told.
-Relies on      true_time.py for the true time. The clock is checked each time it is read, not periodically, since it may have jumped a
-               moment ago.
-Source         Marzullo: Maintaining the time in a distributed system, 1984; CockroachDB stops nodes beyond 80 % of its bound.
+A wrong clock causes no error, only orders that are accepted too late. Beyond a bound, the monitor raises an alarm and refuses to use the
+clock until it is right again. The clock is checked at every reading rather than periodically, since it may have just jumped.
+
+Source: Marzullo: Maintaining the time in a distributed system, 1984; CockroachDB stops nodes beyond 80 % of its bound.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
-from .node import Node
-from .quorum import Failure
+from splitbrain.targets.quorum_runtime.node import Node
+from splitbrain.targets.quorum_runtime.quorum import Failure
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Watch the clock: settings {"bound": seconds}. `status` shows "skew": the error that is certain, in seconds."""
+    """Monitor the clock against `settings["bound"]` seconds. `status` shows the certain part of its error as "skew"."""
     bound = float(settings["bound"])
     unchecked = node.wall
     alarmed = False
 
     def skew() -> float | None:
-        """The certain part of the clock's error; below 0 it is behind."""
+        """Return the certain part of the clock's error, negative if it is behind, or None if true time is unknown."""
         true, shown = node.shared["time"](), unchecked()
         return None if true is None else min(shown - true.low, 0.0) + max(shown - true.high, 0.0)
 
     def checked() -> float:
-        """The clock, if it is within the bound."""
+        """Return the wall clock. Raise Failure if it is beyond the bound, or cannot be checked."""
         nonlocal alarmed
         wrong = skew()
         if wrong is None:

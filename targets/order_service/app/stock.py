@@ -1,17 +1,17 @@
 """Stock, the naive way: reads which units are left and takes the first.
 
-Why it exists  it is typical code for a single database: between the read and the write another instance reads too, and both sell the same
-               unit. Quorums make that rarer, but not impossible.
-Relies on      no concurrent orders.
+This is typical code for a single database, and is correct only without concurrent orders. Between the read and the write another instance
+reads too, and both sell the same unit. Quorums make that rarer, but not impossible.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
-from .node import Node
+from splitbrain.targets.quorum_runtime.node import Node
+from splitbrain.targets.quorum_runtime.quorum import Failure
+
 from .offer import Offer
-from .quorum import Failure
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:

@@ -1,13 +1,14 @@
-"""True time as an interval: the earliest and latest possible time according to a majority of clocks, whatever this machine's own clock
-shows.
+"""True time as an interval: the earliest and latest possible time according to a majority of clocks.
 
-Why it exists  a clock does not show its error. A round trip bounds it: the server read its time between the request and the answer. After
-               that the monotonic clock counts on, which cannot be set.
-Relies on      three of four clocks, those of the databases and of this machine, being right when this instance starts. Times on which fewer
-               agree are ignored (intervals.py), and unless three agree the time is unknown. A clock that jumps later is ignored; after a
-               correction it counts again once a hundred times the jump has passed. If three clocks have jumped, this machine may have been
-               suspended, with its monotonic clock: then the time is unknown, too.
-Source         Marzullo, Owicki: Maintaining the time in a distributed system, PODC 1983; Corbett et al.: Spanner, OSDI 2012, section 3.
+A clock does not show its own error, but a round trip bounds it: the server read its clock between the request and the answer. From then on
+the local monotonic clock, which cannot be set, extends that reading.
+
+There are four clocks, the databases' and this machine's, and three must be right when this instance starts. Times on which fewer agree are
+ignored (intervals.py), and unless three agree the time is unknown. A clock that jumps later is ignored; after a correction it counts again
+once a hundred times the jump has passed. If three clocks have jumped, this machine may have been suspended together with its monotonic
+clock, so the time is unknown then too.
+
+Source: Marzullo, Owicki: Maintaining the time in a distributed system, PODC 1983; Corbett et al.: Spanner, OSDI 2012, section 3.
 """
 
 from __future__ import annotations
@@ -17,10 +18,10 @@ import time
 from functools import partial
 from typing import Any, NamedTuple
 
-from .intervals import Interval, meeting
-from .node import Node
-from .peer import Unreachable
-from .quorum import majority
+from splitbrain.targets.quorum_runtime.intervals import Interval, meeting
+from splitbrain.targets.quorum_runtime.node import Node
+from splitbrain.targets.quorum_runtime.peer import Unreachable
+from splitbrain.targets.quorum_runtime.quorum import majority
 
 ASK_EVERY_S, ASK_S = 0.25, 0.5
 RIGHT_S = 0.02  # clocks synchronised by NTP differ by some milliseconds, which must not count as an error
@@ -28,20 +29,20 @@ DRIFT = 0.01  # a clock that is being corrected runs faster or slower: a virtual
 
 
 class Sample(NamedTuple):
-    """A server's clock, read between two moments of our monotonic clock."""
+    """A reading of a server's clock, taken between the moments `sent` and `received` of our monotonic clock."""
 
     server: float
     sent: float
     received: float
 
     def at(self, now: float) -> Interval:
-        """The bounds of that clock's current time: seconds since 1970."""
+        """Return the bounds on that clock's time at the monotonic time `now`, in seconds since 1970."""
         error = RIGHT_S + DRIFT * (now - self.sent)
         return Interval(self.server + now - self.received - error, self.server + now - self.sent + error)
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Ask the databases for the time repeatedly; node.shared["time"]() is the interval that contains the current time."""
+    """Poll the databases for the time. `node.shared["time"]()` then returns the interval that contains the current time, or None."""
     samples: dict[str, Sample] = {}
     jumped: set[str] = set()
     need = majority(len(node.replicas.peers) + 1)
@@ -80,11 +81,11 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
 
 def agree(old: Sample, new: Sample) -> bool:
-    """Can both come from a clock that has not jumped in between?"""
+    """Return True if both samples can come from a clock that has not jumped in between."""
     before, after = old.at(new.received), new.at(new.received)
     return before.low <= after.high and after.low <= before.high
 
 
 def better(old: Sample, new: Sample) -> bool:
-    """Is the new sample more exact than the old one is by now?"""
+    """Return True if the new sample is at least as precise as the old one has become."""
     return new.at(new.received).width() <= old.at(new.received).width()

@@ -1,23 +1,21 @@
-"""Atomic registers by majorities: linearizable under cuts, pauses, kills and clock skew; without a majority requests fail.
+"""Atomic registers by majorities: linearizable under partitions, pauses, kills and clock skew. Without a majority, requests fail.
 
-Why it exists  it avoids the anomalies of last write wins, in the same store and under the same faults.
-Relies on      Attiya, Bar-Noy & Dolev 1995; for several writers Lynch & Shvartsman 1997. Any two majorities share a replica, and a replica
-               answers only from its disk.
+Any two majorities share a replica, and a replica answers only from its disk. Operations are linearized in the order of their tags:
 
-Why it is linearizable, in the order of tags:
-write  asks a majority for their tags, then stores the value under a greater, unused one at a majority. A write that began after another one
-ended sees that tag or a greater one, and uses a greater one still. Tags are unique (cells.py), so the order is total.
-read   takes the greatest tag of a majority, and answers only when a majority holds it: replicas that returned it (from disk) and those that
-it was written back to. So a later read, and a later write, sees that tag or a greater one.
-Requests that arrive late change nothing: a replica keeps the greatest tag. Tags are logical and independent of clocks.
+- A write asks a majority for their tags, then stores the value at a majority under a greater, unused one. A write that begins after another
+  has ended sees that tag or a greater one, and uses a greater one still. Tags are unique (cells.py), so the order is total.
+- A read takes the greatest tag of a majority, and answers only when a majority holds it, writing it back if necessary. So every later read
+  or write sees that tag or a greater one.
 
-Sets only grow, and have no tags that would order two of their states: two concurrent reads could each see an element that the other misses.
-So a read returns only a state that a majority holds identically. Any two reads share a replica, and that one held the smaller answer first.
-Until the states are identical, the reader merges them on its majority and asks again; with many adds and slow links this may never succeed,
-and the read fails.
+Late requests change nothing, since a replica keeps the greatest tag, and tags do not depend on clocks. A write that finds no majority in
+its first phase has stored nothing, so its error is definite; in its second phase it may still take effect.
 
-A write that finds no majority in its first phase has stored nothing, and its error is definite; in its second phase it may still take
-effect.
+Sets only grow, and have no tags to order two states: two concurrent reads could each see an element that the other misses. So a read
+returns only a state that a majority holds identically. Any two reads then share a replica, which held the smaller answer first. Until the
+states are identical the reader writes the union back and asks again; with many adds and slow links this may never succeed, and the read
+fails.
+
+Source: Attiya, Bar-Noy & Dolev 1995; for several writers, Lynch & Shvartsman 1997.
 """
 
 from __future__ import annotations
@@ -25,13 +23,15 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from . import kind_gset, kind_lww
-from .node import Message, Node
-from .quorum import Failure, NoQuorum, majority
+from splitbrain.targets.quorum_runtime import kind_gset
+from splitbrain.targets.quorum_runtime.node import Message, Node
+from splitbrain.targets.quorum_runtime.quorum import Failure, NoQuorum, majority
+
+from . import kind_lww
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operations read, write, delete of registers and add, elements of sets, each by majorities of the key's N replicas."""
+    """Add read, write and delete for registers, and add and elements for sets, each by majorities of the key's N replicas."""
 
     by = Majorities(node)
 
@@ -80,13 +80,13 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
 
 class Majorities:
-    """The two steps of all operations."""
+    """The two phases of every operation: query a majority, and store at a majority."""
 
     def __init__(self, node: Node) -> None:
         self.node = node
 
     async def written_back(self, names: list[str], holders: set[str], kind: str, key: str, state: Any, deadline: float) -> None:
-        """Return when a majority holds the state that a read has found."""
+        """Write the state that a read has found back, until a majority holds it."""
         others = [name for name in names if name not in holders]
         try:
             await self.store(others, len(holders), kind, key, state, deadline, len(names))
@@ -94,7 +94,7 @@ class Majorities:
             raise Failure(str(failure), definite=True) from None  # a read has no visible effect
 
     async def newest(self, names: list[str], kind: str, key: str, deadline: float) -> tuple[Any, set[str]]:
-        """The merged state of a majority, and which replicas hold all of it. Nothing is stored, so a failure is definite."""
+        """Return the merged state of a majority, and the replicas that hold all of it. A failure is definite."""
         asking = self.node.replicas.ask(names, {"op": "get", "kind": kind, "key": key}, deadline)
         try:
             answers = await asking.enough(majority(len(names)))
@@ -106,7 +106,7 @@ class Majorities:
         return state, {name for name, answer in answers.items() if answer["state"] == state}
 
     async def store(self, names: list[str], stored: int, kind: str, key: str, state: Any, deadline: float, of: int) -> None:
-        """Return when a majority holds it, counting replicas that already do."""
+        """Send the state to `names`, and return when a majority of `of` replicas holds it, counting the `stored` that already do."""
         need = majority(of) - stored
         if need <= 0:
             return

@@ -1,10 +1,10 @@
-"""The aggregate of the event log: an account. Its state is not stored but computed from its events.
+"""The aggregate of the event log: an account, whose state is not stored but computed from its events.
 
-Why it exists  in event sourcing every state is computed from the events: at any version, repeatedly, and by different rules.
-Relies on      nothing: pure functions with the same result on every node.
-Source         Young: CQRS documents, 2010; Fowler: Event sourcing, 2005.
+In event sourcing, any state can be computed from the events, at any version and by different rules. These are pure functions, with the same
+result on every node. An event is {"amount": int} and may carry an "id" (idempotency.py). An account without events is at version 0 and
+holds 0.
 
-An event is {"amount": int}, and may carry an "id" (idempotency.py). An account without events is at version 0 and holds 0.
+Source: Young: CQRS documents, 2010; Fowler: Event sourcing, 2005.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ LONGEST_NAME = 512
 
 
 def fold(events: list[Event], balance: int = EMPTY) -> int:
-    """The balance after these events, starting from an earlier balance."""
+    """Return the balance after these events, starting from an earlier balance."""
     amounts: list[int] = [event["amount"] for event in events]
     return balance + sum(amounts)
 
 
 def wrong_event(event: Any) -> str:
-    """Why this is not a valid event; "" if it is."""
+    """Return why this is not a valid event, or "" if it is."""
     if not isinstance(event, dict) or not event.keys() <= {"amount", "id"} or not _whole(event.get("amount")):
         return 'an event is {"amount": whole number, "id": text or none}'
     if not isinstance(event.get("id", ""), str):
@@ -36,14 +36,14 @@ def wrong_event(event: Any) -> str:
 
 
 def wrong_name(name: Any) -> str:
-    """Why this is not a valid account name; "" if it is."""
+    """Return why this is not a valid account name, or "" if it is."""
     if not isinstance(name, str) or not 1 <= len(name) <= LONGEST_NAME or "\0" in name:
         return f"an account's name is a text of 1 to {LONGEST_NAME} characters without NUL"
     return ""
 
 
 def wrong_version(version: Any) -> str:
-    """Why this is not a valid version; "" if it is."""
+    """Return why this is not a valid version, or "" if it is."""
     return "" if _whole(version) and version >= 0 else "a version is a whole number from 0 on"
 
 

@@ -1,9 +1,10 @@
 """Reads of a projection at a version: a node answers once its read model has reached the version that the reader knows.
 
-Why it exists  a client that reads from a lagging read model right after an append does not see its own event, and may append it again.
-Relies on      answers that contain the version, which the client sends with its next request ("at_least"; client.py). If the read model
-               does not reach it within the request's timeout, the request fails, and the reader may ask another node.
-Source         Terry et al.: Session guarantees for weakly consistent replicated data, PDIS 1994; Young: CQRS documents, 2010.
+Otherwise a client that reads from a lagging read model right after an append does not see its own event, and may append it again. Answers
+contain the version, which the client sends back as "at_least". If the read model does not reach it within the timeout, the request fails,
+and the reader may ask another node.
+
+Source: Terry et al.: Session guarantees for weakly consistent replicated data, PDIS 1994; Young: CQRS documents, 2010.
 """
 
 from __future__ import annotations
@@ -12,13 +13,14 @@ import asyncio
 import time
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Message, Node
+from splitbrain.targets.quorum_runtime.quorum import Failure
+
 from . import account
-from .node import Message, Node
-from .quorum import Failure
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Make `projection` wait for {at_least}."""
+    """Make the operation `projection` wait for the version in "at_least"."""
     plain = node.client_ops["projection"]
 
     async def read(message: Message, deadline: float) -> Message:

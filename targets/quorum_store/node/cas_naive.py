@@ -1,19 +1,19 @@
-"""The naive compare-and-set over quorums: read, compare, write.
+"""The naive compare-and-set over last-write-wins registers: read, compare, write.
 
-Why it exists  it shows the anomaly that paxos.py prevents: two clients that read the same old value both succeed.
-Relies on      registers whose last write wins; nothing prevents another change between the comparison and the write.
+It shows the anomaly that paxos.py prevents. Nothing stops another change between the comparison and the write, so two clients that read the
+same old value both succeed.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
-from .cells import same
-from .node import Message, Node
+from splitbrain.targets.quorum_runtime.cells import same
+from splitbrain.targets.quorum_runtime.node import Message, Node
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operation cas {key, old, new} -> bool."""
+    """Add the operation cas {key, old, new} -> bool."""
 
     async def cas(message: Message, deadline: float) -> bool:
         value = await node.client_ops["read"](message, deadline)

@@ -1,14 +1,15 @@
-"""Causal delivery: no node shows a write before those it depends on, and a session sees its own past on every node.
+"""Causal delivery: no node shows a write before those that it depends on, and a session sees its own past on every node.
 
-Why it exists  replicas that receive writes one by one may show an answer before its question: each key is correct, but not their
-               combination. This pattern prevents that, although a single node answers each request, even in a partition.
-Relies on      clocks that count, for each node, its writes: a write's clock covers everything its session had read or written. A node sends
-               its peers everything they lack as one change (cells.join_all): its own data has no gaps, so afterwards theirs has none
-               either. New tags exceed every tag on this node, so if one of a key's writes knew about the other, it wins.
-Source         Lamport: Time, clocks, and the ordering of events, CACM 1978; Lloyd, Freedman, Kaminsky, Andersen: Don't settle for eventual
-               (COPS), SOSP 2011; Ladin et al.: Lazy replication, TOCS 1992.
+Replicas that receive writes one by one may show an answer before its question: each key is correct, but not their combination. This pattern
+prevents that, although a single node answers each request, even in a partition.
 
-Sessions  a client sends a clock of everything it has seen, over all keys ("after"); a node that is behind waits until it has caught up
+Each write carries a vector clock that covers everything its session had read or written. A node sends a peer everything that the peer lacks
+as one atomic change (`Cells.join_all`); its own data has no gaps, so afterwards the peer's has none either. A new tag exceeds every tag on
+this node, so a write wins over any write of its key that it knew about. A client sends the clock of everything it has seen ("after"), and a
+node that is behind waits until it has caught up.
+
+Source: Lamport: Time, clocks, and the ordering of events, CACM 1978; Lloyd, Freedman, Kaminsky, Andersen: Don't settle for eventual (COPS),
+SOSP 2011; Ladin et al.: Lazy replication, TOCS 1992.
 """
 
 from __future__ import annotations
@@ -18,11 +19,12 @@ import time
 from functools import partial
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Message, Node
+from splitbrain.targets.quorum_runtime.peer import Unreachable
+from splitbrain.targets.quorum_runtime.quorum import Failure
+
 from .fields import clock_of, text_of
 from .kind_siblings import greatest, whole
-from .node import Message, Node
-from .peer import Unreachable
-from .quorum import Failure
 
 SEND_S = 1.0  # retry a peer that has not answered by then
 AGAIN_S = 0.1
@@ -30,8 +32,11 @@ IDLE_S = 60.0
 
 
 class Held:
-    """This node's progress: seen, the number of writes of each node; newest, the greatest number in a tag; changes, key -> change count,
-    oldest first."""
+    """This node's progress.
+
+    `seen` is its vector clock, `newest` the greatest number in any tag, and `count` the number of changes so far. `changes` maps each key
+    to the number of its latest change, oldest first.
+    """
 
     def __init__(self, node: Node) -> None:
         self.node, self.newest, self.count = node, 0, 0
@@ -53,7 +58,7 @@ class Held:
                 future.set_result(None)
 
     def since(self, count: int, known: dict[str, int]) -> dict[str, Any]:
-        """The cells that changed after change number `count` and contain something that `known` does not cover."""
+        """Return the cells that changed after change number `count` and contain something that `known` does not cover."""
         states = {}
         for key in reversed(self.changes):
             if self.changes[key] <= count:
@@ -71,7 +76,7 @@ class Held:
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operations read {key, after} -> {"value", "clock"}, write {key, value, after} -> {"clock"}; no n, r, w or level."""
+    """Add read {key, after} -> {"value", "clock"} and write {key, value, after} -> {"clock"}. They take no n, r, w or level."""
     held = Held(node)
     known: dict[str, dict[str, int]] = {name: {} for name in node.replicas.peers}  # the last reported progress of each other node
     issued = 0
@@ -134,5 +139,5 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
 
 def covers(seen: dict[str, int], clock: dict[str, int]) -> bool:
-    """Whether everything counted by the clock is included."""
+    """Return True if `seen` includes everything that the clock counts."""
     return all(seen.get(node, 0) >= number for node, number in clock.items())

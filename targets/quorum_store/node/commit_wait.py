@@ -1,13 +1,12 @@
-"""Commit wait: the current time is an interval; a write's stamp is the latest possible time, and the write waits until that has passed.
+"""Commit wait: the current time is an interval. A write's timestamp is the latest possible time, and the write waits until that has passed.
 
-Why it exists  no clock shows true time. If clocks may be 50 ms off, a write that follows this one on another node may get an earlier stamp,
-               and is lost. Here a write is stored only when its stamp has passed on every clock within the bound.
-Relies on      no wall clock being off by more than `uncertainty` (skew.py can ensure that). Nobody sees a value before its stamp has
-               passed, so a write that begins after that gets a later stamp.
-Source         Corbett et al.: Spanner: Google's globally-distributed database, OSDI 2012, sections 3 (TrueTime) and 4.1.2 (commit wait).
+If clocks may be 50 ms off, a write that follows this one on another node may get an earlier timestamp and be lost. Here nobody sees a value
+before its timestamp has passed on every clock. No wall clock may be off by more than `uncertainty`, which skew.py can ensure.
 
-Why stamps follow real time, with e = uncertainty: A's stamp is s; it is stored when some clock says more than s + e, so true time is beyond
-s. B begins after that: its stamp, its clock + e, is not below true time, so it is greater than s.
+Why timestamps follow real time, with e = uncertainty: write A has timestamp s, and is stored when some clock shows more than s + e, so true
+time is beyond s. Write B begins after that. Its timestamp, its clock + e, is not below true time, and so is greater than s.
+
+Source: Corbett et al.: Spanner: Google's globally-distributed database, OSDI 2012, sections 3 (TrueTime) and 4.1.2 (commit wait).
 """
 
 from __future__ import annotations
@@ -16,14 +15,14 @@ import asyncio
 import time
 from typing import Any
 
-from .node import Node
-from .quorum import Failure
+from splitbrain.targets.quorum_runtime.node import Node
+from splitbrain.targets.quorum_runtime.quorum import Failure
 
 MICRO = 1_000_000
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Use `latest` as stamp, and wait until `earliest` has passed it; settings {"uncertainty": seconds}."""
+    """Use `latest` as the timestamp, and wait until `earliest` has passed it. The settings are {"uncertainty": seconds}."""
     uncertainty = float(settings["uncertainty"])
 
     def earliest() -> float:
@@ -33,13 +32,13 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         return node.wall() + uncertainty
 
     class Stamps:
-        """Numbers for new writes, in microseconds since 1970: never before the true current time."""
+        """Timestamps for new writes, in microseconds since 1970, never earlier than the true current time."""
 
         def next(self) -> int:
             return int(latest() * MICRO) + 1
 
         def observe(self, number: int) -> None:
-            """Nothing to do: the stamps of visible writes have already passed."""
+            """Do nothing: the timestamps of visible writes have already passed."""
 
     async def until_passed(kind: str, key: str, state: Any, deadline: float) -> None:
         if kind != "lww":

@@ -1,13 +1,14 @@
-"""Compaction in the background: from time to time the log is closed, its final states are written as a segment, and segments are merged.
+"""Background compaction: from time to time the log is closed, its final states are written as a segment, and segments are merged.
 
-Why it exists  a log that only grows fills the disk and makes each start slower.
-Relies on      this order of steps, in which a crash at any point loses nothing (tests/targets/test_compaction.py stops at each):
-               1. create a new log and sync its name; the next entries go there
-               2. write the closed log's cells as a segment, and sync its content and name
-               3. sync a manifest that names the live segments and the first live log, and rename it over the old one
-               4. remove files that the manifest no longer names; after a crash the next start does that, including partial segments All
-               states are in memory as well (cells.py), so reads use no segment.
-Source         O'Neil et al.: The log-structured merge-tree, 1996; Chang et al.: Bigtable, OSDI 2006, section 5.3.
+A log that only grows fills the disk and makes each start slower. All states are also in memory (cells.py), so reads use no segment. The
+steps are ordered so that a crash at any point loses nothing; the tests stop at each of them:
+
+1. Create a new log and sync its name. The next entries go there.
+2. Write the closed log's cells as a segment, and sync its content and name.
+3. Sync a manifest that names the live segments and the first live log, and rename it over the old one.
+4. Remove the files that the manifest no longer names. After a crash the next start does that, including partial segments.
+
+Source: O'Neil et al.: The log-structured merge-tree, 1996; Chang et al.: Bigtable, OSDI 2006, section 5.3.
 """
 
 from __future__ import annotations
@@ -17,9 +18,10 @@ import os
 import sys
 from typing import Any
 
-from .cells import Cells
-from .durable import LOG, MANIFEST, Damaged, Entry, Log, line_of, read_line
-from .node import Node
+from splitbrain.targets.quorum_runtime.cells import Cells
+from splitbrain.targets.quorum_runtime.durable import LOG, MANIFEST, Damaged, Entry, Log, line_of, read_line
+from splitbrain.targets.quorum_runtime.node import Node
+
 from .segments import Id, Table, decode, encode, merged
 
 FULL = 4 << 20  # bytes at which a log is closed: some 20,000 entries, read in 0.2 s
@@ -28,7 +30,7 @@ MERGED_AT_ONCE = 4  # this many segments of similar size are merged into one, so
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Compact the node's log; settings {"every": seconds, 0: when the log is full}."""
+    """Compact the node's log every `settings["every"]` seconds, or if that is 0, whenever the log is full."""
     run(node, Compaction(node.cells), float(settings["every"]))
 
 
@@ -57,7 +59,7 @@ class Compaction(Log):
         self.number = self.size = 0  # the greatest number in a file's name; bytes of the log
         self.turning: asyncio.Future[Table] | None = None
         self.next = ""
-        self.foreign = False
+        self.foreign = False  # the log has cells of patterns that are now off
 
     def note(self, entry: Entry) -> None:
         """Apply an entry of the log, and mark its cell as changed."""
@@ -67,7 +69,7 @@ class Compaction(Log):
         self.foreign = self.foreign or (len(cell) == 2 and cell[0] not in self.cells.states)
 
     def recover(self) -> tuple[int, int]:
-        """Read the segments that the manifest names and the logs after them; remove the rest. Raises: Damaged."""
+        """Read the segments that the manifest names and the logs after them, and remove all other files. Raise `Damaged`."""
         self.disk.sync_names()  # the manifest's name must be synced before files that it no longer names are removed
         names = self.disk.names()
         segments, first = self.manifest() if MANIFEST in names else ([], LOG)
@@ -97,14 +99,14 @@ class Compaction(Log):
         return len(table) + sum(entries for entries, _ in found), sum(cut for _, cut in found)
 
     def manifest(self) -> tuple[list[str], str]:
-        """(the live segments, oldest first; the first live log)."""
+        """Return the live segments, oldest first, and the first live log."""
         said = read_line(self.disk.read(MANIFEST).rstrip(b"\n"))
         if said is None:
             raise Damaged(f"{self.disk.folder}/{MANIFEST} is not what was written")
         return list(said[0]), str(said[1][0])
 
     def load(self, name: str) -> Table:
-        """A segment's table."""
+        """Read a segment's table."""
         return decode(self.disk.read(name), f"{self.disk.folder}/{name}")
 
     def _write(self, line: bytes) -> None:
@@ -112,8 +114,8 @@ class Compaction(Log):
         self.size += len(line)
 
     async def compact(self) -> bool:
-        """Close the log, write its segment, merge segments if there are many. False: nothing to do, or not possible."""
-        if self.foreign or not self.changed:  # foreign: cells of patterns that are now off and whose state is unknown, so the log must stay
+        """Close the log, write its segment, and merge segments if there are many. Return False if nothing was compacted."""
+        if self.foreign or not self.changed:  # the states of foreign cells are not in memory, so their log must stay
             return False
         loop = asyncio.get_running_loop()
         try:
@@ -132,7 +134,7 @@ class Compaction(Log):
         self.disk.sync_names()
 
     async def turned(self, log: str) -> Table:
-        """Switch to a new log between two entries; returns the cells that the old one changed."""
+        """Switch to a new log between two writes, and return the cells that the old one changed."""
         if self.flusher is None or self.flusher.done():
             return self._turn(log)
         self.turning, self.next = asyncio.get_running_loop().create_future(), log
@@ -164,11 +166,11 @@ class Compaction(Log):
             self.replace(newest, self.kept(table), log)
 
     def kept(self, table: Table) -> Table:
-        """The part of a table that is written: all of it."""
+        """Return the part of a table that is written: all of it, unless a subclass drops something."""
         return table
 
     def replace(self, old: list[str], table: Table, log: str) -> None:
-        """Replace old logs or segments by a table, safely."""
+        """Replace old logs or segments with a segment of this table, in a crash-safe order."""
         name = self._named()
         self.disk.append(name, encode(table))
         self.disk.sync(name)

@@ -1,26 +1,26 @@
 """Compaction that drops data that looks like garbage: tombstones of deleted cells, or hints.
 
-Why it exists  it shows the anomaly that compaction.py prevents: a tombstone is needed while an older segment or another replica still has
-               the deleted cell, and a hint until it was delivered.
-Relies on      a restart: until then the node still has the data in memory.
+It shows the anomaly that compaction.py prevents. A tombstone is needed while an older segment or another replica still has the deleted
+cell, and a hint until it has been delivered. The loss shows only after a restart; until then the node has the data in memory.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Node
+
 from .compaction import Compaction, run
-from .node import Node
 from .segments import Table
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """As compaction.py, with settings {"forgets": "tombstones" | "hints"}."""
+    """Compact as compaction.py does, dropping what `settings["forgets"]` names: "tombstones" or "hints"."""
     run(node, Forgetful(node.cells, settings["forgets"]), float(settings["every"]))
 
 
 class Forgetful(Compaction):
-    """Writes too little."""
+    """A compaction that leaves tombstones or hints out of its segments."""
 
     def __init__(self, cells: Any, forgets: str) -> None:
         super().__init__(cells)

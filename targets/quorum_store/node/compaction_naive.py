@@ -1,27 +1,28 @@
-"""The naive compaction: removes the old files and writes the new one without syncing.
+"""The naive compaction: removes the old files, and then writes the new one without syncing.
 
-Why it exists  it shows the anomaly that the order of steps in compaction.py prevents: a power cut soon afterwards loses both the old files
-               and the new one, with data acknowledged long ago.
-Relies on      a start that accepts whatever it can read, as such code does: a partial segment counts as complete.
+It shows the anomaly that the order of steps in compaction.py prevents: a power failure soon afterwards loses both the old files and the new
+one, with data that was acknowledged long ago. As such code does, the next start accepts whatever it can read, so a partial segment counts
+as complete.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.durable import MANIFEST, line_of
+from splitbrain.targets.quorum_runtime.node import Node
+
 from .compaction import Compaction, run
-from .durable import MANIFEST, line_of
-from .node import Node
 from .segments import Table, encode, readable
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """As compaction.py."""
+    """Compact on the same schedule as compaction.py, but unsafely."""
     run(node, Careless(node.cells), float(settings["every"]))
 
 
 class Careless(Compaction):
-    """Syncs nothing, and removes the inputs before the output exists."""
+    """A compaction that syncs nothing, and removes its inputs before the output exists."""
 
     def load(self, name: str) -> Table:
         return readable(self.disk.read(name))[0] if name in self.disk.names() else {}

@@ -1,8 +1,7 @@
-"""Counters that lose no increments: PN-counters with an entry for each node (kind_counter).
+"""Counters that lose no increments: PN-counters with an entry for each node (kind_counter.py, which names the source).
 
-Why it exists  a counter in a register loses increments (counters_naive.py); here no increment overwrites another.
-Relies on      the coordinator syncing its own entry to its disk before sending it, whether it is a replica of the key or not.
-Source         as kind_counter.
+A counter in a register loses increments (counters_naive.py); here no increment overwrites another. The coordinator syncs its own entry to
+its disk before sending it, whether or not it is a replica of the key.
 """
 
 from __future__ import annotations
@@ -10,13 +9,14 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Message, Node
+from splitbrain.targets.quorum_runtime.quorum import Failure
+
 from . import kind_counter
-from .node import Message, Node
-from .quorum import Failure
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operations count {name, amount}, value {name}."""
+    """Add the operations count {name, amount} and value {name}."""
     mine = asyncio.Lock()
 
     async def count(message: Message, deadline: float) -> None:

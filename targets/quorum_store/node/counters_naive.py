@@ -1,19 +1,19 @@
-"""The naive counter: read the value, add, write it back.
+"""The naive counter in a last-write-wins register: read the value, add, and write it back.
 
-Why it exists  it shows the anomaly that counters.py prevents: if two increments read the same value, one is lost, with any quorum.
-Relies on      registers whose last write wins; nothing prevents another increment between the read and the write.
+It shows the anomaly that counters.py prevents: if two increments read the same value, one is lost, with any quorum.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Message, Node
+
 from . import kind_lww
-from .node import Message, Node
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operations count {name, amount}, value {name}."""
+    """Add the operations count {name, amount} and value {name}."""
 
     async def count(message: Message, deadline: float) -> None:
         held = await value(message, deadline)

@@ -1,17 +1,17 @@
-"""A directed node: its messages, background work and clock are controlled by commands, so that a test can produce one exact order of
-events.
+"""A directed node: commands control its messages, background work and clock, so that a test can produce one exact order of events.
 
-Why it exists  an anomaly that needs five messages in one order may not appear in a day of random faults. A model checker finds that order,
-               and real nodes repeat it message by message (harness/run/directing.py).
-Relies on      every message between nodes passing replicas.reach or replicas.once; being installed last, so that it intercepts the messages
-               of all other patterns. Client requests are numbered from 1; the messages they cause carry their number.
+An anomaly that needs five messages in one order may not appear in a day of random faults. A model checker finds that order, and real nodes
+replay it message by message (`directing.py`). Every message between nodes passes through `replicas.reach` or `replicas.once`. This pattern
+is installed last, so it intercepts the messages of all others. Client requests are numbered from 1, and the messages that they cause carry
+their number.
 
-Commands, as ops of clients:
-hold     {ops, away}: hold messages of these ops from now on; nodes in `away` do not answer; waiting messages to which neither applies are
-released deliver  {requests, kind, to, value}: release held messages of these requests and wait for each; returns their number
-round    {what, reach}: run one round of background work now, with only these nodes; returns its counters, {} if its pattern is off
-advance  {seconds}: move the node's clock forward
-settle   {}: wait until the node is idle; returns the number of requests, and the numbers of the unanswered ones
+The commands are client operations:
+
+    hold {ops, away}                     hold messages of these ops from now on, and drop those to nodes in `away`; release the rest
+    deliver {requests, kind, to, value}  release the held messages of these requests and wait for each; return their number
+    round {what, reach}                  run one round of background work with only these nodes; return its counters, {} if it is off
+    advance {seconds}                    move the node's clock forward
+    settle {}                            wait until the node is idle; return the number of requests, and the unanswered ones
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from typing import Any
 
-from .node import Message, Node, Operation
-from .peer import Unreachable
+from splitbrain.targets.quorum_runtime.node import Message, Node, Operation
+from splitbrain.targets.quorum_runtime.peer import Unreachable
 
 TURNS = 50  # event loop iterations: from a peer's answer to the client's, a request takes about ten
 cause: ContextVar[int] = ContextVar("cause", default=0)  # number of the client request being served; 0: none
 
 
 class Letter:
-    """A held message. `go`: True to deliver it, False to lose it."""
+    """A held message. The future `go` becomes True to deliver it, or False to drop it."""
 
     def __init__(self, to: str, message: Message) -> None:
         self.to, self.message, self.request = to, message, cause.get()
@@ -40,8 +40,10 @@ class Letter:
 
 
 class Post:
-    """A node's messages to others and to its own replica. Only messages caused by client requests are held, not pings or background
-    work."""
+    """Intercepts a node's messages to others and to its own replica.
+
+    Only messages caused by client requests are held, not pings or background work.
+    """
 
     def __init__(self) -> None:
         self.held: list[Letter] = []
@@ -72,13 +74,13 @@ class Post:
         return carry
 
     def sort(self) -> None:
-        """Drop messages to nodes that are away, release those that are not held."""
+        """Drop the messages to nodes that are away, and release those that no rule holds."""
         for letter in list(self.held):
             if letter.to in self.away or not letter.request or letter.message["op"] not in self.ops:
                 self.let_go(letter, letter.to not in self.away)
 
     def let_go(self, letter: Letter, arrives: bool) -> None:
-        """Deliver it, or drop it."""
+        """Deliver a held message, or drop it."""
         self.held.remove(letter)
         if not letter.go.done():
             letter.go.set_result(arrives)
@@ -110,7 +112,7 @@ class Director:
         return operate
 
     async def hold(self, message: Message, deadline: float) -> None:
-        """A new rule."""
+        """Set which messages are held and which nodes are away."""
         self.post.ops, self.post.away = set(message["ops"]), set(message["away"])
         self.post.sort()
 
@@ -131,7 +133,7 @@ class Director:
         return "state" in carried and self.node.cells.kinds[carried["kind"]].show(carried["state"]) == wanted["value"]
 
     async def round(self, message: Message, deadline: float) -> dict[str, int]:
-        """One round of background work, as if all nodes but those in `reach` were away."""
+        """Run one round of background work, as if all nodes except those in `reach` were away."""
         if message["what"] not in self.node.rounds:
             return {}
         before, away = Counter(self.node.counts), self.post.away

@@ -1,27 +1,27 @@
-"""The common part of event logs: append at an expected version, the events so far, and the state computed from them.
+"""The part that both event logs share: append at an expected version, list the events, and compute the state from them.
 
-Why it exists  a client decides on an append from the state it read; if another client was faster, it must get a conflict and decide again.
-               events.py and events_naive.py differ only in how they prevent two events at one version.
-Relies on      a subclass with `upto` and `put`. Version v is stored under the key `account NUL v`, so that all events of an account are on
-               the same nodes.
+A client decides on an append from the state that it read. If another client was faster, it must get a conflict and decide again. events.py
+and events_naive.py differ only in how they prevent two events at one version. Version v is stored under the key `account NUL v`, so all
+events of an account are on the same nodes.
 
-append {name, event, expected}  -> {"appended": bool, "version"}: the event's version, or the account's current one state {name}
--> {"version", "balance"}, of all events acknowledged before the request
-events {name, after}            -> the events after a version
+    append {name, event, expected}  -> {"appended": bool, "version"}: the event's version, or else the account's current one
+    state {name}                    -> {"version", "balance"}, including all events acknowledged before the request
+    events {name, after}            -> the events after a version
 """
 
 from __future__ import annotations
 
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Message, Node
+from splitbrain.targets.quorum_runtime.quorum import Failure
+
 from . import account
 from .account import Event
-from .node import Message, Node
-from .quorum import Failure
 
 
 class EventLog:
-    """The accounts of a store. `fold` computes the balance after an account's first events."""
+    """The event logs of all accounts. Subclasses implement `upto` and `put`."""
 
     def __init__(self, node: Node) -> None:
         self.node = node
@@ -29,21 +29,25 @@ class EventLog:
         node.client_ops.update(append=self.append, state=self.state, events=self.events)
 
     async def upto(self, name: str, version: int | None, deadline: float) -> list[Event]:
-        """The first `version` events, or fewer if there are no more; None: all events acknowledged before this call. The result must not be
-        changed."""
+        """Return the first `version` events, or fewer if there are no more. The caller must not change the result.
+
+        With `version=None`, return all events that were acknowledged before this call.
+        """
         raise LookupError(name)
 
     async def put(self, name: str, version: int, event: Event, deadline: float) -> bool:
-        """Store the event as this version, whose predecessors all exist. False: the version has another event, and this one is certainly
-        not stored."""
+        """Store the event as this version, whose predecessors all exist.
+
+        Return False if the version has another event; this one is then certainly not stored.
+        """
         raise LookupError(name)
 
     def fold(self, name: str, events: list[Event]) -> int:
-        """The balance after the account's first events."""
+        """Return the balance after these events, which are the account's first ones."""
         return account.fold(events)
 
     def checked(self, wrong: str) -> None:
-        """Refuse an invalid request, with a line in the log."""
+        """Refuse the request, with a line in the log, if `wrong` names a problem."""
         if wrong:
             self.node.says(f"refused: {wrong}")
             raise Failure(wrong, definite=True)
@@ -71,5 +75,5 @@ class EventLog:
 
 
 def key_of(name: str, version: Any = "") -> str:
-    """The key of an account's event at this version; without a version: the common prefix of all its events."""
+    """Return the key of an account's event at this version, or without a version, the common prefix of all its events."""
     return f"{name}\0{version}"

@@ -1,11 +1,11 @@
 """An immutable event log for each account: every version is decided once, by consensus, and never changes again.
 
-Why it exists  two appends at the same version must not both succeed, even in a partition or if nodes are killed, and an acknowledged event
-               must never be replaced.
-Relies on      single-decree Paxos for each version (paxos.py): an append is a compare-and-set of its cell from "empty" to this event. A
-               version is proposed only when the previous one is decided, so a log has no gaps. A decided event is kept in a separate cell
-               (kind_event) and needs no further consensus; the log ends at the first version for which consensus returns "empty".
-Source         Young: CQRS documents, 2010 (expected version); Lamport: Paxos made simple, 2001 (one instance per log position).
+Two appends at the same version must not both succeed, even in a partition or if nodes are killed. So each version is an instance of
+single-decree Paxos (paxos.py), and an append is a compare-and-set from "empty" to the event. A version is proposed only when the previous
+one is decided, so a log has no gaps, and it ends at the first version for which consensus returns "empty". A decided event is kept in a
+separate cell (kind_event.py) and needs no further consensus.
+
+Source: Young: CQRS documents, 2010 (expected version); Lamport: Paxos made simple, 2001 (one instance per log position).
 """
 
 from __future__ import annotations
@@ -13,14 +13,15 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Node
+
 from .account import Event
 from .event_log import EventLog, key_of
-from .node import Node
 from .paxos import Acceptor, Proposer
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operations of event_log.py; prepare, accept and propose between nodes."""
+    """Add the operations of event_log.py, and prepare, accept and propose between nodes."""
     acceptor = Acceptor(node)
     proposer = Proposer(node)
     node.peer_ops.update(prepare=acceptor.prepare, accept=acceptor.accept, propose=proposer.propose)
@@ -36,7 +37,7 @@ class Events(EventLog):
         self.seen: dict[str, list[Event]] = {}  # the first events of each account that this node knows without a gap
 
     def learned(self, name: str) -> list[Event]:
-        """The events known on this node, without asking others."""
+        """Return the events known on this node, without asking others."""
         events = self.seen.setdefault(name, [])
         while (event := self.node.cells.get("event", key_of(name, len(events) + 1))) is not None:
             events.append(event)
@@ -63,7 +64,9 @@ class Events(EventLog):
         return True
 
     def keep(self, key: str, event: Event) -> asyncio.Task[Any]:
-        """Store a decided event. This must finish before any answer mentions the event: otherwise, after a crash of all nodes, no read
-        model would ever have it."""
+        """Start storing a decided event.
+
+        The task must finish before any answer mentions the event; otherwise, after a crash of all nodes, no read model would ever get it.
+        """
         self.node.cells.check("event", key, event)
         return self.node.replicas.start(self.node.cells.join("event", key, event))

@@ -1,23 +1,23 @@
-"""The naive event log over quorums: check whether the version is free, then write.
+"""The naive event log over last-write-wins cells: check whether the version is free, then write.
 
-Why it exists  it shows the anomaly that events.py prevents: two clients both find the version free, and the second event replaces the
-               first, which was acknowledged.
-Relies on      cells whose last write wins; nothing prevents another append between the check and the write.
+It shows the anomaly that events.py prevents: two clients both find the version free, and the second event replaces the first, which was
+already acknowledged.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Node
+from splitbrain.targets.quorum_runtime.quorum import Failure, NoQuorum
+
 from . import kind_lww
 from .account import Event
 from .event_log import EventLog, key_of
-from .node import Node
-from .quorum import Failure, NoQuorum
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operations of event_log.py."""
+    """Add the operations of event_log.py."""
     NaiveEvents(node)
 
 

@@ -1,26 +1,27 @@
-"""Fencing tokens: a protected register refuses requests with an older token than it has seen.
+"""Fencing tokens: a protected register refuses requests whose token is older than one that it has seen.
 
-Why it exists  a holder may pause right after checking its lease: it continues as if no time had passed, and its write arrives while the
-               next holder is working. Only the register that receives the write can notice.
-Relies on      leases.py giving each holder a greater token; cas of registers (paxos.py), so that check and write are atomic. A read with a
-               token counts too: no older holder can write between this holder's read and its write.
-Source         Kleppmann: How to do distributed locking, 2016; Burrows: The Chubby lock service, OSDI 2006, section 2.4 (sequencers).
+A lock holder may pause right after checking its lease, and its write then arrives while the next holder is working. Only the register that
+receives the write can notice. leases.py gives each holder a greater token, and compare-and-set (paxos.py) makes the check and the write
+atomic. A read with a token also records it, so no older holder can write between this holder's read and its write.
 
-A register that is read or written with a token holds {"token", "value"}; other registers are unchanged, and have token 0.
+A register that is read or written with a token holds {"token", "value"}. Other registers are unchanged, and count as having token 0.
+
+Source: Kleppmann: How to do distributed locking, 2016; Burrows: The Chubby lock service, OSDI 2006, section 2.4 (sequencers).
 """
 
 from __future__ import annotations
 
 from typing import Any
 
-from .cells import same
+from splitbrain.targets.quorum_runtime.cells import same
+from splitbrain.targets.quorum_runtime.node import Message, Node
+from splitbrain.targets.quorum_runtime.quorum import Failure
+
 from .leases import token_of
-from .node import Message, Node
-from .quorum import Failure
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """read {key, token} and write {key, value, token}: refused with a definite error if a greater token was seen."""
+    """Make read {key, token} and write {key, value, token} fail definitely if the register has seen a greater token."""
     read, write, cas = (node.client_ops[op] for op in ("read", "write", "cas"))
 
     async def fenced(message: Message, deadline: float, writes: bool) -> Any:

@@ -1,19 +1,18 @@
-"""Checks request fields that several patterns use.
+"""Validates request fields that several patterns use.
 
-Why it exists  an invalid clock would be merged into a cell, and stay there for ever.
-Relies on      node.refusal: an error for the client, and a line in the log.
+An invalid clock, for example, would be merged into a cell and stay there forever. An invalid request is refused and logged.
 """
 
 from __future__ import annotations
 
-from .intervals import Interval
-from .node import Message, Node
+from splitbrain.targets.quorum_runtime.intervals import Interval
+from splitbrain.targets.quorum_runtime.node import Message, Node
 
 SECONDS_MAX = 1e12  # beyond any clock; excludes infinity and NaN
 
 
 def text_of(message: Message, field: str, node: Node) -> str:
-    """A field that must be a text."""
+    """Return a field that must be a string."""
     value = message.get(field)
     if not isinstance(value, str):
         raise node.refusal(f"{field} is {value!r:.60}, not a text")
@@ -21,7 +20,7 @@ def text_of(message: Message, field: str, node: Node) -> str:
 
 
 def clock_of(message: Message, field: str, node: Node) -> dict[str, int]:
-    """A clock {node: number} from an earlier answer; empty if there is none."""
+    """Return a field that must be a vector clock {node: number} from an earlier answer, or {} if it is absent."""
     clock = message.get(field) or {}
     known = isinstance(clock, dict) and clock.keys() <= set(node.config["peers"])
     if known and all(type(number) is int and number >= 0 for number in clock.values()):
@@ -30,7 +29,7 @@ def clock_of(message: Message, field: str, node: Node) -> dict[str, int]:
 
 
 def interval_of(message: Message, field: str, node: Node) -> Interval:
-    """An interval of seconds: [lowest, highest]."""
+    """Return a field that must be an interval of seconds, [lowest, highest]."""
     edges = message.get(field)
     if isinstance(edges, list) and [type(edge) in (int, float) and abs(edge) < SECONDS_MAX for edge in edges] == [True, True]:
         return Interval(min(edges), max(edges))

@@ -1,18 +1,19 @@
 """Idempotency keys: a retried append does not create a second event.
 
-Why it exists  a missing answer proves nothing. Giving up may lose an event, a retry may duplicate it; with an id in the event the log shows
-               whether it is already there.
-Relies on      every append first searching all earlier events for the id (events.py: these never change). So the attempt with the later
-               version finds the earlier one, whatever the nodes.
-Source         Helland: Idempotence is not a medical condition, ACM Queue 2012.
+Without an answer, a client does not know the outcome: giving up may lose the event, and retrying may duplicate it. So each event carries an
+id, and every append first searches all earlier events, which never change (events.py). The attempt with the later version thus finds the
+earlier one, whichever nodes they went to.
+
+Source: Helland: Idempotence is not a medical condition, ACM Queue 2012.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Message, Node
+
 from .account import Event
-from .node import Message, Node
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
@@ -32,7 +33,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         return {"appended": True, "version": at} if at else answer
 
     async def place(message: Message, known: str, upto: int, deadline: float) -> int:
-        """The version of the event with this id; 0 if it is not among the first ones."""
+        """Return the version of the event with this id among the first `upto`, or 0 if it is not there."""
         events: list[Event] = await node.events.upto(message["name"], upto, deadline)
         at = next((version for version, event in enumerate(events, 1) if event.get("id") == known), 0)
         if at:

@@ -1,10 +1,9 @@
-"""A cell that is a counter: each node has its own sums of additions and subtractions; the value is their total.
+"""A cell that is a PN-counter: each node has its own sums of additions and subtractions, and the value is their total.
 
-Why it exists  a counter in a register loses one of two concurrent increments; here they are in different entries, and a merge keeps both.
-Relies on      a node's entry only growing, and only that node changing it, one change at a time (counters.py).
-Source         Shapiro, Preguiça, Baquero, Zawirski: A comprehensive study of convergent and commutative replicated data types, 2011, 3.1.3.
+Concurrent increments are in different entries, so a merge keeps both. An entry only grows, and only its own node changes it, one change at
+a time (counters.py). The state is {node: [added, subtracted]}.
 
-State: {node: [added, subtracted]}.
+Source: Shapiro, Preguiça, Baquero, Zawirski: A comprehensive study of convergent and commutative replicated data types, 2011, 3.1.3.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ EMPTY: dict[str, list[int]] = {}
 
 
 def join(one: dict[str, list[int]], other: dict[str, list[int]]) -> dict[str, list[int]]:
-    """The greater number in each entry."""
+    """Return the greater number in each entry."""
     joined = dict(one)
     for node, (plus, minus) in other.items():
         held = joined.get(node, [0, 0])
@@ -24,5 +23,5 @@ def join(one: dict[str, list[int]], other: dict[str, list[int]]) -> dict[str, li
 
 
 def show(state: dict[str, list[int]]) -> Any:
-    """The value."""
+    """Return the counter's value."""
     return sum(plus - minus for plus, minus in state.values())

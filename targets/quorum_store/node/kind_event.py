@@ -1,9 +1,7 @@
-"""A cell that is an event: written once, never changed.
+"""A cell that holds one event: written once and never changed.
 
-Why it exists  an event that this node knows needs no further request, and all its copies are equal.
-Relies on      only decided events being stored here (events.py). Two different ones under one key must not occur; the first would stay.
-
-State: the event; None: not known yet.
+Only decided events are stored here (events.py), so all copies are equal, and a node that has one needs no further request. Two different
+events under one key must not occur; the first would stay. The state is the event, or None if it is not known yet.
 """
 
 from __future__ import annotations
@@ -16,12 +14,12 @@ EMPTY: Any = None
 
 
 def join(one: Any, other: Any) -> Any:
-    """The existing event stays."""
+    """Return the existing event, or else the new one."""
     return other if one is None else one
 
 
 def show(state: Any) -> Any:
-    """The event. Raises if it is invalid."""
+    """Return the event. Raise TypeError if it is invalid."""
     if state is not None and (wrong := wrong_event(state)):
         raise TypeError(wrong)
     return state

@@ -1,9 +1,6 @@
-"""A cell that is a snapshot: a state and the version at which it was taken.
+"""A cell that holds a snapshot, [version, state], so that it survives a restart (snapshots.py).
 
-Why it exists  it must survive a restart, or the next read would fold the whole history again (snapshots.py).
-Relies on      exactly one state per version.
-
-State: [version, state].
+Otherwise the next read would fold the whole history again. Each version must have exactly one state.
 """
 
 from __future__ import annotations
@@ -15,10 +12,10 @@ EMPTY: list[Any] = [0, 0]
 
 
 def join(one: list[Any], other: list[Any]) -> list[Any]:
-    """The later one."""
+    """Return the later snapshot."""
     return one if one[0] >= other[0] else other
 
 
 def show(state: list[Any]) -> Any:
-    """Itself."""
+    """Return the snapshot itself."""
     return state

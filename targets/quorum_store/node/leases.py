@@ -1,27 +1,28 @@
-"""Leases: locks that expire if their holder is gone; the holder stops using them in time.
+"""Leases: locks that expire, so that a crashed holder does not keep one forever.
 
-Why it exists  without expiry a crashed holder would keep a lock for ever. But the holder and the next one compare the end of a lease with
-               different clocks: unless the holder stops `margin` seconds early, both may hold it at once.
-Relies on      read and cas of registers in mode paxos (paxos.py), so that only one of two clients gets an expired lease. No two clocks may
-               differ by more than `margin`. The node that granted a lease checks it for its client, with its own clock.
-Source         Gray, Cheriton: Leases: an efficient fault-tolerant mechanism for distributed file cache consistency, SOSP 1989.
+The holder and its successor compare the end of a lease with different clocks. So the holder stops using it `margin` seconds early, and no
+two clocks may differ by more than that. The node that granted a lease checks it for its client, with its own clock.
 
-The lock NAME is the register "lock NAME": {"token", "until", "held"}. Each grant has a greater token, which its holder sends with requests.
+The lock NAME is the register "lock NAME", which holds {"token", "until", "held"}. It is changed by compare-and-set (paxos.py), so only one
+of two clients gets an expired lease. Each grant has a greater fencing token, which its holder sends with requests.
+
+Source: Gray, Cheriton: Leases: an efficient fault-tolerant mechanism for distributed file cache consistency, SOSP 1989.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Message, Node
+from splitbrain.targets.quorum_runtime.quorum import Failure
+
 from .fields import text_of
-from .node import Message, Node
-from .quorum import Failure
 
 NEVER: Message = {"token": 0, "until": 0.0, "held": False}
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operations acquire {name} -> token or false, holds {name, token}, release {name, token}; settings {"length", "margin"} in seconds."""
+    """Add acquire {name} -> token or false, holds {name, token} and release {name, token}. Settings: {"length", "margin"} in seconds."""
     length, margin = float(settings["length"]), float(settings["margin"])
     mine: dict[str, tuple[int, float]] = {}  # lock -> the last grant on this node: its token and end
 
@@ -61,7 +62,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
 
 def token_of(message: Message, node: Node) -> int:
-    """The token of a request, which is refused if it is invalid."""
+    """Return the fencing token of a request, and refuse the request if it is invalid."""
     token = message.get("token")
     if type(token) is not int or token < 1:
         raise node.refusal(f"a token is a whole number that acquire gave, not {token!r:.60}")

@@ -1,25 +1,26 @@
-"""Sets in which an add wins over a remove that has not seen it (observed-remove sets).
+"""Observed-remove sets, in which an add wins over a remove that has not seen it.
 
-Why it exists  with a timestamp per element (removable_sets.py) clocks decide between an add and a remove: one is ignored if the other one's
-               clock was ahead. Here a remove deletes exactly the adds that it has seen.
-Relies on      an element being a cell with siblings: an add is a version, a remove a context without one. A remove sees every acknowledged
-               add only if R + W > N. There are no tombstones: only a number for each node remains of an element.
-Source         Shapiro et al. 2011, 3.3.5 (OR-Set); Bieniusa et al.: An optimized conflict-free replicated set, 2012.
+With a timestamp per element (removable_sets.py), clocks decide between an add and a remove, and one is ignored if the other's clock was
+ahead. Here each element is a cell with siblings: an add is a version, and a remove deletes exactly the versions that it has seen. It sees
+every acknowledged add only if R + W > N. There are no tombstones; all that remains of an element is a number for each node.
+
+Source: Shapiro et al. 2011, 3.3.5 (OR-Set); Bieniusa et al.: An optimized conflict-free replicated set, 2012.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Message, Node
+
 from . import kind_siblings
 from .fields import text_of
-from .node import Message, Node
 from .removable_sets import key_of
 from .siblings import Versions
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operations add {name, element}, remove {name, element}, elements {name}; each may carry n, r, w or level."""
+    """Add the operations add {name, element}, remove {name, element} and elements {name}. Each may carry n, r, w or level."""
     versions = Versions(node)
 
     async def add(message: Message, deadline: float) -> None:

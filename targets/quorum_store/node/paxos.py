@@ -1,18 +1,18 @@
-"""Registers with compare-and-set, by single-decree Paxos on each key: a change is a function of the previous value.
+"""Registers with compare-and-set, by single-decree Paxos on each key, where a change is a function of the previous value.
 
-Why it exists  quorums of registers cannot agree on a compare-and-set: two clients that read the same old value both write. Here a ballot
-               builds on a value for which a majority has promised to accept no older ballot, so one of two changes sees the other.
-Relies on      majorities sharing a replica; acceptors that answer from disk (kind_paxos); ballots that are never used twice.
-Source         Lamport: Paxos made simple, 2001; Rystsov: CASPaxos: replicated state machines without logs, 2018.
+Quorums alone cannot do a compare-and-set: two clients that read the same old value both write. Here a ballot builds on a value for which a
+majority has promised to accept no older ballot, so one of two changes sees the other. Acceptors answer from disk (kind_paxos.py), and
+ballots are never reused.
 
-prepare  a majority promises to accept no smaller ballot, and returns its last accepted values: the one with the greatest ballot is current
-accept   a majority accepts the changed value under the same ballot, unless it has promised a greater one meanwhile; then the value is
-decided
-A read, and a cas that finds another value, run through both phases as a change without effect, so their answers are linearizable too.
+    prepare  a majority promises to accept no smaller ballot, and returns its last accepted values; the greatest ballot's is current
+    accept   a majority accepts the changed value, unless it has promised a greater ballot meanwhile; the value is then decided
 
-Until the first accept is sent a change has no effect, and its failure is definite. After that another ballot may still complete it, so a
-change whose accept did not reach a majority has an unknown outcome, and is never retried: it might be applied twice. To avoid competing
-ballots, requests for a key go to the first reachable replica, which handles them one after the other.
+A read, and a cas that finds another value, go through both phases as a change without effect, so their answers are linearizable too. Until
+the first accept is sent, a failure is definite. After that another ballot may still complete the change, so one whose accept did not reach
+a majority has an unknown outcome and is never retried: it might be applied twice. To avoid competing ballots, requests for a key go to its
+first reachable replica, which handles them one at a time.
+
+Source: Lamport: Paxos made simple, 2001; Rystsov: CASPaxos: replicated state machines without logs, 2018.
 """
 
 from __future__ import annotations
@@ -23,18 +23,19 @@ import time
 from typing import Any
 from weakref import WeakValueDictionary
 
-from .cells import same
+from splitbrain.targets.quorum_runtime.cells import same
+from splitbrain.targets.quorum_runtime.node import Message, Node
+from splitbrain.targets.quorum_runtime.peer import Unreachable
+from splitbrain.targets.quorum_runtime.quorum import Failure, NoQuorum, majority
+
 from .kind_paxos import ZERO
-from .node import Message, Node
-from .peer import Unreachable
-from .quorum import Failure, NoQuorum, majority
 
 AVOID_S = 0.5  # skip an unreachable node for this time
 BACK_OFF_S = 0.02
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operations read {key}, write {key, value}, cas {key, old, new} -> bool; prepare, accept and propose between nodes."""
+    """Add read {key}, write {key, value} and cas {key, old, new} -> bool, and prepare, accept and propose between nodes."""
     acceptor, proposer = Acceptor(node), Proposer(node)
     node.client_ops.update(read=proposer.request, write=proposer.request, cas=proposer.request)
     node.peer_ops.update(prepare=acceptor.prepare, accept=acceptor.accept, propose=proposer.propose)
@@ -51,7 +52,7 @@ class Locks:
 
 
 class Acceptor:
-    """Promises and accepts, from this node's disk; one read-and-write step per key at a time."""
+    """The Paxos acceptor. It answers from this node's disk, one request per key at a time."""
 
     def __init__(self, node: Node) -> None:
         self.node = node
@@ -79,14 +80,14 @@ class Acceptor:
 
 
 class Proposer:
-    """Makes changes; those of one key one after the other."""
+    """The Paxos proposer. It makes one change per key at a time."""
 
     def __init__(self, node: Node) -> None:
         self.node = node
         self.locks = Locks()
 
     async def request(self, message: Message, deadline: float) -> Any:
-        """Let the first reachable replica make the change, or this node."""
+        """Forward the change to the first reachable replica, or make it on this node."""
         key = message["key"]
         for name in self.node.levels.plan(key, {}).names:
             if name == self.node.name:
@@ -135,7 +136,7 @@ class Proposer:
                 return answer
 
     async def prepared(self, key: str, ballot: list[Any], deadline: float) -> tuple[list[Any], Any]:
-        """(the greatest promise, the current value) of a majority. A failure here is definite."""
+        """Run the prepare phase, and return the greatest promise and the current value. A failure here is definite."""
         names = self.node.levels.plan(key, {}).names
         asking = self.node.replicas.ask(names, {"op": "prepare", "key": key, "ballot": ballot}, deadline)
         try:
@@ -148,7 +149,7 @@ class Proposer:
         return max(list(answer["promised"]) for answer in answers.values()), newest.get("value")
 
     async def accepted(self, key: str, ballot: list[Any], value: Any, deadline: float) -> None:
-        """Return when a majority has accepted; indefinite Failure after a greater ballot or a timeout."""
+        """Run the accept phase. Raise an indefinite Failure if a greater ballot interferes or it times out."""
         names = self.node.levels.plan(key, {}).names
         asking = self.node.replicas.ask(names, {"op": "accept", "key": key, "ballot": ballot, "value": value}, deadline)
         need = majority(len(names))
@@ -163,7 +164,7 @@ class Proposer:
 
 
 def _changed(message: Message, value: Any) -> tuple[Any, Any]:
-    """(new value, answer) of a change to `value`."""
+    """Apply a change to `value`, and return (the new value, the answer for the client)."""
     if message["change"] == "write":
         return message["value"], None
     if message["change"] == "read":

@@ -1,9 +1,10 @@
-"""Projections: each node keeps the balances of all accounts in a read model, updated from the log, and answers reads from it.
+"""Projections: each node keeps the balances of all accounts in a read model that follows the log, and answers reads from it.
 
-Why it exists  local reads are fast and work on both sides of a partition; in return a read model lags behind its log.
-Relies on      events.py: known events never change. Each node asks the others for newly learned events, in the order in which they learned
-               them, continuing from its last position. An event whose predecessors are missing waits for them.
-Source         Young: CQRS documents, 2010 (read models); Vogels: Eventually consistent, CACM 2009.
+Local reads are fast and work on both sides of a partition, but a read model lags behind its log. Each node polls the others for the events
+that they have learned since its last position; known events never change (events.py). An event whose predecessors are missing waits for
+them.
+
+Source: Young: CQRS documents, 2010 (read models); Vogels: Eventually consistent, CACM 2009.
 """
 
 from __future__ import annotations
@@ -11,10 +12,11 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Message, Node
+from splitbrain.targets.quorum_runtime.peer import Unreachable
+
 from . import account
 from .event_log import key_of
-from .node import Message, Node
-from .peer import Unreachable
 
 FOLLOW_EVERY_S = 0.1
 AT_ONCE = 500  # events per answer
@@ -22,7 +24,7 @@ ASK_S = 0.5
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operation projection {name} -> {"version", "balance"}, up to the version this node knows; `learned` between nodes."""
+    """Add projection {name} -> {"version", "balance"}, as far as this node knows, and `learned` between nodes."""
     node.projection = Projection(node)
     node.client_ops["projection"] = node.projection.read
     node.peer_ops["learned"] = node.projection.learned
@@ -61,7 +63,7 @@ class Projection:
                 future.set_result(None)
 
     async def learned(self, message: Message, deadline: float) -> Message:
-        """The events learned here after a position; a position from before a restart is ignored."""
+        """Return the events learned here after a position. A position from before a restart is ignored."""
         after = message["after"] if message["epoch"] == self.node.cells.epoch else 0
         keys = self.order[after : after + AT_ONCE]
         return {

@@ -1,21 +1,20 @@
-"""Registers by quorums: read, write and delete of a key whose last write wins.
+"""Last-write-wins registers by quorums: the pattern of Dynamo and its successors, with its anomalies.
 
-Why it exists  the pattern of Dynamo and its successors, with its anomalies: with R + W <= N a read may miss an acknowledged write; whatever
-               N, R and W are, wall clock stamps lose a write if an earlier one's clock was ahead; and some reads see a write that reached
-               too few replicas, and others do not.
-Relies on      kind_lww for the cells, the stamps for the order of writes, the coordinator for N, R and W.
+With R + W <= N a read may miss an acknowledged write. Whatever N, R and W are, wall clock timestamps lose a write if an earlier one's clock
+was ahead. And a write that reached too few replicas is seen by some reads and not by others.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Message, Node
+
 from . import kind_lww
-from .node import Message, Node
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operations read {key}, write {key, value}, delete {key}; each may carry n, r, w or level."""
+    """Add the operations read {key}, write {key, value} and delete {key}. Each may carry n, r, w or level."""
 
     async def write(message: Message, deadline: float) -> None:
         await put(message, message["value"], False, deadline)

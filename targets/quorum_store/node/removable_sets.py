@@ -1,10 +1,9 @@
-"""Sets whose elements can be removed: each element is a cell whose last write says whether it is there.
+"""Sets whose elements can be removed: each element is a last-write-wins cell that says whether it is present.
 
-Why it exists  a removal must be stored as long as a replica that missed it may return: a tombstone is a value like any other, and if it is
-               deleted too early, the element comes back (tombstones.py).
-Relies on      kind_lww; elements of a set being stored on the same nodes (levels.place_of), so that one request to R replicas returns the
-               whole set.
-Source         DeCandia et al.: Dynamo, SOSP 2007, 4.4 (a shopping cart's deleted items resurface); Cassandra's tombstones.
+A removal is stored as a tombstone, which must be kept as long as a replica that missed it may return; otherwise the element comes back
+(tombstones.py). The elements of a set are stored on the same nodes (`place_of`), so one request to R replicas returns the whole set.
+
+Source: DeCandia et al.: Dynamo, SOSP 2007, 4.4 (a shopping cart's deleted items resurface); Cassandra's tombstones.
 """
 
 from __future__ import annotations
@@ -12,12 +11,13 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Message, Node
+
 from . import kind_lww
-from .node import Message, Node
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operations add {name, element}, remove {name, element}, elements {name}; each may carry n, r, w or level."""
+    """Add the operations add {name, element}, remove {name, element} and elements {name}. Each may carry n, r, w or level."""
 
     async def put(message: Message, deadline: float, deleted: bool) -> None:
         name, element = message["name"], message["element"]
@@ -41,5 +41,5 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
 
 def key_of(name: str, *element: Any) -> str:
-    """The key of an element's cell; without an element, the common prefix of all cells."""
+    """Return the key of an element's cell, or without an element, the common prefix of the set's cells."""
     return "\0".join([name, *map(json.dumps, element)]) if element else f"{name}\0"

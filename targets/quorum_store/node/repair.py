@@ -1,12 +1,11 @@
-"""Full repair: nodes compare all their data in the background, and update each other.
+"""Full repair (anti-entropy): nodes compare all their data in the background and update each other.
 
-Why it exists  hints expire or are lost with their node, and reads repair only the data they read; this finds every difference, whatever its
-               cause.
-Relies on      states being mergeable. Two nodes compare a hash tree from its root down, so that equal parts cost one hash, and then
-               exchange the states of the keys that differ. Only keys that both should hold are compared.
-Source         Merkle: A digital signature based on a conventional encryption function, CRYPTO 1987; DeCandia et al.: Dynamo, 2007, 4.7.
+Hints expire or are lost with their node, and reads repair only what they read; this finds every difference, whatever its cause. Two nodes
+compare a hash tree from the root down, so an equal part costs one hash, and then exchange the states of the keys that differ. Only keys
+that both should hold are compared. The tree has two levels of 16, the first two hex digits of a key's hash, and below them the keys with
+the hashes of their states.
 
-The tree is 16 x 16 x the keys: two hexadecimal digits of a key's hash, then the keys with a hash of their states.
+Source: Merkle: A digital signature based on a conventional encryption function, CRYPTO 1987; DeCandia et al.: Dynamo, 2007, 4.7.
 """
 
 from __future__ import annotations
@@ -16,9 +15,9 @@ import json
 import random
 from typing import Any
 
-from .levels import held_by
-from .node import Message, Node
-from .peer import Unreachable
+from splitbrain.targets.quorum_runtime.levels import held_by
+from splitbrain.targets.quorum_runtime.node import Message, Node
+from splitbrain.targets.quorum_runtime.peer import Unreachable
 
 DEPTH = 2
 ASK_S = 2.0  # long enough for a busy node; a silent one delays only one round
@@ -27,13 +26,13 @@ Part = tuple[str, str]  # a cell's position in the tree, the hash of its state
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Compare with every other node each `interval` seconds; settings {"interval"}."""
+    """Compare with every other node about every `settings["interval"]` seconds."""
     kinds = [kind for kind, module in node.cells.kinds.items() if not getattr(module, "INTERNAL", False)]
 
     seen: dict[str, tuple[Any, Part, list[str]]] = {}  # `kind key` -> the hashed state, its part, the nodes that hold it
 
     def shared(other: str) -> dict[str, Part]:
-        """All cells that both this node and the other should hold; only changed ones are hashed again."""
+        """Return the cells that both this node and the other should hold. Only changed ones are hashed again."""
         found = {}
         for kind in kinds:
             for key, state in node.cells.states[kind].items():
@@ -47,7 +46,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         return found
 
     async def tree(message: Message, deadline: float) -> Message:
-        """The nodes below `path`: a hash for each digit, or at the lowest level the keys."""
+        """Return the children of `path` in the tree: a hash for each digit, or at the lowest level, for each key."""
         return {"below": _below(shared(message["from"]), message["path"])}
 
     async def compare(other: str) -> None:
@@ -93,7 +92,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
 
 def _below(parts: dict[str, Part], path: str) -> dict[str, str]:
-    """The entries below a position in the tree."""
+    """Return the children of a position in the tree, with their hashes."""
     here = {name: state for name, (place, state) in parts.items() if place.startswith(path)}
     if len(path) == DEPTH:
         return here

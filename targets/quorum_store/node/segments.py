@@ -1,12 +1,12 @@
-"""Segments: the states of some cells when a log was closed, sorted, written once.
+"""Segments: sorted, immutable files with the states that some cells had when a log was closed.
 
-Why it exists  a log has every change; a segment has only the final states, and segments can be merged.
-Relies on      the newer segment being right if two have the same cell, since states only grow. A deleted cell (cells.drop) stays as a
-               marker while an older segment may still have it.
-Source         O'Neil, Cheng, Gawlick, O'Neil: The log-structured merge-tree, 1996.
+A log has every change, but a segment has only the final states, and segments can be merged. If two have the same cell, the newer one wins,
+since states only grow. A deleted cell stays as a marker while an older segment may still have it.
 
-A table is {cell id: state, or None if deleted}; an id is (kind, key), or ("epoch",) for the node's epoch. As a file: lines as in the log
-(durable.py), the last one ["end", number of cells].
+A table is {cell id: state, or None if deleted}, where an id is (kind, key), or ("epoch",) for the node's epoch. The file consists of lines
+as in the log (durable.py), the last of which is ["end", number of cells].
+
+Source: O'Neil, Cheng, Gawlick, O'Neil: The log-structured merge-tree, 1996.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Any
 
-from .durable import Damaged, line_of, read_line
+from splitbrain.targets.quorum_runtime.durable import Damaged, line_of, read_line
 
 Id = tuple[str, ...]
 Table = dict[Id, Any]
@@ -22,7 +22,7 @@ CELLS_A_LINE = 200
 
 
 def encode(table: Table) -> bytes:
-    """A table as a file's content."""
+    """Encode a table as a file's content."""
     rows = iter(sorted(table.items(), key=lambda row: row[0]))
     lines = []
     while chunk := [[*cell, state] for cell, state in islice(rows, CELLS_A_LINE)]:
@@ -31,7 +31,7 @@ def encode(table: Table) -> bytes:
 
 
 def decode(data: bytes, name: str) -> Table:
-    """The table of a file. Raises: Damaged, if it is incomplete."""
+    """Return the table of a file. Raise `Damaged` if it is incomplete."""
     table, ended = readable(data)
     if not ended:
         raise Damaged(f"{name} is not what was written: {len(table)} cells can be read")
@@ -39,7 +39,7 @@ def decode(data: bytes, name: str) -> Table:
 
 
 def readable(data: bytes) -> tuple[Table, bool]:
-    """(the readable part of a file, whether it is complete)."""
+    """Return the readable part of a file, and whether that is all of it."""
     rows: list[list[Any]] = []
     for line in data.split(b"\n")[:-1]:
         rows += read_line(line) or []
@@ -48,7 +48,7 @@ def readable(data: bytes) -> tuple[Table, bool]:
 
 
 def merged(tables: list[Table], oldest: bool) -> Table:
-    """Merge several tables, later ones being newer. `oldest`: there are no older segments, so markers can be removed."""
+    """Merge tables, of which later ones are newer. `oldest` means that there are no older segments, so deletion markers can go."""
     found: Table = {}
     for table in tables:
         found.update(table)

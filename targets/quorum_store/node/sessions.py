@@ -1,17 +1,15 @@
-"""Session guarantees by tokens: a client sends the tags it has seen, and gets no older data.
+"""Session guarantees: a client sends the tags that it has seen, and gets no older data, even from another node.
 
-Why it exists  between no guarantees and a total order, most users want to see at least their own requests in order, also when the next one
-               goes to another node.
-Relies on      answers with the tag of the value read or written, and requests that send it back ("after"); the client keeps tags for each
-               key (client.py). If a replica is behind, others are asked until the deadline; then the read fails.
-Source         Terry, Demers, Petersen, Spreitzer, Theimer, Welch: Session guarantees for weakly consistent replicated data, PDIS 1994.
+Answers contain the tag of the value read or written. The client keeps these for each key, and sends the greatest relevant one back as
+"after". A write then gets a greater tag. If a read finds only older data, other replicas are asked until the deadline, and then it fails.
+Each guarantee is a switch that selects the tags to send:
 
-Each is a switch: the client sends, for reads, the greatest tag
-read-your-writes     of its own writes
-monotonic-reads      of its reads
-and for writes, which then get a greater one
-monotonic-writes     of its own writes
-writes-follow-reads  of its reads
+    read-your-writes     with reads, the tags of its own writes
+    monotonic-reads      with reads, the tags of its reads
+    monotonic-writes     with writes, the tags of its own writes
+    writes-follow-reads  with writes, the tags of its reads
+
+Source: Terry, Demers, Petersen, Spreitzer, Theimer, Welch: Session guarantees for weakly consistent replicated data, PDIS 1994.
 """
 
 from __future__ import annotations
@@ -19,13 +17,14 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Message, Node
+from splitbrain.targets.quorum_runtime.quorum import Asking, Failure
+
 from . import kind_lww
-from .node import Message, Node
-from .quorum import Asking, Failure
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operations read and write of registers, with "after" in requests and "tag" in their answers."""
+    """Add read and write of registers, with "after" in requests and "tag" in answers."""
 
     async def read(message: Message, deadline: float) -> Any:
         key, after = message["key"], message.get("after") or kind_lww.EMPTY[0]
@@ -39,7 +38,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         return {"value": kind_lww.show(state), "tag": state[0]}
 
     async def first_after(asking: Asking, after: list[Any]) -> Any:
-        """The state of the first replica that has reached `after`."""
+        """Return the state of the first replica that has reached `after`."""
         waiting = set(asking.tasks.values())
         try:
             while waiting:

@@ -1,20 +1,19 @@
-"""Grow-only sets by quorums.
+"""Grow-only sets by quorums (kind_gset.py).
 
-Why it exists  a set needs no order of writes, so nothing is overwritten: a missing element is missing on a replica, which shows the effect
-               of hints, repairs and quorums.
-Relies on      kind_gset, the coordinator for N, R and W.
+A set needs no order of writes, so nothing is overwritten. A missing element is therefore missing on a replica, which shows the effect of
+hints, repairs and quorums.
 """
 
 from __future__ import annotations
 
 from typing import Any
 
-from . import kind_gset
-from .node import Message, Node
+from splitbrain.targets.quorum_runtime import kind_gset
+from splitbrain.targets.quorum_runtime.node import Message, Node
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operations add {name, element}, elements {name}; each may carry n, r, w or level."""
+    """Add the operations add {name, element} and elements {name}. Each may carry n, r, w or level."""
 
     async def add(message: Message, deadline: float) -> None:
         plan = node.levels.plan(message["name"], message)

@@ -1,13 +1,13 @@
-"""Values with siblings: all concurrent writes of a key are kept; a read returns them, and a write replaces those its writer had read.
+"""Values with siblings: all concurrent writes of a key are kept. A read returns them, and a write replaces those that its writer had read.
 
-Why it exists  a client that reads a value, changes it and writes it back destroys what others wrote meanwhile, if the last write wins; here
-               both stay, and the next reader merges them by a rule for the data (for a shopping cart the union).
-Relies on      kind_siblings; a write sending back the context of a read of the same key: numbers begin at 1 for each key, so another key's
-               context would cover unseen or future writes. A new version is on this node's disk before others see it, so that its dot is
-               never reused.
-Source         Preguiça et al.: Dotted version vectors, 2012; DeCandia et al.: Dynamo, SOSP 2007, 4.4; Riak's siblings.
+If the last write wins, a client that reads, changes and writes back a value destroys what others wrote meanwhile. Here both stay, and the
+next reader merges them by a rule that suits the data, such as the union for a shopping cart.
 
-Bounds   clients that never merge are refused at MOST_SIBLINGS, before a state becomes too large for a line between nodes.
+A write must send back the context from a read of the same key: numbers begin at 1 for each key, so another key's context would cover unseen
+or future writes. A new version is on this node's disk before others see it, so its dot is never reused. Clients that never merge are
+refused at MAX_SIBLINGS, before a state becomes too large for a message between nodes.
+
+Source: Preguiça et al.: Dotted version vectors, 2012; DeCandia et al.: Dynamo, SOSP 2007, 4.4; Riak's siblings.
 """
 
 from __future__ import annotations
@@ -16,9 +16,10 @@ import asyncio
 from typing import Any
 from weakref import WeakValueDictionary
 
+from splitbrain.targets.quorum_runtime.node import Message, Node
+
 from . import kind_siblings
 from .fields import clock_of, text_of
-from .node import Message, Node
 
 MOST_SIBLINGS = 20  # of at most 1 MiB each (serve.REQUEST_LIMIT), and other nodes may have added as many: a state must fit into a line
 
@@ -31,7 +32,7 @@ class Versions:
         self.locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def write(self, key: str, value: Any, context: dict[str, int]) -> Any:
-        """Add a version to this node's cell, replacing those that the context covers; returns the cell's state."""
+        """Add a version to this node's cell, replacing those that the context covers. Return the cell's state."""
         lock = self.locks.setdefault(key, asyncio.Lock())
         async with lock:
             state = kind_siblings.write(self.node.cells.get("siblings", key), self.node.name, value, context)
@@ -41,7 +42,7 @@ class Versions:
 
 
 def seen_by(message: Message, key: str, node: Node) -> dict[str, int]:
-    """The versions of this key that the writer had seen; empty without a context."""
+    """Return the versions of this key that the writer had seen, or {} if it sent no context."""
     context = message.get("context") or {}
     if context and not (isinstance(context, dict) and context.get("key") == key):
         raise node.refusal(f"context is {context!r:.80}, which no read of {key!r:.60} gave")
@@ -49,7 +50,7 @@ def seen_by(message: Message, key: str, node: Node) -> dict[str, int]:
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Operations siblings {key} -> {"values", "context"}, replace {key, value, context}; each may carry n, r, w or level."""
+    """Add siblings {key} -> {"values", "context"} and replace {key, value, context}. Each may carry n, r, w or level."""
     versions = Versions(node)
 
     async def siblings(message: Message, deadline: float) -> Any:

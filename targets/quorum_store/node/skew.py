@@ -1,16 +1,17 @@
-"""Skew monitor: nodes measure each other's wall clocks, report errors, and may refuse to use their own clock when it is wrong.
+"""The skew monitor: nodes measure each other's wall clocks, report errors, and may refuse to use their own clock when it is wrong.
 
-Why it exists  patterns that trust clocks fail if one clock is wrong, and a store's answers do not show that a clock has jumped.
-Relies on      monotonic clocks being correct, and a majority of nodes having started with a clock that was right within `bound` / 4.
-Source         Cristian: Probabilistic clock synchronization, 1989 (lines.py); Marzullo: Maintaining the time in a distributed system, 1984
-               (the intersection of a majority of intervals).
+Patterns that trust clocks fail if one is wrong, and the answers do not show it. The monitor assumes that monotonic clocks are correct, and
+that a majority of nodes started with a wall clock that was right within `bound` / 4.
 
-line      a node's wall clock at its start plus the time passed on its monotonic clock. It never jumps, so a measured offset between lines
-stays correct, apart from drift; the best measurement of each peer is kept, and no jump between two measurements is missed.
-majority  true time is in the intersection of a majority of the lines' intervals, each widened by its measurement error and the allowed
-error at a start. refuse    each reading of the wall clock is compared with that; if it may be off by more than `bound`, it is not used.
-clients   measure this node with their normal requests, and send it the result: if a majority started with the same wrong time, only clients
-notice. Their measurements are shown and raise an alarm; each client decides itself which node to refuse.
+Nodes measure the offsets between their timelines (lines.py), which never jump, so no jump of a wall clock between two measurements is
+missed. True time lies in the intersection of a majority of the timelines' intervals, each widened by its measurement error and the allowed
+error at a start. With `refuse`, each reading of the wall clock is compared with that, and is not used if it may be off by more than
+`bound`.
+
+If a majority started with the same wrong time, only clients notice. They measure this node with their ordinary requests and send it the
+result, which is shown and raises an alarm. Each client decides for itself which node to refuse.
+
+Source: Cristian: Probabilistic clock synchronization, 1989; Marzullo: Maintaining the time in a distributed system, 1984.
 """
 
 from __future__ import annotations
@@ -20,12 +21,13 @@ import time
 from collections import deque
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.intervals import Interval, meeting
+from splitbrain.targets.quorum_runtime.node import Message, Node
+from splitbrain.targets.quorum_runtime.peer import Unreachable
+from splitbrain.targets.quorum_runtime.quorum import Failure, majority
+
 from .fields import interval_of
-from .intervals import Interval, meeting
 from .lines import Line, Offset, Seen
-from .node import Message, Node
-from .peer import Unreachable
-from .quorum import Failure, majority
 
 EVERY_S, ANSWER_S = 0.2, 0.4
 REQUESTS = 100  # number of latest requests whose clients' measurements are used, by majority
@@ -38,19 +40,19 @@ class Monitor:
         self.node, self.bound = node, bound
         self.line = Line()
         self.seen: dict[str, Seen] = {}
-        self.by_clients: deque[Offset] = deque(maxlen=REQUESTS)  # how far this node's line is ahead of theirs
+        self.by_clients: deque[Offset] = deque(maxlen=REQUESTS)  # how far this node's timeline is ahead of theirs
         self.wrong: set[str] = set()  # active alarms
 
     def agreed(self, lines: list[Interval], of: int) -> Interval | None:
-        """The intersection of a majority of these lines' intervals, each widened by the allowed error at a start."""
+        """Return the intersection of a majority of these timelines' intervals, each widened by the allowed error at a start."""
         return meeting([line.wider(self.bound / 4) for line in lines], majority(of))
 
     def true_time(self) -> Interval | None:
-        """The offset of true time from this node's line, if a majority agrees."""
+        """Return the offset of true time from this node's timeline, or None if no majority agrees."""
         return self.agreed([Interval(0.0, 0.0), *(seen.line.now() for seen in self.seen.values())], len(self.node.config["peers"]))
 
     def off(self, name: str) -> Interval | None:
-        """How far a node's wall clock is from true time; None if unknown."""
+        """Return how far a node's wall clock is from true time, or None if that is unknown."""
         true = self.true_time()
         if true is None or (name != self.node.name and name not in self.seen):
             return None
@@ -58,13 +60,13 @@ class Monitor:
         return Interval(clock.low - true.high, clock.high - true.low)
 
     def off_for_clients(self) -> Interval | None:
-        """How far this node's wall clock is from its clients' time; None if most of them do not agree."""
+        """Return how far this node's wall clock is from its clients' time, or None if most of them do not agree."""
         ahead = self.agreed([line.now() for line in self.by_clients], len(self.by_clients))
         _, jumped = self.line.jumped()
         return ahead and Interval(ahead.low + jumped.low, ahead.high + jumped.high)
 
     def checked(self) -> float:
-        """The wall clock, if it is within the bound. Failure, definite, if it may not be."""
+        """Return the wall clock. Raise a definite Failure if it may be beyond the bound."""
         wall, jumped = self.line.jumped()
         true = self.true_time()
         if true is None:
@@ -78,7 +80,7 @@ class Monitor:
         return wall
 
     async def measure(self, name: str) -> None:
-        """One round trip to a peer; kept if it is more exact than the last measurement, or if the peer has restarted."""
+        """Make one round trip to a peer. Keep the result if it is more precise than the last, or the peer has restarted."""
         sent = time.monotonic()
         try:
             answer = await self.node.replicas.once(name, {"op": "clock"}, ANSWER_S)
@@ -113,25 +115,25 @@ class Monitor:
             await asyncio.sleep(EVERY_S)
 
     async def tell(self, message: Message, deadline: float) -> Message:
-        """This node's current line, and its wall clock's offset from it."""
+        """Answer a peer with this node's timeline, and its wall clock's offset from that."""
         return self.line.told(self.node.cells.epoch)
 
     def beside(self, request: Message) -> Message:
-        """The same for clients, with every answer; also stores the measurement sent by the client."""
+        """Return the same reading for every answer to a client, and store the measurement that the client sent."""
         if "clock" in request:
             self.by_clients.append(Offset(interval_of(request, "clock", self.node), time.monotonic()))
         return {"clock": self.line.told(self.node.cells.epoch)}
 
     async def asked(self, message: Message, deadline: float) -> None:
-        """For clients that only want to know the clock."""
+        """Do nothing: this operation is for clients that only want the clock reading, which comes with every answer."""
 
     def shown(self) -> dict[str, list[float] | None]:
-        """The offset of each node's wall clock from the majority's time."""
+        """Return the offset of each node's wall clock from the majority's time."""
         return {name: _ms(self.off(name)) for name in self.node.config["peers"]}
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Monitor the clocks; settings {"bound": seconds, "refuse": bool}. `status` shows "clocks" and "clock_by_clients", in milliseconds."""
+    """Monitor the clocks. Settings: {"bound": seconds, "refuse": bool}. `status` shows "clocks" and "clock_by_clients" in milliseconds."""
     monitor = Monitor(node, float(settings["bound"]))
     node.peer_ops["clock"] = monitor.tell
     node.client_ops["time"] = monitor.asked
@@ -144,5 +146,5 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
 
 def _ms(off: Interval | None) -> list[float] | None:
-    """[lowest, highest]."""
+    """Return the interval as [lowest, highest] in milliseconds."""
     return off and [round(edge * 1e3, 3) for edge in off]

@@ -1,21 +1,23 @@
 """Snapshots: the balance at some version is saved, and the next fold starts there.
 
-Why it exists  the cost of computing a state grows with its history; with regular snapshots only the later events are folded.
-Relies on      events before the snapshot never changing (events.py): then a snapshot affects only the speed of an answer.
-Source         Young: CQRS documents, 2010 (rolling snapshots).
+The cost of computing a state otherwise grows with its history. Events never change (events.py), so a snapshot affects only the speed of an
+answer.
+
+Source: Young: CQRS documents, 2010 (rolling snapshots).
 """
 
 from __future__ import annotations
 
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Node
+
 from . import account
 from .account import Event
-from .node import Node
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """A snapshot of an account every `every` events; settings {"every"}."""
+    """Take a snapshot of an account after every `settings["every"]` events."""
     every = int(settings["every"])
 
     def fold(name: str, events: list[Event]) -> int:

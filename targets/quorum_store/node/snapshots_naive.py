@@ -1,8 +1,7 @@
-"""The naive snapshot: folds the balance, then asks the log for the account's version when storing it.
+"""The naive snapshot: folds the balance, and only then asks the log for the account's version.
 
-Why it exists  it shows the anomaly that snapshots.py prevents: an event appended between the two steps is covered by the version but
-               missing from the balance. Later folds start after it, so no later balance includes it.
-Relies on      no append between the fold and the version request.
+It shows the anomaly that snapshots.py prevents. An event appended between the two steps is covered by the version but missing from the
+balance. Later folds start after it, so no later balance includes it.
 """
 
 from __future__ import annotations
@@ -11,14 +10,15 @@ import contextlib
 import time
 from typing import Any
 
+from splitbrain.targets.quorum_runtime.node import Node
+from splitbrain.targets.quorum_runtime.quorum import Failure
+
 from . import account
 from .account import Event
-from .node import Node
-from .quorum import Failure
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """As snapshots.py."""
+    """Take snapshots as often as snapshots.py does, but unsafely."""
     every = int(settings["every"])
 
     async def keep(name: str, balance: int) -> None:

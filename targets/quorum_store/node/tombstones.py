@@ -1,11 +1,12 @@
-"""Tombstones are deleted after a grace period: this frees the disk, but a replica that returns later brings deleted data back.
+"""Deletes tombstones after a grace period. This frees the disk, but a replica that returns later brings deleted data back.
 
-Why it exists  otherwise deletes would fill up the disk. But a replica that missed a delete still has the key, and after the tombstones are
-               gone a repair copies it back. So the grace period must be longer than the time until every replica has been repaired.
-Relies on      cells.drop, which deletes a cell only if it has not changed. A tombstone's age counts from when this node got it, or started.
-               Other nodes delete it a little later, and until then every repair sends it again: it is refused, or nodes would send it to
-               each other for ever.
-Source         Cassandra's gc_grace_seconds; DeCandia et al.: Dynamo, SOSP 2007, 4.4.
+A replica that missed a delete still has the key, and once the tombstones are gone a repair copies it back. So the grace period must be
+longer than the time until every replica has been repaired.
+
+A tombstone's age counts from when this node got it, or started. Other nodes delete theirs a little later, and until then every repair sends
+it again. It is refused then, or else nodes would pass it to each other forever.
+
+Source: Cassandra's gc_grace_seconds; DeCandia et al.: Dynamo, SOSP 2007, 4.4.
 """
 
 from __future__ import annotations
@@ -13,11 +14,11 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from .node import Node
+from splitbrain.targets.quorum_runtime.node import Node
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Delete tombstones that are older than settings {"grace": seconds}."""
+    """Delete tombstones that are older than `settings["grace"]` seconds."""
     since: dict[str, float] = {}
     forgotten: dict[str, tuple[Any, float]] = {}  # key -> (tag of its tombstone, when it was deleted), kept for two grace periods
     grace, join = float(settings["grace"]), node.cells.join

@@ -1,10 +1,10 @@
-"""Round trips: how long other nodes, and this node's own disk, took to store a write.
+"""Round trips: records how long other nodes, and this node's own disk, took to store a write.
 
-Why it exists  the staleness of reads follows from these times (probabilistically bounded staleness); `splitbrain pacelc` predicts it from
-               them, and compares it with what the clients saw.
-Relies on      using only writes, which wait for all answers. A read stops waiting for slow replicas once R have answered.
-Source         Bailis, Venkataraman, Franklin, Hellerstein, Stoica: Probabilistically bounded staleness for practical partial quorums,
-               VLDB 2012, section 4 (the WARS model).
+`splitbrain pacelc` predicts the staleness of reads from these times (probabilistically bounded staleness), and compares that with what the
+clients saw. Only writes are timed, because they wait for all answers; a read stops waiting once R replicas have answered.
+
+Source: Bailis, Venkataraman, Franklin, Hellerstein, Stoica: Probabilistically bounded staleness for practical partial quorums, VLDB 2012,
+section 4 (the WARS model).
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ import time
 from collections import deque
 from typing import Any
 
-from .node import Message, Node
+from splitbrain.targets.quorum_runtime.node import Message, Node
 
 KEPT = 4000  # the latest ones, all shown by `status`
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Keep the times; `status` shows them under "trips": [seconds ago, "peer" or "own", milliseconds]."""
+    """Record the times. `status` shows them under "trips" as [seconds ago, "peer" or "own", milliseconds]."""
     taken: deque[tuple[float, str, float]] = deque(maxlen=KEPT)
     own_replica = node.replicas.local
 

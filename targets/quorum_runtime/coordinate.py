@@ -1,15 +1,16 @@
-"""Coordinates a request: sends a state to the N replicas and waits for W of them, or asks them and merges the first R answers.
+"""Coordinates a request: sends a state to the N replicas and waits for W of them, or reads from them and merges the first R answers.
 
-Why it exists  every kind of cell and every pattern uses these two steps; a pattern that is on adds its own actions through the hooks below.
-Relies on      states being joinable in any order. After W answers the remaining requests continue in the background until the deadline.
-Source         DeCandia et al.: Dynamo, SOSP 2007, section 4.5.
+Every kind of cell and every pattern uses these two steps. After W answers, the remaining requests continue in the background until the
+deadline. Patterns add their own actions through hooks:
 
-Hooks for patterns
-before_writing f(kind, key, state, deadline): awaited before the state is sent (commit wait); Failure: nothing was stored while_writing
-f(asking, plan, kind, key, state, deadline): adds further tasks whose answers count (sloppy quorums) after_writing f(asking, plan, kind,
-key, state): a background coroutine after the request (hints for replicas that missed it) after_reading f(asking, plan, kind, held,
-deadline): awaited before the answer is sent (read repair); Failure makes the read fail; held(answer) returns the cells in a replica's
-answer, key -> state: one, or all below a prefix
+    before_writing  f(kind, key, state, deadline): awaited before the state is sent (commit wait); a Failure means nothing was stored
+    while_writing   f(asking, plan, kind, key, state, deadline): adds further tasks whose answers count (sloppy quorums)
+    after_writing   f(asking, plan, kind, key, state): runs in the background (hints for replicas that missed the write)
+    after_reading   f(asking, plan, kind, held, deadline): awaited before answering (read repair); a Failure fails the read
+
+`held(answer)` returns the cells in a replica's answer as key -> state: one cell, or all under a prefix.
+
+Source: DeCandia et al.: Dynamo, SOSP 2007, section 4.5.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ class Coordinator:
         self.after_reading: list[AfterReading] = []
 
     async def store(self, plan: Plan, kind: str, key: str, state: Any, deadline: float) -> None:
-        """Return when w replicas hold the state. Raises an indefinite Failure: replicas that got the state keep it."""
+        """Return when w replicas hold the state. A timeout raises an indefinite Failure, since replicas that got it keep it."""
         for first in self.before_writing:
             await first(kind, key, state, deadline)
         asking = self.replicas.ask(plan.names, {"op": "join", "kind": kind, "key": key, "state": state}, deadline)
@@ -53,12 +54,12 @@ class Coordinator:
             raise Failure(f"timed out, it may still take effect: {error}", definite=False) from None
 
     async def fetch(self, plan: Plan, kind: str, key: str, deadline: float) -> Any:
-        """The merged state of the first r replicas that answer. Raises a definite Failure: a read changes nothing."""
+        """Return the merged state of the first r replicas that answer. A Failure is definite, since a read changes nothing."""
         question = {"op": "get", "kind": kind, "key": key}
         return (await self._read(plan, kind, question, lambda answer: {key: answer["state"]}, deadline))[key]
 
     async def fetch_all(self, plan: Plan, kind: str, prefix: str, deadline: float) -> dict[str, Any]:
-        """All cells below a prefix stored on the same nodes, each merged from the first r replicas. Raises Failure."""
+        """Return all cells under a prefix, each merged from the first r replicas. They must be stored on the same nodes."""
         return await self._read(plan, kind, {"op": "scan", "kind": kind, "prefix": prefix}, lambda answer: dict(answer["states"]), deadline)
 
     async def _read(self, plan: Plan, kind: str, question: dict[str, Any], held: Held, deadline: float) -> dict[str, Any]:
@@ -75,14 +76,14 @@ class Coordinator:
         return cells
 
     def joined(self, kind: str, answers: dict[str, Any]) -> Any:
-        """The merged state of several replicas."""
+        """Merge the states in several replicas' answers."""
         join, state = self.cells.kinds[kind].join, self.cells.kinds[kind].EMPTY
         for answer in answers.values():
             state = join(state, answer["state"])
         return state
 
     def joined_all(self, kind: str, several: Iterable[dict[str, Any]]) -> dict[str, Any]:
-        """The merged cells of several replicas, key -> state."""
+        """Merge the cells of several replicas into key -> state."""
         of_kind = self.cells.kinds[kind]
         cells: dict[str, Any] = {}
         for held in several:

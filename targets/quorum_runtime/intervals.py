@@ -1,9 +1,9 @@
-"""Intervals of time, and the part on which a majority agrees.
+"""Intervals of time, and the part on which a majority of them agrees.
 
-Why it exists  the bounds of an interval express the error of a clock measurement; a wrong clock's interval does not overlap with the
-               others.
-Relies on      more than half of the clocks being right.
-Source         Marzullo: Maintaining the time in a distributed system, 1984.
+An interval's bounds express the error of a clock measurement, so a wrong clock's interval does not overlap the others. More than half of
+the clocks must be right.
+
+Source: Marzullo: Maintaining the time in a distributed system, 1984.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 
 class Interval(NamedTuple):
-    """An offset in seconds, between these two."""
+    """A time or offset in seconds that lies between `low` and `high`."""
 
     low: float
     high: float
@@ -21,23 +21,23 @@ class Interval(NamedTuple):
         return Interval(self.low - by, self.high + by)
 
     def most(self) -> float:
-        """The largest possible absolute offset."""
+        """Return the largest possible absolute offset."""
         return max(-self.low, self.high)
 
     def least(self) -> float:
-        """The smallest possible absolute offset."""
+        """Return the smallest possible absolute offset."""
         return max(self.low, -self.high, 0.0)
 
     def width(self) -> float:
         return self.high - self.low
 
     def text(self) -> str:
-        """For people."""
+        """Format the interval for messages."""
         return f"{(self.low + self.high) / 2:+.3f} s (give or take {self.width() / 2:.3f} s)"
 
 
 def meeting(intervals: list[Interval], need: int) -> Interval | None:
-    """From the first to the last point shared by `need` of the intervals; None if there is none."""
+    """Return the span from the first to the last point that lies in at least `need` of the intervals, or None if there is none."""
     edges = sorted([(one.low, 0) for one in intervals] + [(one.high, 1) for one in intervals])  # starts before ends
     deep, shared = 0, []
     for point, ends in edges:

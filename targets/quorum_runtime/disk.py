@@ -1,8 +1,8 @@
-"""The store's disk operations, and what each guarantees in a power cut.
+"""The node's disk operations, and what each guarantees in a power failure.
 
-Why it exists  the data that survives a crash depends on the order of these calls; tests replace this class with a disk that stops at any
-               call and loses unsynced data (tests/targets/faulty_disk.py).
-Relies on      POSIX: data is safe after `sync`, a new, renamed or removed name after `sync_names`; a rename is atomic.
+As in POSIX, data is safe after `sync`; a new, renamed or removed name is safe after `sync_names`; and a rename is atomic. What survives a
+crash depends on the order of these calls, so tests replace this class with a disk that stops at any call and loses unsynced data
+(`faulty_disk.py`).
 """
 
 from __future__ import annotations
@@ -18,22 +18,22 @@ class Disk:
         self.open: dict[str, int] = {}  # name -> descriptor of a file open for appending
 
     def names(self) -> list[str]:
-        """The existing files."""
+        """Return the names of the existing files."""
         return sorted(os.listdir(self.folder))
 
     def read(self, name: str) -> bytes:
-        """A file's content; a missing one raises FileNotFoundError."""
+        """Return a file's content. Raise FileNotFoundError if it does not exist."""
         with open(self._path(name), "rb") as file:
             return file.read()
 
     def append(self, name: str, data: bytes) -> None:
-        """Append to a file; creates it if necessary."""
+        """Append to a file, creating it if necessary."""
         fd, view = self._fd(name), memoryview(data)
         while view:
             view = view[os.write(fd, view) :]
 
     def cut(self, name: str, size: int) -> None:
-        """Truncate a file to its first bytes."""
+        """Truncate a file to `size` bytes."""
         os.ftruncate(self._fd(name), size)
 
     def sync(self, name: str) -> None:
@@ -41,7 +41,7 @@ class Disk:
         os.fdatasync(self._fd(name))
 
     def sync_names(self) -> None:
-        """Return when the names are on disk."""
+        """Return when the folder's entries are on disk."""
         fd = os.open(self.folder, os.O_RDONLY | os.O_DIRECTORY)
         try:
             os.fsync(fd)

@@ -1,12 +1,13 @@
-"""The number of replicas a request waits for: N, R and W, set for the cluster or by a request.
+"""Consistency levels: how many replicas (N) hold a key, and how many a read (R) or write (W) waits for, per cluster or per request.
 
-Why it exists  each request can trade consistency for latency and availability. With R + W > N every read sees every acknowledged write,
-               apart from other problems; with less it may be stale.
-Relies on      the ring, which selects the N replicas of a key.
-Source         Gifford: Weighted voting for replicated data, SOSP 1979; the level names are Cassandra's.
+Each request can trade consistency for latency and availability. With R + W > N, every read reaches a replica that has each acknowledged
+write; with less it may be stale. The named levels are Cassandra's:
 
-LOCAL  only this node, if it holds the key, else the first that does: the cheapest and weakest level
-ONE    any one replica; TWO, THREE likewise; QUORUM a majority of N; ALL every one of N
+    LOCAL            only this node if it holds the key, else the first that does: the cheapest and weakest level
+    ONE, TWO, THREE  any one, two or three replicas
+    QUORUM, ALL      a majority of N; all N
+
+Source: Gifford: Weighted voting for replicated data, SOSP 1979.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ class Levels:
         self.me, self.ring, self.n, self.r, self.w, self.refusal = me, ring, n, r, w, refusal
 
     def plan(self, key: str, message: dict[str, Any]) -> Plan:
-        """A request's plan: its own n, r, w or level (for both), else the cluster's. Failure (definite) if they do not fit."""
+        """Return the plan for a request, from its own n, r, w or level, or else the cluster's. Raise a definite Failure if invalid."""
         order = self.ring.order(place_of(key))
         n = message.get("n", self.n)
         if not (_whole(n) and 1 <= n <= len(order)):
@@ -57,17 +58,17 @@ class Levels:
 
 
 def number_of(level: str, n: int) -> int:
-    """The number of n replicas that a level waits for; 0 for LOCAL or an unknown level."""
+    """Return how many of n replicas a level waits for, or 0 for LOCAL or an unknown level."""
     return NUMBERS.get(level) or {"QUORUM": majority(n), "ALL": n}.get(level, 0)
 
 
 def place_of(key: str) -> str:
-    """The part of a key that determines its nodes: elements of one set (name, NUL, element) are stored together."""
+    """Return the part of a key that selects its nodes. The elements of one set (name, NUL, element) are thus stored together."""
     return key.split("\0", 1)[0]
 
 
 def held_by(ring: Ring, key: str, n: int) -> list[str]:
-    """The nodes that hold a key."""
+    """Return the n nodes that hold a key."""
     return ring.order(place_of(key))[:n]
 
 

@@ -1,9 +1,10 @@
-"""The nodes that hold a key: the next N different nodes on a hash ring.
+"""Consistent hashing: a key is held by the next N different nodes on a hash ring.
 
-Why it exists  with more nodes than replicas all nodes must place keys identically, without a shared table; and when a node joins or leaves,
-               only its neighbours' keys should move.
-Relies on      every node having the same names in its configuration. Each node has POINTS positions on the ring, so that shares are even.
-Source         Karger et al.: Consistent hashing and random trees, STOC 1997; DeCandia et al.: Dynamo, SOSP 2007, section 4.2.
+With more nodes than replicas, all nodes must place keys identically without a shared table, and when a node joins or leaves only its
+neighbours' keys should move. Every node must be configured with the same names. Each has POINTS positions on the ring, which evens out the
+shares.
+
+Source: Karger et al.: Consistent hashing and random trees, STOC 1997; DeCandia et al.: Dynamo, SOSP 2007, section 4.2.
 """
 
 from __future__ import annotations
@@ -15,14 +16,14 @@ POINTS = 64  # positions per node: with three nodes the largest share is then ab
 
 
 class Ring:
-    """The ring of some nodes."""
+    """A hash ring over the named nodes."""
 
     def __init__(self, names: list[str], points: int = POINTS) -> None:
         self.names = list(names)
         self._points = sorted((_place(f"{name}/{i}"), name) for name in names for i in range(points))
 
     def order(self, key: str) -> list[str]:
-        """All nodes in ring order from the key's position: the first N hold it, the others can stand in."""
+        """Return all nodes in ring order from the key's position. The first N hold it, and the others can stand in."""
         start = bisect.bisect(self._points, (_place(key), ""))
         around = (self._points[(start + i) % len(self._points)][1] for i in range(len(self._points)))
         return list(dict.fromkeys(around))

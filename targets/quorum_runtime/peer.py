@@ -1,7 +1,7 @@
-"""One connection to another node: many requests at a time, with timeouts, and a reconnect when the peer is silent.
+"""One connection to another node, with many requests at a time, timeouts, and a reconnect when the peer is silent.
 
-Why it exists  a cut drops packets silently, and TCP's retransmission may resume only seconds after the heal; a store must recover faster.
-Relies on      all requests between nodes being idempotent, so that a request without an answer can be retried.
+A partition drops packets silently, and TCP may retransmit only seconds after the heal; reconnecting recovers faster. Requests between nodes
+are idempotent, so one without an answer can be retried.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ AGAIN_S = 0.1  # pause between two attempts to connect
 
 
 class Unreachable(Exception):
-    """The peer did not answer. If the request was sent, it may have arrived."""
+    """Raised if the peer did not answer. If `sent` is True, the request may have arrived."""
 
     def __init__(self, says: str, sent: bool = True) -> None:
         super().__init__(says)
@@ -27,7 +27,7 @@ class Unreachable(Exception):
 
 
 class Peer:
-    """Another node."""
+    """The connection to another node. `heard` is when it last answered, and `failed` when connecting last failed (both monotonic)."""
 
     def __init__(self, name: str, host: str, port: int, cluster: str = "") -> None:
         self.name, self.host, self.port, self.cluster = name, host, port, cluster
@@ -40,7 +40,7 @@ class Peer:
         self.answered: list[Callable[[dict[str, Any], float], None]] = []  # called with each answered message and its duration in seconds
 
     async def ask(self, message: dict[str, Any], timeout_s: float) -> dict[str, Any]:
-        """The answer to one request. Raises: Unreachable, at the latest after timeout_s."""
+        """Send a request and return its answer. Raise Unreachable after `timeout_s` at the latest."""
         end = time.monotonic() + timeout_s
         if self.writer is None:
             await self._connected(timeout_s)
@@ -72,7 +72,7 @@ class Peer:
         return json.dumps({**message, "id": number, "cluster": self.cluster}, separators=(",", ":")).encode() + b"\n"
 
     async def answer(self, reader: asyncio.StreamReader) -> tuple[int, dict[str, Any]]:
-        """The next answer, with its request's number. OSError or ValueError ends the connection."""
+        """Read the next answer and return it with its request's number. OSError or ValueError closes the connection."""
         line = await reader.readline()
         if not line.endswith(b"\n"):
             raise ConnectionResetError("closed")

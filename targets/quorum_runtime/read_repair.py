@@ -1,13 +1,12 @@
-"""Read repair: a read that finds different replicas repairs them.
+"""Read repair: a read that finds differing replicas sends the merged state to those that are behind.
 
-Why it exists  frequently read data soon becomes the same everywhere without other traffic; and if the read waits for the repair (blocking),
-               no later read returns an older value.
-Relies on      states being mergeable: the merged state is sent to every replica that lacks part of it.
-Source         DeCandia et al.: Dynamo, SOSP 2007, section 5; Cassandra's blocking read repair (monotonic quorum reads).
+Frequently read data thus soon becomes the same everywhere, without other traffic. There are three variants:
 
-blocking    w replicas hold the value before the read answers
-background  replicas that are behind are repaired after the answer
-chance=P    as background, for one read in 1/P
+    blocking    w replicas hold the value before the read answers, so no later read returns an older one
+    background  replicas that are behind are repaired after the answer
+    chance=P    as background, for one read in 1/P
+
+Source: DeCandia et al.: Dynamo, SOSP 2007, section 5; Cassandra's blocking read repair (monotonic quorum reads).
 """
 
 from __future__ import annotations
@@ -27,11 +26,11 @@ REPAIR_S = 1.0
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Repair after reads: settings {"how": "blocking" | "background", "chance": 0..1}."""
+    """Repair after reads. The settings are {"how": "blocking" | "background", "chance": 0..1}."""
     coordinator, blocking, chance = node.coordinator, settings["how"] == "blocking", float(settings["chance"])
 
     def apart(kind: str, answers: Answers, held: Held) -> Iterator[tuple[list[str], dict[str, Any]]]:
-        """(replicas that are behind, merged cells, key -> state), for each group of replicas that lack the same."""
+        """Yield (stale replicas, key -> merged state) for each group of replicas that are behind on the same keys."""
         cells, nothing = {name: held(answer) for name, answer in answers.items()}, node.cells.kinds[kind].EMPTY
         missed: dict[tuple[str, ...], dict[str, Any]] = {}
         for key, state in coordinator.joined_all(kind, cells.values()).items():

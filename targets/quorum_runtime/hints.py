@@ -1,14 +1,14 @@
 """Hinted handoff: another node keeps the writes that a replica missed, and delivers them when it is back.
 
-Why it exists  otherwise a replica that was unreachable would stay behind until somebody reads the key; with hints it catches up within
-               seconds of its return.
-Relies on      the hint being on disk (kind hint) before it counts; states being mergeable, so that a second delivery has no effect. A hint
-               expires after `ttl` seconds: a node that was down for longer needs a full repair, and one that never returns does not fill up
-               disks. A delivered hint is deleted; after a crash before that it is delivered again.
-Source         DeCandia et al.: Dynamo, SOSP 2007, section 4.6.
+Without hints, a replica that was unreachable stays behind until someone reads the key; with them it catches up within seconds. A hint
+counts only once it is on disk (kind_hint.py). It is deleted after delivery; a crash before that causes a second delivery, which is harmless
+because states are merged. Hints expire after `ttl` seconds, so a node that never returns does not fill up disks, and one that was down for
+longer needs a full repair.
 
-sloppy  another node stands in for a replica that does not answer, and its answer counts towards W: writes continue if the replicas are cut
-off, but reads from the replicas can miss them until the handoff, even with R + W > N.
+With `sloppy`, another node stands in for a replica that does not answer, and its answer counts towards W. Writes then continue while the
+replicas are isolated, but reads can miss them until the handoff, even with R + W > N.
+
+Source: DeCandia et al.: Dynamo, SOSP 2007, section 4.6.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ FIELDS = ("to", "kind", "key", "state")  # of a hint, in the order of its JSON t
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
-    """Keep hints and deliver them; settings {"ttl": seconds, "sloppy": bool}."""
+    """Keep and deliver hints. The settings are {"ttl": seconds, "sloppy": bool}."""
     hints: dict[str, dict[str, Any]] = {}  # text of (to, kind, key, state) -> the hint with the time when it was written
     ttl = float(settings["ttl"])
 

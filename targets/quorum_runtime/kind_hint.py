@@ -1,9 +1,6 @@
-"""A cell that is a hint: its key has the replica and the missed state, its own state the time.
+"""A cell that stores a hint, so that it survives a crash of the node that keeps it (hints.py).
 
-Why it exists  hints must survive a crash of the node that keeps them (hints.py).
-Relies on      being dropped after delivery.
-
-State: {"since": wall seconds}.
+The key holds the replica and the state that it missed. The state is {"since": wall clock seconds}. The cell is dropped after delivery.
 """
 
 from __future__ import annotations
@@ -15,10 +12,10 @@ EMPTY: dict[str, Any] = {"since": 0.0}
 
 
 def join(one: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:
-    """The later one."""
+    """Return the later state."""
     return one if one["since"] >= other["since"] else other
 
 
 def show(state: dict[str, Any]) -> Any:
-    """Itself."""
+    """Return the state itself."""
     return state

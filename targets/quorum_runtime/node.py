@@ -1,14 +1,13 @@
-"""One node of the store: its cells, its peers, the placement of keys, and the operations that patterns add.
+"""One node: its cells, its peers, the placement of keys, and the operations that patterns add.
 
-Why it exists  a pattern is a file with `install(node, settings)`; it finds everything it may use here, adds its operations and background
-               work, and is loaded only if it is on.
-Relies on      the configuration (serve.py) naming the patterns and their settings.
+A pattern is a file with a function `install(node, settings)`, which adds operations and background work to the node. It is loaded only if
+the configuration (serve.py) names it.
 """
 
 from __future__ import annotations
 
 import asyncio
-import importlib
+import importlib.util
 import sys
 import time
 from collections import Counter, defaultdict
@@ -29,24 +28,28 @@ Work = Callable[[], Coroutine[Any, Any, None]]
 
 
 class Node:
-    """The interface for patterns.
+    """Everything that a pattern may use or extend.
 
-    client_ops  op -> operation for clients; peer_ops  op -> operation for other nodes (its value: the fields of the answer)
-    background  coroutines that run as long as the node, or until they are done
-    rounds      periodic work: name -> (seconds until the next time, the work)
-    wall        function that returns the wall clock in seconds since 1970; a pattern may replace it by a checked one
-    beside      additional fields in answers to clients; Failure refuses the request
-    stamps      numbers for new writes (stamps_*.py)
+    client_ops  op name -> operation for clients
+    peer_ops    op name -> operation for other nodes, which returns the fields of the answer
+    background  coroutine functions that are started with the node
+    rounds      periodic work: name -> (a function that returns the seconds until the next round, the work)
+    wall        returns the wall clock in seconds since 1970; a pattern may replace it with a checked one
+    beside      returns additional fields for the answer to a client's request; a Failure refuses the request
+    stamps      supplies timestamps for new writes (stamps_*.py)
     counts      event counters, shown by `status`
-    events      the event log, if there is one; projection: its read model
+    events      the event log, if there is one
+    projection  the event log's read model, if there is one
     """
 
-    def __init__(self, config: dict[str, Any]) -> None:
+    def __init__(self, config: dict[str, Any], pattern_package: str | None = __package__) -> None:
+        """Build the node. `pattern_package` is needed only without start.py, which adds the pattern files to this package."""
         self.config, self.name = config, config["node"]
+        self._pattern_package = pattern_package
         kinds: dict[str, Kind] = {kind: self.part(f"kind_{kind}") for kind in config["kinds"]}
         self.cells = Cells(self.name, Disk(config["data"]), kinds, config["fsync"])
         others = {name: where for name, where in config["peers"].items() if name != self.name}
-        connection = self.part(config["peer"]).Peer if "peer" in config else Peer  # for other servers than nodes like this one
+        connection = self.part(config["peer"]).Peer if "peer" in config else Peer  # the peers may be another kind of server
         peers = {name: connection(name, host, port, config["cluster"]) for name, (host, port) in others.items()}
         self.client_ops: dict[str, Operation] = {}
         self.peer_ops: dict[str, Operation] = {
@@ -77,11 +80,12 @@ class Node:
             self.part(name).install(self, settings)
 
     def part(self, name: str) -> Any:
-        """Load a file of the node."""
-        return importlib.import_module(f".{name}", __package__)
+        """Import and return a module of the node's program: one of the runtime, or else a pattern file."""
+        in_runtime = importlib.util.find_spec(f".{name}", __package__) is not None
+        return importlib.import_module(f".{name}", __package__ if in_runtime else self._pattern_package)
 
     def count(self, what: str, times: int = 1) -> None:
-        """Something happened."""
+        """Increase an event counter."""
         self.counts[what] += times
 
     async def again(self, name: str) -> None:
@@ -92,7 +96,7 @@ class Node:
             await self.round(name)
 
     async def round(self, name: str) -> None:
-        """Run one round now, one at a time."""
+        """Run one round now. Rounds of the same kind never overlap."""
         async with self.turns[name]:
             await self.rounds[name][1]()
 
@@ -101,12 +105,12 @@ class Node:
         print(f"{self.name}: {text}", file=sys.stderr, flush=True)
 
     def refusal(self, why: str) -> Failure:
-        """For invalid requests: writes a line to the log and returns the Failure to raise."""
+        """Log an invalid request, and return the Failure to raise."""
         self.says(f"refused: {why}")
         return Failure(why, definite=True)
 
     async def as_replica(self, message: Message) -> Message:
-        """Answer another node, or this node itself, from its own disk."""
+        """Answer a request from another node, or from this one, with this node's own data."""
         answer = await self.peer_ops[message["op"]](message, 0.0)
         return answer if isinstance(answer, dict) else {}
 
@@ -121,7 +125,7 @@ class Node:
         kind, states = message["kind"], message["states"]
         for key, state in states.items():
             self.cells.check(kind, key, state)
-        # individually, since a pattern may have wrapped this call; the log syncs them together
+        # Join one by one, since a pattern may have wrapped `join`; the log still syncs them together.
         await asyncio.gather(*(self.cells.join(kind, key, state) for key, state in states.items()))
 
     async def _scan(self, message: Message, deadline: float) -> Message:

@@ -1,7 +1,7 @@
-"""Sends a request to several replicas at once, until enough have answered or the deadline is reached.
+"""Sends a request to several replicas at once, and waits until enough have answered or the deadline is reached.
 
-Why it exists  all modes use this step; they differ only in the request and the number of answers.
-Relies on      replicas' requests being idempotent: a replica that does not answer is retried until the deadline.
+All modes use this step; they differ only in the request and the number of answers. Requests to replicas are idempotent, so one that is not
+answered is retried until the deadline.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class NoQuorum(Exception):
 
 
 class Failure(Exception):
-    """A failed request. `definite`: it certainly had no effect."""
+    """A failed request. `definite` means that it certainly had no effect."""
 
     def __init__(self, says: str, definite: bool) -> None:
         super().__init__(says)
@@ -41,7 +41,7 @@ class Asking:
         self.tasks, self.deadline = tasks, deadline
 
     async def enough(self, need: int) -> Answers:
-        """Wait for `need` answers. Raises: NoQuorum."""
+        """Wait for `need` answers and return them. Raise NoQuorum if they do not arrive in time."""
         while True:
             answers = self.answers()
             if len(answers) >= need:
@@ -53,12 +53,12 @@ class Asking:
             await asyncio.wait(waiting, timeout=left, return_when=asyncio.FIRST_COMPLETED)
 
     async def all(self) -> Answers:
-        """All answers received before the deadline."""
+        """Wait for all replicas or the deadline, and return the answers."""
         await asyncio.wait(list(self.tasks.values()), timeout=max(0.0, self.deadline - time.monotonic()))
         return self.answers()
 
     def answers(self) -> Answers:
-        """The answers received so far."""
+        """Return the answers received so far."""
         return {name: task.result() for name, task in self.tasks.items() if task.done() and task.result() is not None}
 
     def stop(self) -> None:
@@ -89,11 +89,11 @@ class Replicas:
         return task
 
     async def _once(self, name: str, message: dict[str, Any], timeout_s: float) -> dict[str, Any]:
-        """One try to get another node's answer."""
+        """Ask another node once, without retries."""
         return await self.peers[name].ask(message, timeout_s)
 
     async def _until_answered(self, name: str, message: dict[str, Any], deadline: float) -> dict[str, Any] | None:
-        """One replica's answer, with retries, or None at the deadline."""
+        """Ask one replica, with retries. Return its answer, or None at the deadline."""
         if name == self.me:
             return await self.local(message)
         while (left := deadline - time.monotonic()) > 0:
@@ -106,5 +106,5 @@ class Replicas:
 
 
 def majority(count: int) -> int:
-    """The smallest size for which any two subsets have a common member."""
+    """Return the smallest size at which any two subsets have a member in common."""
     return count // 2 + 1

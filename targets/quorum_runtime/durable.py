@@ -1,12 +1,12 @@
-"""An append-only log: an entry is applied and acknowledged only once it is on disk.
+"""An append-only log: an entry is applied and acknowledged only once it is on disk, so a crash loses no acknowledged write.
 
-Why it exists  a store that acknowledges before syncing loses writes in crashes; here a crash at any moment loses no acknowledged write.
-Relies on      fdatasync. Entries that wait together share one line and one sync (group commit). A line is a checksum and a JSON list of
-               entries; the next line is written only after the sync of the one before, so a crash can damage only the last line, which the
-               next start removes. A damaged line followed by an intact one has another cause: the node refuses to start.
-Source         Gray: Notes on data base operating systems, 1978 (write-ahead log); DeWitt et al., SIGMOD 1984 (group commit).
+Entries that wait together share one line and one fdatasync (group commit). A line is a checksum and a JSON list of entries. The next line
+is written only after the previous one is synced, so a crash can damage only the last line, which the next start removes. A damaged line
+followed by an intact one must have another cause, and the node then refuses to start.
 
-fsync=always  before each acknowledgement; never: the kernel writes later, and a power cut (not a kill) loses unwritten data.
+With fsync=never, Linux writes the data later, and a power failure (but not a kill) loses whatever it has not written yet.
+
+Source: Gray: Notes on data base operating systems, 1978 (write-ahead log); DeWitt et al., SIGMOD 1984 (group commit).
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ MANIFEST = "manifest"
 
 
 class Damaged(Exception):
-    """The log is damaged in the middle: acknowledged data may be lost."""
+    """Raised if the stored data is damaged in a way that a crash does not explain, so acknowledged data may be lost."""
 
 
 class Log:
@@ -40,7 +40,7 @@ class Log:
         self.flusher: asyncio.Future[None] | None = None
 
     def recover(self) -> tuple[int, int]:
-        """Open the log and apply its entries: (number of entries, bytes removed at an incomplete end). Raises: Damaged."""
+        """Open the log and apply its entries. Return their number, and the bytes of a torn tail that were removed. Raise CorruptData."""
         if any(name == MANIFEST or name.startswith(f"{LOG}.") for name in self.disk.names()):
             raise Damaged(f"{self.disk.folder} has more than one log: it was written with compaction, and needs compaction=on")
         self.disk.append(self.name, b"")
@@ -50,7 +50,7 @@ class Log:
         return found
 
     def replay(self, name: str) -> tuple[int, int]:
-        """Apply the entries of one file, and remove an incomplete end."""
+        """Apply the entries of one file and remove a torn tail. Return the number of entries and of bytes removed."""
         data = self.disk.read(name)
         entries = good = 0
         while True:
@@ -104,7 +104,7 @@ class Log:
             self.settled()
 
     def settled(self) -> None:
-        """Wait until nothing is being written and all entries are applied, so that the log can switch to another file (segments.py)."""
+        """Do nothing. This hook is called between writes, with all entries applied, where a subclass can switch to another file."""
 
     def _write(self, line: bytes) -> None:
         self.disk.append(self.name, line)
@@ -113,23 +113,23 @@ class Log:
 
 
 def text_of(entries: Any) -> str:
-    """One or several entries as JSON. Raises ValueError, RecursionError or TypeError if that is impossible."""
+    """Encode one or several entries as JSON. Raise ValueError, RecursionError or TypeError if that is impossible."""
     return json.dumps(entries, separators=(",", ":"))
 
 
 def line_of(entries: list[Entry]) -> bytes:
-    """Entries with their checksum."""
+    """Encode entries as a log line."""
     return sealed(text_of(entries))
 
 
 def sealed(text: str) -> bytes:
-    """A line with the checksum of its text."""
+    """Return a log line: the text, prefixed with its checksum."""
     data = text.encode()
     return b"%08x %s\n" % (zlib.crc32(data), data)
 
 
 def read_line(line: bytes) -> Any:
-    """The entries of a line (without its newline), or None if it is damaged."""
+    """Return the entries of a line (given without its newline), or None if it is damaged."""
     crc, _, text = line.partition(b" ")
     try:
         return json.loads(text) if len(crc) == 8 and int(crc, 16) == zlib.crc32(text) else None

@@ -1,16 +1,18 @@
-"""A node's server: requests from clients and peers, one JSON object per line, many at a time on one connection.
+"""A node's server: requests from clients and peers on one port, one JSON object per line, many at a time on one connection.
 
-Why it exists  every node both coordinates requests and is a replica; both kinds of requests use one port.
-Relies on      a configuration file: {"node", "cluster", "listen": [host, port], "peers": {name: [host, port]} in order, "data", "timeout",
-               "n", "r", "w", "kinds": [...], "stamps", "fsync", "patterns": {file: settings}}.
+Every node is both a coordinator and a replica. Its configuration file is {"node", "cluster", "listen": [host, port], "peers": {name: [host,
+port]} in order, "data", "timeout", "n", "r", "w", "kinds": [...], "stamps", "fsync", "patterns": {file: settings}}.
 
-Request   {"id", "op", ...fields of the op}; from a peer also "cluster": nodes of another cluster are refused
-Answers   {"id", "value"} or {"id", "error", "definite"}: definite means that it certainly had no effect;
-          answers to clients may have more fields (skew.py)
-Always    dump {prefix}: this node's own data; status: whether it reaches the replicas it needs, its loaded files, and the fields of its
-          patterns; round {what}: runs periodic work (hints, repair, tombstones) now
-Invalid   requests get an error and a line in the log; so do client requests above REQUEST_LIMIT, whose value could be too large for
-          messages between nodes; a line longer than LINE_LIMIT ends its connection, since its end is unknown
+A request is {"id", "op", ...the op's fields}. A peer adds "cluster", and nodes of another cluster are refused. The answer is {"id",
+"value"} or {"id", "error", "definite"}, where definite means that the request certainly had no effect. Answers to clients may have more
+fields (skew.py). These ops always exist:
+
+    dump {prefix}   this node's own data
+    status          whether it reaches the replicas it needs, its loaded files, and its patterns' fields
+    round {what}    runs periodic work (hints, repair, tombstones) now
+
+An invalid request gets an error and a line in the log. So does a client request above REQUEST_LIMIT, whose value could be too large for
+messages between nodes. A line longer than LINE_LIMIT closes its connection, since its end cannot be found.
 """
 
 from __future__ import annotations
@@ -33,15 +35,15 @@ from .quorum import Failure, NoQuorum
 
 STATUS_S = 0.8
 REQUEST_LIMIT = 1 << 20  # so that sets and logs of many values still fit into a line between nodes
-DEEPEST = 100  # levels of JSON; Python parses about 900, but fewer during recovery than here, so a logged value could be unreadable
+DEEPEST = 100  # Python parses about 900 levels, but fewer during recovery, so a deeper value could be logged yet unreadable
 SHOWN = 200  # characters of an invalid request that the log shows
 
 
 class Server:
-    """One node."""
+    """Serves one node. `pattern_package` is passed on to `Node`."""
 
-    def __init__(self, config: dict[str, Any]) -> None:
-        self.config, self.node = config, Node(config)
+    def __init__(self, config: dict[str, Any], pattern_package: str | None = __package__) -> None:
+        self.config, self.node = config, Node(config, pattern_package)
         self.node.client_ops.update(dump=self._dump, status=self._status)
         self.node.client_ops.setdefault("round", self._round)  # a directed node has its own version
 
@@ -59,7 +61,7 @@ class Server:
             await server.serve_forever()
 
     async def _behind(self, name: str, work: Awaitable[None]) -> None:
-        """Run background work. If it fails, the node continues to serve, so the failure must be logged."""
+        """Run background work. If it fails, log that, because the node continues to serve."""
         try:
             await work
         except Exception as error:
@@ -83,7 +85,7 @@ class Server:
             writer.close()
 
     def _message(self, line: bytes, writer: asyncio.StreamWriter) -> Message | None:
-        """A request, or None if it was refused."""
+        """Parse and validate a request. Return None if it was refused."""
         try:
             message = json.loads(line, parse_constant=_no_number)
         except (ValueError, RecursionError):
@@ -130,7 +132,7 @@ class Server:
         return self.node.cells.dump(message.get("prefix", ""))
 
     async def _round(self, message: Message, deadline: float) -> dict[str, int]:
-        """Run a round; returns its counters."""
+        """Run a round, and return how much it increased the counters."""
         rounds, before = self.node.rounds, Counter(self.node.counts)
         if message.get("what") not in rounds:
             raise self.node.refusal(f"unknown round {message.get('what')!r:.60}; there are: {', '.join(rounds) or 'none'}")
@@ -160,7 +162,7 @@ def _no_number(text: str) -> None:
 
 
 def _deeper(value: Any, depth: int) -> bool:
-    """Whether this value has more nested lists and objects."""
+    """Return True if the value has more than `depth` levels of nested lists and objects."""
     layer = [value]
     for _ in range(depth):
         inner = (part.values() if isinstance(part, dict) else part for part in layer if isinstance(part, (dict, list)))
@@ -174,7 +176,7 @@ def _send(writer: asyncio.StreamWriter, answer: dict[str, Any]) -> None:
 
 
 def _keep_alive(writer: asyncio.StreamWriter) -> None:
-    """Use TCP keepalive, so that half-open connections after a cut are closed."""
+    """Enable TCP keepalive, so that connections left half-open by a partition are closed."""
     sock = writer.get_extra_info("socket")
     with contextlib.suppress(OSError):
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -184,7 +186,7 @@ def _keep_alive(writer: asyncio.StreamWriter) -> None:
 
 
 def _alone(folder: str) -> None:
-    """Wait until no other process uses this folder, since a starting node removes the files of another one's running compaction."""
+    """Wait until no other process uses this folder. A starting node would remove the files of another one's running compaction."""
     lock = os.open(folder, os.O_RDONLY)  # locked until the process ends
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

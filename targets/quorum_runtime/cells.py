@@ -1,11 +1,12 @@
 """A node's data: cells, each with a kind and a key, whose states only grow by merging (joining).
 
-Why it exists  a replica makes no decisions. It merges the states it receives, and answers only from disk; so messages may be lost,
-               repeated, late or out of order, and all repairs (hints, read repair, full repair) do the same: they send a state.
-Relies on      a kind's join being commutative, associative and idempotent (kind_*.py; Shapiro et al. 2011); tags being totally ordered and
-               never used twice: (number, node, epoch, serial). `epoch` counts the node's starts, and is on disk before the node serves;
-               `serial` counts within an epoch. So two writes that one node coordinates at once, or before and after a crash, never share a
-               tag, whatever their numbers are.
+A replica makes no decisions. It merges the states that it receives, and answers only with what is on disk. Each kind's join is commutative,
+associative and idempotent (kind_*.py; Shapiro et al. 2011), so messages may be lost, repeated, late or out of order, and every repair
+(hints, read repair, full repair) just sends a state.
+
+Writes are ordered by tags, (number, node, epoch, serial), which are never reused. `epoch` counts the node's starts and is on disk before
+the node serves; `serial` counts within an epoch. So two writes that one node coordinates at once, or before and after a crash, never share
+a tag, even if their numbers are equal.
 """
 
 from __future__ import annotations
@@ -19,16 +20,19 @@ from .durable import Log
 
 
 class Kind(Protocol):
-    """A kind of cell: a module. States are JSON, and never changed in place. INTERNAL = True: only for this node's patterns."""
+    """A kind of cell, implemented as a module. States are JSON and are never changed in place.
+
+    A module that sets INTERNAL = True holds cells for this node's own patterns, which clients and peers do not see.
+    """
 
     EMPTY: Any
 
     def join(self, one: Any, other: Any) -> Any:
-        """The smallest state that includes both; `one` itself if nothing is new."""
+        """Return the smallest state that includes both; `one` itself if `other` adds nothing."""
         ...
 
     def show(self, state: Any) -> Any:
-        """What a reader sees."""
+        """Return the value that a reader sees."""
         ...
 
 
@@ -43,19 +47,19 @@ class Cells:
         self.log = Log(disk, self.apply, fsync)
 
     def recover(self) -> str:
-        """Read the log and begin a new epoch; returns a summary."""
+        """Replay the log and begin a new epoch. Return a summary for the node's output."""
         entries, torn = self.log.recover()
         self.log.append_now(["epoch", self.epoch + 1])
         cut = f", an incomplete end of {torn} bytes removed" if torn else ""
         return f"{entries} entries recovered{cut}, epoch {self.epoch}"
 
     def new_tag(self, number: int) -> list[Any]:
-        """A new unique tag."""
+        """Return a new unique tag."""
         self.serial += 1
         return [number, self.node, self.epoch, self.serial]
 
     def get(self, kind: str, key: str) -> Any:
-        """A cell's state; the kind's EMPTY if nothing was ever joined to it."""
+        """Return a cell's state, or the kind's EMPTY if nothing was ever joined to it."""
         return self.states[kind].get(key, self.kinds[kind].EMPTY)
 
     def check(self, kind: str, key: str, state: Any) -> None:
@@ -71,7 +75,7 @@ class Cells:
         module.show(state)
 
     async def join(self, kind: str, key: str, state: Any) -> Any:
-        """Merge a state into a cell, on disk; returns the cell's new state."""
+        """Durably merge a state into a cell, and return the cell's new state."""
         held = self.get(kind, key)
         if self.kinds[kind].join(held, state) != held:
             await self.log.append([kind, key, state])
@@ -84,18 +88,18 @@ class Cells:
             await self.log.append(*([kind, key, state] for key, state in new.items()))
 
     async def drop(self, kind: str, key: str, state: Any) -> bool:
-        """Delete a cell if it still has this state: False if it has changed. Safe only after a grace period (tombstones)."""
+        """Delete a cell if it still has this state, or else return False. For tombstones this is safe only after a grace period."""
         if self.get(kind, key) != state:
             return False
         await self.log.append(["drop", kind, key, state])
         return True
 
     def keys(self, kind: str, prefix: str = "") -> list[str]:
-        """The keys of a kind on this node."""
+        """Return the keys of this kind that start with the prefix."""
         return [key for key in self.states[kind] if key.startswith(prefix)]
 
     def dump(self, prefix: str) -> dict[str, Any]:
-        """Everything under a prefix, as readers would see it: key -> value."""
+        """Return key -> value, as readers would see it, for everything under a prefix."""
         return {
             key: self.kinds[kind].show(state)
             for kind, states in self.states.items()
@@ -120,12 +124,12 @@ class Cells:
 
 
 def same(one: Any, other: Any) -> bool:
-    """Whether two values are the same for a client. Python treats 1, 1.0 and True as equal, at any depth."""
+    """Return True if two values are the same JSON. Python's == would treat 1, 1.0 and True as equal."""
     return json.dumps(one, sort_keys=True) == json.dumps(other, sort_keys=True)
 
 
 def _alike(empty: Any, state: Any) -> bool:
-    """Whether two states have the same shape: lists entry by entry; None and an empty dictionary match anything."""
+    """Return True if a state has the shape of the kind's EMPTY. Lists are compared entry by entry, and None matches anything."""
     if isinstance(empty, list):
         return isinstance(state, list) and len(state) == len(empty) and all(map(_alike, empty, state))
     return empty is None or type(state) is type(empty)

@@ -1,1 +1,0 @@
-../../quorum_store/node/read_repair.py

@@ -1,1 +1,0 @@
-../../quorum_store/node/ring.py

@@ -1,1 +1,0 @@
-../../quorum_store/node/stamps_lamport.py
