@@ -1,1 +1,1 @@
-"""Between a run's clients and its nodes: a relay for their connections, which can cut them off like a broken link."""
+"""Partitions between a run's clients and its nodes, made by a TCP relay that can drop their packets like a broken link."""

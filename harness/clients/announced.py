@@ -1,8 +1,9 @@
-"""Leads a client's connections to addresses that it got from a server (of a new primary, of a cluster's members) through the relay, too.
+"""Redirects a client's connections through the client relay when the client learned the address from a server.
 
-Why it exists  clients of Sentinels, of a Redis Cluster or of a replica set follow such addresses, and would get around a cut.
-Relies on      clients connecting by Python's sockets or event loops, in the op's task or thread, or in those that they start from there.
-               The run's own questions are asked elsewhere, and go directly. Libraries that connect in C code are not seen.
+Clients of Redis Sentinel, Redis Cluster or a replica set follow addresses that servers announce (a new primary, other members), and would
+otherwise bypass a partition. This module patches Python's sockets and event loops. It sees connections that are made in an operation's task
+or thread, or in a task or thread started from there. The harness's own status queries run elsewhere and connect directly. Libraries that
+connect from C code are not redirected.
 """
 
 from __future__ import annotations
@@ -25,12 +26,12 @@ _site: ContextVar[Site | None] = ContextVar("the site of the client that runs no
 
 
 def runs_on(site: Site) -> None:
-    """From now on, this task or thread belongs to a client that has this site."""
+    """Mark the current task or thread as belonging to a client that uses `site`."""
     _site.set(site)
 
 
 def names_of(node: Node, site: Site) -> set[str]:
-    """What other nodes may call this one: an address on any network, or a name."""
+    """Return all names and addresses, on any network, by which other nodes may refer to this node."""
     known = {node.name, node.label, node.role, *node.also, *(node.instance.addresses if node.instance else ())}
     for address in (site.address, site.listen):
         with contextlib.suppress(LookupError, OSError):  # a container that is down has none
@@ -39,7 +40,7 @@ def names_of(node: Node, site: Site) -> set[str]:
 
 
 def led(address: Any) -> Any:
-    """Where the client that runs now has to connect instead; the address itself if it is no node's."""
+    """Return the relay address that the current client must use instead of `address`, or `address` itself if it is not a node's."""
     site = _site.get()
     if site is None or not isinstance(address, tuple) or not isinstance(address[0], str) or not isinstance(address[1], int):
         return address
@@ -49,7 +50,7 @@ def led(address: Any) -> Any:
 
 @contextlib.contextmanager
 def leading() -> Iterator[None]:
-    """While this lasts, clients' connections are led."""
+    """Patch sockets, event loops and threads so that client connections are redirected inside the `with` block."""
     loops = [asyncio.BaseEventLoop]
     with contextlib.suppress(ImportError):
         loops.append(importlib.import_module("uvloop").Loop)
@@ -105,7 +106,7 @@ def _resolves(resolve: Any) -> Any:
 
 def _starts(start: Any) -> Any:
     def start_in_context(thread: threading.Thread) -> None:
-        if _site.get() is not None and getattr(thread, "_target", None) is not _worker:  # a pool's threads serve everybody
+        if _site.get() is not None and getattr(thread, "_target", None) is not _worker:  # pool threads are shared by all clients
             thread.run = functools.partial(copy_context().run, thread.run)  # type: ignore[method-assign]
         start(thread)
 

@@ -1,33 +1,32 @@
-"""How pairs of a cut name a run's clients, where other pairs have nodes: all of them, or those that belong to one node.
+"""Names for groups of clients in the (source, destination) pairs of a partition: all clients, or the clients of one node.
 
-Why it exists  a partition has clients on one of its sides; schedules, evidence and the relay must mean the same clients.
-Relies on      names of nodes and containers having no spaces, so that none can be taken for clients.
+Schedules, evidence and the relay all use these names. They contain a space, so they cannot clash with the name of a node or container.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
-EFFECT = "clients"  # what a fault needs that cuts nothing but clients
+EFFECT = "clients"  # the effect required by a fault that isolates only clients
 ALL = "all clients"
 _OF = "clients of "
 
 
 def clients_of(node: str) -> str:
-    """The clients that belong to this node."""
+    """Return the name of the group of clients that belong to this node."""
     return _OF + node
 
 
 def is_clients(name: str) -> bool:
-    """True for a name of clients, false for a node's."""
+    """Return True if the name refers to a group of clients rather than a node."""
     return name == ALL or name.startswith(_OF)
 
 
 def home_of(name: str) -> str:
-    """The node whose clients are named; "" for all clients."""
+    """Return the node whose clients the name refers to, or "" for all clients."""
     return "" if name == ALL else name.removeprefix(_OF)
 
 
 def concerns_clients(pairs: Iterable[Iterable[str]]) -> bool:
-    """True if one of the pairs names clients."""
+    """Return True if any of the pairs names a group of clients."""
     return any(is_clients(end) for pair in pairs for end in pair)

@@ -1,7 +1,7 @@
-"""The fault plane of a run whose clients can be cut off: pairs that name clients go to their relay, all others to the cluster's plane.
+"""A fault backend that adds client partitions to a cluster's own backend.
 
-Why it exists  a fault cuts pairs, and need not know that clients are cut by other means than nodes.
-Relies on      side.py, and the cluster's own plane for everything else. Without a fault that may cut clients off, they connect directly.
+Pairs that name clients go to the client relay (`side.py`), and everything else to the cluster's backend, so a fault need not know that the
+two use different mechanisms. If no fault of the run can isolate clients, they connect directly.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from splitbrain.harness.planes.kills import together
 
 
 class ClientPlane:
-    """harness.plane.FaultPlane; what it does not have itself, the cluster's plane has."""
+    """A `FaultPlane` that handles client partitions itself and delegates all else to the cluster's backend."""
 
     def __init__(self, plane: FaultPlane, emit: Emit) -> None:
         self._plane, self._emit = plane, emit
@@ -33,7 +33,7 @@ class ClientPlane:
         return getattr(self._plane, name)
 
     async def open_side(self) -> None:
-        """Before clients connect, if a fault may cut them off. SetupError if the relay does not start."""
+        """Start the client relay; call this before clients connect. Raise SetupError if it does not start."""
         if not mechanism().works:
             return  # such faults are skipped
         self._side = ClientSide(self._emit)
@@ -45,26 +45,26 @@ class ClientPlane:
         self._led.enter_context(leading())
 
     async def close_side(self) -> None:
-        """After the last client has closed."""
+        """Stop the client relay; call this after the last client has closed."""
         self._led.close()
         if self._side is not None:
             await self._side.close()
 
     def site(self, site: Any, home: str) -> Any:
-        """The site for a client that belongs to the node `home`."""
+        """Return the site for a client that belongs to the node `home`."""
         return site if self._side is None else self._side.site(site, home)
 
     def runs(self, site: Any, home: str) -> None:
-        """From now on, this task or thread belongs to a client of the node `home`: so do its connections."""
+        """Attribute the connections of the current task or thread to a client of the node `home`."""
         if self._side is not None:
             runs_on(self._side.site(site, home))
 
     async def mechanisms(self) -> Mapping[str, Mechanism]:
-        """Those of the cluster, and the one for clients, unless the cluster says that they cannot be cut off."""
+        """Return the cluster's mechanisms plus the one for client partitions, which the cluster may override."""
         return {EFFECT: mechanism(), **await self._plane.mechanisms()}
 
     async def cut(self, token: str, pairs: Sequence[Pair]) -> Evidence:
-        """Cut clients off from nodes, and then nodes from each other, so that nobody writes to a node which has just been isolated."""
+        """Block the client links first and then the links between nodes, so that no client writes to a node that was just isolated."""
         clients = [pair for pair in pairs if concerns_clients([pair])]
         nodes = [pair for pair in pairs if pair not in clients]
         if not clients:
@@ -91,7 +91,7 @@ class ClientPlane:
         return {**whole, "why": "; ".join(whys)} if whys else whole
 
     async def undo(self, token: str) -> Evidence:
-        """Undo one token's effects: first between nodes, as in `cut`."""
+        """Undo the effects of one fault: first between nodes, then for clients."""
         if self._side is None or token not in self._side.tokens:
             return await self._plane.undo(token)
         try:
@@ -115,12 +115,12 @@ class ClientPlane:
         return {**evidence, **both, "tokens": tokens, "healed": evidence["healed"] and not left}
 
     async def traces(self) -> list[str]:
-        """All effects that are still active."""
+        """Describe all effects that are still active."""
         return [*(self._side.traces() if self._side is not None else ()), *await self._plane.traces()]
 
 
 def _healed(parts: Sequence[Evidence]) -> Evidence:
-    """The figures of both."""
+    """Merge the evidence from undoing a fault between nodes and for clients."""
     whys = [str(part["why"]) for part in parts if part.get("why")]
     both = {name: _joined(parts, name) for name in ("pairs", "idle")}
     return {**together(parts), **both, **({"why": "; ".join(whys)} if whys else {})}

@@ -1,14 +1,19 @@
-"""The relay between a run's clients and its nodes: passes everything on, or lets the kernel drop what arrives.
+"""The TCP relay between a run's clients and its nodes. It forwards everything, or has Linux drop the arriving packets.
 
-Why it exists  a run may only cut its own connections. Whatever else reaches a node (its owner's ports, health checks, the run's own
-               questions) does not come this way.
-Relies on      socket_filter.py: a cut affects packets, so connections stall, new ones get no answer, and TCP sends again after the heal.
-               The harness makes the listening sockets ("doors": one for each port of a node and each node whose clients use it) and sends
-               them over a socket pair, so that a client can connect at once.
+A run may block only its own connections. Other traffic to a node (its owner's clients, health checks, the harness's status queries) does
+not pass through the relay. Blocking works on packets (`socket_filter.py`), so open connections stall, new ones get no answer, and TCP
+retransmits after the heal.
 
-`python -I -m splitbrain.harness.clients.relay FD SILENCE_S`, driven by JSON lines like the fault agent (harness.planes.link):
-{"id", "do": "cut", "pairs": all that are cut, "prove": those to test}, {"id", "do": "counts"}, {"do": "beat"}. After SILENCE_S without a
-line nothing is cut any more. It ends when its stdin closes, and so does every connection.
+There is one listener for each combination of a node's port and the node that the clients belong to. The harness creates the listening
+sockets and passes them over a socket pair, so a client can connect at once.
+
+The relay runs as `python -I -m splitbrain.harness.clients.relay FD SILENCE_S` and, like the fault agent, reads JSON lines (`link.py`):
+
+    {"id", "do": "cut", "pairs": all blocked pairs, "prove": the pairs to probe}
+    {"id", "do": "counts"}
+    {"do": "beat"}
+
+If no line arrives for SILENCE_S seconds, it unblocks everything. It exits when its stdin closes, which closes all connections.
 """
 
 from __future__ import annotations
@@ -33,28 +38,28 @@ from splitbrain.harness.clients.stream import CHUNK, IN, OUT, Stream, is_connect
 BACKLOG = 512
 FAILED = select.EPOLLERR | select.EPOLLHUP
 KNOCK_S, SPARE_S, CONNECT_S = 0.1, 1.0, 10.0
-ABSENT_S, ARRIVE_S, LOOK_S = 0.1, 0.5, 0.005  # how long a probe is waited for during a cut, and after it
-Way = tuple[str, str, str]  # whose clients, which node, "requests" or "answers"
+ABSENT_S, ARRIVE_S, LOOK_S = 0.1, 0.5, 0.005  # probe timeouts on a blocked and an open link; poll interval
+Way = tuple[str, str, str]  # (the clients' node, the destination node, "requests" or "answers")
 
 
 class Door:
-    """One port of one node, for the clients that belong to one node."""
+    """The listening socket for one port of one node (`node`), used by the clients that belong to the node `home`."""
 
     def __init__(self, listening: socket.socket, home: str, node: str) -> None:
         self.socket, self.home, self.node = listening, home, node
-        self.to: list[Any] = []  # of getaddrinfo: family, ..., address; [] if the name is unknown
+        self.to: list[Any] = []  # the node's address as a getaddrinfo entry; [] if the name does not resolve
         self.streams: set[Stream] = set()
-        self.open = True  # False: the node refuses connections, and so does the door
-        self.spare: socket.socket | None = None  # a connection that found the node up again
+        self.open = True  # False while the node refuses connections: the listener then refuses too
+        self.spare: socket.socket | None = None  # the connection that found the node up again, kept for the next client
 
     def is_of(self, pairs: Iterable[Sequence[str]]) -> bool:
-        """True if one of the pairs concerns it."""
+        """Return True if any of the pairs covers this listener."""
         whose = (ALL, clients_of(self.home))
         return any((a in whose and b == self.node) or (b in whose and a == self.node) for a, b in pairs)
 
 
 class Relay:
-    """All doors of one run."""
+    """An epoll loop that serves all listeners of one run."""
 
     def __init__(self, doors: socket.socket, silence_s: float) -> None:
         self.poll = select.epoll()
@@ -64,14 +69,14 @@ class Relay:
         doors.setblocking(False)
         self._new, self._commands = doors, b""
         self._turns: dict[int, Callable[[int], None]] = {}
-        self._filtered: dict[socket.socket, tuple[Way, int]] = {}  # -> whose packets it drops, and its count before
+        self._filtered: dict[socket.socket, tuple[Way, int]] = {}  # blocked socket -> (direction, drop count when it was blocked)
         self._counts: Counter[Way] = Counter()
-        self._probes: set[Any] = set()  # their addresses
+        self._probes: set[Any] = set()  # source addresses of the relay's own probes
         self._due: list[tuple[float, int, Callable[[], None]]] = []
         self._number = 0
 
     def serve(self) -> None:
-        """Until stdin closes."""
+        """Run the event loop until stdin closes."""
         self._watch(self._new, IN, self._hear)
         self.poll.register(0, IN)
         self._turns[0] = self._command
@@ -83,7 +88,7 @@ class Relay:
                 self.lapsed = True
                 self._set(())
             for fd, events in self.poll.poll(min(max(0.0, self._due[0][0] - now), 1.0) if self._due else 1.0):
-                if (turn := self._turns.get(fd)) is not None:  # else an earlier one of these events has closed it
+                if (turn := self._turns.get(fd)) is not None:  # None if an earlier event of this batch closed the socket
                     turn(events)
 
     def _watch(self, its: socket.socket, events: int, turn: Callable[[int], None]) -> None:
@@ -91,7 +96,7 @@ class Relay:
         self._turns[its.fileno()] = turn
 
     def _forget(self, its: socket.socket) -> None:
-        """Before a socket is closed: keep the count of what was dropped there."""
+        """Stop tracking a socket that is about to be closed, and keep its count of dropped packets."""
         if its in self._filtered:
             way, before = self._filtered.pop(its)
             self._counts[way] += dropped(its) - before
@@ -101,16 +106,16 @@ class Relay:
         self._number += 1
         heapq.heappush(self._due, (time.monotonic() + after_s, self._number, what))
 
-    # doors and connections
+    # listeners and connections
 
     def _hear(self, events: int = IN) -> None:
-        """New doors, and new addresses of nodes behind known ones."""
+        """Receive new listeners from the harness, and address changes for existing ones."""
         while True:
             try:
                 data, fds, _, _ = socket.recv_fds(self._new, CHUNK, 1)
             except BlockingIOError:
                 return
-            if not data:  # the harness is gone, as stdin tells, too
+            if not data:  # the harness is gone; stdin will close too
                 self.poll.unregister(self._new)
                 return
             told = json.loads(data)
@@ -149,11 +154,11 @@ class Relay:
         far.setblocking(False)
         far.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if door.to:
-            far.connect_ex(door.to[4])  # a socket that does not connect has the event FAILED
+            far.connect_ex(door.to[4])  # a failure shows up later as the epoll event FAILED
         return far
 
     def _connected(self, door: Door, stream: Stream, events: int) -> None:
-        """The node has answered: pass bytes on, or refuse clients from now on."""
+        """Handle the result of connecting to the node: start forwarding, or refuse clients from now on."""
         near, far = stream.near, stream.far
         if events & FAILED:
             self._refuse(door)  # first, so that a client which connects again at once is refused
@@ -164,7 +169,7 @@ class Relay:
             self._watch(near.socket, IN, near.turn)
 
     def _give_up(self, door: Door, stream: Stream) -> None:
-        """The node has not answered for long; behind a cut it cannot."""
+        """Reset a connection that the node has not accepted in time. Keep waiting if the link is blocked."""
         if stream in door.streams and not is_connected(stream.far.socket):
             if any(self._lost(door)):
                 self._later(CONNECT_S, partial(self._give_up, door, stream))
@@ -177,7 +182,7 @@ class Relay:
             self._forget(end.socket)
 
     def _refuse(self, door: Door) -> None:
-        """Refuse clients as the node does, until it is up again: a refusal proves that nothing was sent, a reset does not."""
+        """Refuse clients as the node does, until it is up again. A refusal tells a client that nothing was sent; a reset does not."""
         if door.open and not any(self._lost(door)):
             door.open = False
             self.poll.unregister(door.socket)
@@ -190,7 +195,7 @@ class Relay:
         self.poll.register(door.socket, IN)
 
     def _knock(self, door: Door) -> None:
-        """Try whether the node is up again."""
+        """Try to connect to the node, and reopen the listener if it is up again."""
         if door.open:
             return
         far = self._connect(door)
@@ -202,7 +207,7 @@ class Relay:
                 far.close()
                 self._later(KNOCK_S, partial(self._knock, door))
                 return
-            door.spare = far  # for the next client: the node sees no connection that nobody uses
+            door.spare = far  # reuse it for the next client, so the node sees no unused connection
             self._later(SPARE_S, partial(self._drop_spare, door, far))
             self._open(door)
 
@@ -213,15 +218,15 @@ class Relay:
             door.spare = None
             far.close()
 
-    # cuts
+    # partitions
 
     def _lost(self, door: Door) -> tuple[bool, bool]:
-        """Whether requests through this door are lost, and whether answers are."""
+        """Return whether requests through this listener are blocked, and whether responses are."""
         whose = (ALL, clients_of(door.home))
         return any((each, door.node) in self.cut for each in whose), any((door.node, each) in self.cut for each in whose)
 
     def _set(self, pairs: Iterable[Sequence[str]]) -> None:
-        """Set all pairs that are cut from now on."""
+        """Replace the set of blocked pairs."""
         self.cut = {(source, destination) for source, destination in pairs}
         for door in self.doors.values():
             self._apply(door)
@@ -229,7 +234,7 @@ class Relay:
     def _apply(self, door: Door) -> None:
         requests, answers = self._lost(door)
         self._filter(door.socket, (door.home, door.node, "requests" if requests else "answers"), requests or answers)
-        if (requests or answers) and not door.open:  # behind a cut nobody refuses
+        if (requests or answers) and not door.open:  # a refusal could not cross a blocked link
             self._open(door)
         for stream in door.streams:
             self._apply_to(door, stream, requests, answers)
@@ -247,7 +252,7 @@ class Relay:
             way, before = self._filtered.pop(its)
             self._counts[way] += dropped(its) - before
             let_through(its)
-            # whether the other end is still there: the RST that said so may have been dropped
+            # Use keepalives to find out whether the peer is still there: its RST may have been dropped.
             for option, value in ((socket.TCP_KEEPIDLE, 1), (socket.TCP_KEEPINTVL, 1), (socket.TCP_KEEPCNT, 5)):
                 its.setsockopt(socket.IPPROTO_TCP, option, value)
             its.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -273,7 +278,7 @@ class Relay:
                 self._answer(asked["id"], counts=[[*way, count] for way, count in counts.items()])
 
     def _prove(self, number: int, pairs: Sequence[Sequence[str]]) -> None:
-        """Connect to every open door of these pairs: while it is cut there must be no answer, and afterwards there must be one."""
+        """Probe each open listener of these pairs and reply with the result. A connection must succeed exactly if its link is open."""
         probes: list[tuple[Door, bool, socket.socket]] = []
         for door in self.doors.values():
             if door.open and door.is_of(pairs):
@@ -304,7 +309,7 @@ class Relay:
         look()
 
     def _answer(self, number: int, **answer: Any) -> None:
-        """lapsed: the cuts before this command had been ended, since the harness was silent."""
+        """Reply to a command. `lapsed` in the reply means that earlier blocks were lifted because the harness was silent."""
         answer |= {"lapsed": self.lapsed, "pid": os.getpid()}
         os.write(1, json.dumps({"id": number, "ok": answer}).encode() + b"\n")
         self.lapsed = False

@@ -1,8 +1,8 @@
-"""The side on which a run's clients are: the addresses that they get, and which nodes they cannot reach.
+"""Controls the client relay from the harness: hands out relay addresses to clients, and blocks and unblocks their links.
 
-Why it exists  clients connect through the run's own relay only if its faults may cut them off; then no other traffic is touched.
-Relies on      relay.py as a separate process, with the fault agent's link: heartbeats while this event loop is alive, and an end with
-               this process. If it dies, all connections through it are reset; another one is started, and the cuts do not count.
+Clients use the relay only if the run's faults may isolate them; no other traffic is affected. The relay (`relay.py`) is a separate process,
+driven in the same way as the fault agent: it gets heartbeats while this event loop is alive, and exits with this process. If it dies, all
+connections through it are reset, a new relay is started, and the partitions that were active do not count as exercised.
 """
 
 from __future__ import annotations
@@ -30,40 +30,43 @@ from splitbrain.harness.planes.link import AgentGone, AgentLink, Refused
 from splitbrain.harness.target import Node
 
 NAME = "relay of the run's own connections (socket filters)"
-SILENCE_S, MAX_SILENCE_S = 6.0, 18.0  # as the fault agent's; the second on a busy machine
+SILENCE_S, MAX_SILENCE_S = 6.0, 18.0  # same as for the fault agent; the maximum applies on a busy machine
 LOST = "the relay of the clients was lost, and their connections with it"
 LAPSED = "the harness was silent for too long, so the cut was ended early"
 
 
 def mechanism() -> Mechanism:
-    """How clients are cut off on this machine, whatever the cluster."""
+    """Return the mechanism that isolates clients on this machine; it is the same for every cluster."""
     why = why_not()
     return Mechanism(EFFECT, "" if why else NAME, not why, why, "use Linux 4.12 or newer, without a sandbox around it" if why else "")
 
 
 class _Cut(NamedTuple):
+    """An active partition: its pairs, its start time, and the drop counts at that time."""
+
     pairs: tuple[Pair, ...]
     since: float
     base: Mapping[Pair, int]
 
 
 class ClientSide:
-    """The relay of one run. `open` before use, `close` after it."""
+    """The handle on one run's client relay. Call `open` before use and `close` afterwards."""
 
     def __init__(self, emit: Emit, silence_s: float | None = None) -> None:
         self.emit, self.silence_s = emit, silence_s or min(stretch(SILENCE_S), MAX_SILENCE_S)
         self._link = AgentLink()
-        self._new: socket.socket | None = None  # sends new doors to the relay; None: there is no relay now
-        self._doors: dict[tuple[str, str, int], tuple[int, tuple[str, int], tuple[str, int]]] = {}  # -> number, address, where it leads
+        self._new: socket.socket | None = None  # sends new listeners to the relay; None while there is no relay
+        # (clients' node, node, port) -> (listener id, listener address, upstream address)
+        self._doors: dict[tuple[str, str, int], tuple[int, tuple[str, int], tuple[str, int]]] = {}
         self._address = f"127.{random.randint(64, 250)}.{random.randint(1, 250)}.{random.randint(1, 250)}"
         self._making = threading.Lock()  # clients may be threads
         self._changing = asyncio.Lock()
         self._cuts: dict[str, _Cut] = {}
-        self._ended: dict[str, str] = {}  # tokens whose cut ended early, and why
+        self._ended: dict[str, str] = {}  # fault id -> why its partition ended early
         self._watcher: asyncio.Task[None] | None = None
 
     async def open(self) -> None:
-        """Start the relay. OSError if that fails."""
+        """Start the relay. Raise OSError if that fails."""
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         link = AgentLink()
         argv = [sys.executable, "-I", "-u", "-m", "splitbrain.harness.clients.relay", str(theirs.fileno()), str(self.silence_s)]
@@ -75,7 +78,7 @@ class ClientSide:
         self._watcher = asyncio.create_task(self._watch(link))
 
     async def close(self) -> None:
-        """End the relay, and all connections through it."""
+        """Stop the relay, which closes all connections through it."""
         if self._watcher is not None:
             self._watcher.cancel()
         await self._link.close()
@@ -99,11 +102,14 @@ class ClientSide:
         self._ended.update(dict.fromkeys(self._cuts, why))
 
     def site(self, site: Any, home: str) -> Any:
-        """The site for a client that belongs to the node `home`."""
+        """Return the site for a client that belongs to the node `home`."""
         return _Behind(site, self, home)
 
     def endpoint(self, home: str, node: str, port: int, to: tuple[str, int]) -> tuple[str, int]:
-        """The address at which such a client reaches this port of a node, which is now at `to`. ConnectionRefusedError without a relay."""
+        """Return the relay address at which a client of `home` reaches this port of `node`, whose current address is `to`.
+
+        Raise ConnectionRefusedError while there is no relay.
+        """
         with self._making:
             if self._new is None:
                 raise ConnectionRefusedError("not sent: the relay of this run's clients is being replaced")
@@ -121,29 +127,29 @@ class ClientSide:
             self._doors[home, node, port] = (number, address, to)
             return address
 
-    # cuts
+    # partitions
 
     @property
     def tokens(self) -> list[str]:
-        """Tokens whose cuts are in effect."""
+        """The ids of the faults whose partitions are active."""
         return list(self._cuts)
 
     def traces(self) -> list[str]:
-        """Descriptions of what is cut."""
+        """Describe the blocked links."""
         return [f"{source} cannot reach {destination}" for source, destination in sorted(self._wanted())]
 
     def _wanted(self) -> set[Pair]:
         return {pair for cut in self._cuts.values() for pair in cut.pairs}
 
     async def _ask(self, do: str, **fields: Any) -> dict[str, Any]:
-        """Raises AgentGone."""
+        """Send a command to the relay and return its reply. Raise `AgentGone` if the relay has died."""
         answer = await self._link.call(do, **fields)
         if answer["lapsed"]:
             self._end_early(LAPSED)
         return answer
 
     async def _dropped(self) -> Counter[Pair]:
-        """Pair -> packets dropped since the relay began; a pair of all clients has those of each node's, too."""
+        """Return the packets dropped per pair since the relay started. Pairs that name all clients hold the sum over all nodes' clients."""
         found: Counter[Pair] = Counter()
         for home, node, what, count in (await self._ask("counts"))["counts"]:
             for whose in (ALL, clients_of(home)):
@@ -151,9 +157,9 @@ class ClientSide:
         return found
 
     async def cut(self, token: str, pairs: Sequence[Pair], begun: asyncio.Event | None = None) -> Evidence:
-        """Drop all packets along these pairs of clients and nodes; in place if the relay's own attempt to connect gets no answer.
+        """Drop all packets between these pairs of clients and nodes. The fault is verified if the relay's own probe cannot connect.
 
-        begun: set as soon as nothing gets through any more, before that is proved.
+        `begun` is set as soon as the links are blocked, before the probe has finished.
         """
         async with self._changing:
             start = time.monotonic()
@@ -161,7 +167,7 @@ class ClientSide:
                 self._cuts[token] = _Cut(tuple(pairs), start, await self._dropped())
                 proving = asyncio.ensure_future(self._ask("cut", pairs=sorted(self._wanted()), prove=list(pairs)))
                 if begun is not None:
-                    await self._ask("counts")  # answered at once, after the cut was made
+                    await self._ask("counts")  # the relay replies in order, so the links are blocked by then
                     begun.set()
                 proof = await proving
             except (AgentGone, Refused) as error:
@@ -173,12 +179,12 @@ class ClientSide:
             return {**evidence, "why": "; ".join(leaks)} if leaks else evidence
 
     async def undo(self, token: str) -> Evidence:
-        """End the token's cut; exercised if packets of the run's clients, or answers to them, were dropped."""
+        """Lift a fault's partition. It counts as exercised if requests of the run's clients, or responses to them, were dropped."""
         async with self._changing:
             if token not in self._cuts:
                 return {"exercised": False, "in_place": True}
             cut, counts, wrong = self._cuts[token], Counter[Pair](), []
-            with contextlib.suppress(AgentGone, Refused):  # without the relay nothing is cut
+            with contextlib.suppress(AgentGone, Refused):  # without a relay nothing is blocked
                 counts = await self._dropped()
                 del self._cuts[token]
                 freed = [pair for pair in cut.pairs if pair not in self._wanted()]
@@ -198,7 +204,7 @@ class ClientSide:
 
 
 class _Behind:
-    """A site whose nodes are reached through the relay."""
+    """A wrapper around a site that routes node endpoints through the relay."""
 
     def __init__(self, site: Any, side: ClientSide, home: str) -> None:
         self._site, self._side, self._home = site, side, home
@@ -207,12 +213,12 @@ class _Behind:
         return getattr(self._site, name)
 
     def endpoint(self, node: Node, port: int) -> tuple[str, int]:
-        """The address of this port for this client."""
+        """Return the relay address of this port for this client."""
         return self._side.endpoint(self._home, node.name, port, self._site.endpoint(node, port))
 
 
 def _listening(address: str) -> socket.socket:
-    """A socket that keeps its port while it does not listen, which needs a port that was asked for by number."""
+    """Return a listening socket that keeps its port after it stops listening. Linux does so only for a port bound by number."""
     while True:
         with socket.create_server((address, 0)) as found:
             at = found.getsockname()
@@ -221,11 +227,11 @@ def _listening(address: str) -> socket.socket:
 
 
 def _among(pair: Pair, doors: Sequence[Sequence[str]]) -> bool:
-    """True if one of these doors (whose clients, to which node) belongs to the pair."""
+    """Return True if any of these listeners, given as (the clients' node, node), belongs to the pair."""
     whose, node = pair if is_clients(pair[0]) else pair[::-1]
     return any(there == node and home_of(whose) in ("", home) for home, there in doors)
 
 
 def _proof(pair: Pair, proof: Mapping[str, Any]) -> str:
-    """How the cut was proved: where no client has connected yet, there is nothing to try."""
+    """Return how the block was verified: by "probe", or by "rule" if no client has connected yet and there is no listener to probe."""
     return "probe" if _among(pair, proof["tried"]) else "rule"

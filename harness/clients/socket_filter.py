@@ -1,9 +1,8 @@
-"""Makes the kernel drop all packets that arrive for one TCP socket, and counts them.
+"""Makes Linux drop and count all packets that arrive for one TCP socket.
 
-Why it exists  a cut connection must stall as on a broken link: no answer, no error, retransmissions. Any process may do this to its own
-               sockets, without privileges and without touching other traffic.
-Relies on      Linux: SO_ATTACH_FILTER with a program that accepts nothing; SO_MEMINFO, which counts what was dropped. A listening socket
-               with this filter does not answer a connection request either.
+A blocked connection must stall as on a broken link: no answer, no error, only retransmissions. Any process may filter its own sockets,
+without privileges and without affecting other traffic. SO_ATTACH_FILTER installs a BPF program that accepts nothing, and SO_MEMINFO reports
+the drops. A listening socket with this filter does not answer connection requests either.
 """
 
 from __future__ import annotations
@@ -15,30 +14,30 @@ import struct
 
 SO_ATTACH_FILTER, SO_DETACH_FILTER, SO_MEMINFO = 26, 27, 55  # linux/asm-generic/socket.h
 DROPS, FIGURES = 8, 9  # linux/sock_diag.h: SK_MEMINFO_DROPS, SK_MEMINFO_VARS
-_RETURN = 0x06  # BPF_RET | BPF_K: so many bytes of the packet are accepted
+_RETURN = 0x06  # BPF_RET | BPF_K: accept the given number of bytes of the packet
 _code = ctypes.create_string_buffer(struct.pack("HBBI", _RETURN, 0, 0, 0))
 _PROGRAM = struct.pack("@HP", 1, ctypes.addressof(_code))
 
 
 def drop(its: socket.socket) -> None:
-    """Drop everything that arrives from now on. OSError if this kernel cannot."""
+    """Drop all packets that arrive from now on. Raise OSError if Linux refuses the filter."""
     its.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, _PROGRAM)
 
 
 def let_through(its: socket.socket) -> None:
-    """End that; does nothing if nothing is dropped."""
+    """Remove the filter, if there is one."""
     with contextlib.suppress(FileNotFoundError):
         its.setsockopt(socket.SOL_SOCKET, SO_DETACH_FILTER, 0)
 
 
 def dropped(its: socket.socket) -> int:
-    """How many packets were dropped so far. OSError if this kernel does not count them."""
+    """Return the number of packets dropped so far. Raise OSError if Linux does not count them."""
     figures = its.getsockopt(socket.SOL_SOCKET, SO_MEMINFO, 4 * FIGURES)
     return int(struct.unpack(f"{FIGURES}I", figures)[DROPS])
 
 
 def why_not() -> str:
-    """Why this machine cannot do it; "" if it can. Tried on a connection of its own."""
+    """Try the filter on a loopback connection. Return why it does not work on this machine, or "" if it does."""
     try:
         with socket.create_server(("127.0.0.1", 0)) as door, socket.create_connection(door.getsockname(), 1.0) as near:
             far, _ = door.accept()

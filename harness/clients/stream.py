@@ -1,8 +1,7 @@
-"""One relayed connection: two sockets, and what passes between them.
+"""One relayed connection: copies bytes between two non-blocking sockets, driven by epoll.
 
-Why it exists  the relay decides where connections go and what is cut; this only moves bytes, as quickly as it can.
-Relies on      non-blocking sockets and an epoll object. A slow receiver holds its sender back; the end of one direction is passed on behind
-               its last byte, and a reset as a reset.
+The relay decides where connections go and which are blocked; this module only moves bytes, as fast as it can. A slow receiver applies
+backpressure to its sender. EOF is forwarded after the last byte, and a reset is forwarded as a reset.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ _RESET = struct.pack("ii", 1, 0)  # SO_LINGER: close with an RST
 
 
 class End:
-    """One of the two sockets."""
+    """One of a stream's two sockets, with its send buffer."""
 
     __slots__ = ("ended", "gone", "other", "socket", "stream", "waiting")
 
@@ -27,10 +26,10 @@ class End:
         self.stream, self.socket = stream, its
         self.other = self
         self.waiting = b""  # bytes that the socket could not take yet
-        self.ended = self.gone = False  # nothing more comes from there; nor can anything be sent there
+        self.ended = self.gone = False  # ended: EOF was read; gone: closed in both directions
 
     def turn(self, events: int) -> None:
-        """Handle the socket's events."""
+        """Handle the socket's epoll events."""
         try:
             if events & OUT:
                 self._flush()
@@ -42,7 +41,7 @@ class End:
             self.stream.end(reset=True)
 
     def _read(self) -> None:
-        if self.ended:  # closed in both directions, which would be reported again and again
+        if self.ended:  # closed in both directions: epoll would report that again and again
             if not self.gone:
                 self.gone = True
                 self.stream.poll.unregister(self.socket)
@@ -72,12 +71,12 @@ class End:
             self.finish()
 
     def _ask(self) -> None:
-        """Ask for the events that matter now: a socket is not read while the other one has bytes waiting."""
+        """Update the epoll mask. A socket is not read while the other one has unsent bytes."""
         if not self.gone:
             self.stream.poll.modify(self.socket, (0 if self.ended or self.other.waiting else IN) | (OUT if self.waiting else 0))
 
     def finish(self) -> None:
-        """If the other side has ended, and all its bytes have been sent here: end this direction too."""
+        """Forward EOF to this socket once the other one has reached EOF and all its bytes have been sent."""
         if self.other.ended and not self.waiting:
             if self.ended:
                 self.stream.end()
@@ -86,7 +85,7 @@ class End:
 
 
 class Stream:
-    """A connection: `near` leads to the client, `far` to the node. `over` is called once, before its sockets are closed."""
+    """A connection: `near` is the client's side and `far` the node's. `over` is called once, just before the sockets are closed."""
 
     def __init__(self, poll: select.epoll, near: socket.socket, far: socket.socket, over: Callable[[Stream], None]) -> None:
         self.poll, self.over = poll, over
@@ -106,7 +105,7 @@ class Stream:
 
 
 def is_connected(its: socket.socket) -> bool:
-    """True once the other side has answered."""
+    """Return True if the TCP handshake has completed."""
     with contextlib.suppress(OSError):
         return bool(its.getpeername())
     return False

@@ -1,5 +1,4 @@
-"""Clusters: where nodes run (local namespaces, Docker, ssh hosts), and how a target's recipe becomes programs or an image.
+"""Clusters, where nodes run (local namespaces, Docker, ssh hosts), and the code that turns a target's recipe into programs or an image.
 
-Why it exists  the clusters share code; each one is a module found through its entry point.
-Relies on      harness.cluster for what a cluster is; of a target, only its Recipe and Service.
+Each cluster is found through its entry point and implements the `Cluster` protocol. Of a target it needs only the `Recipe` and `Service`.
 """

@@ -1,9 +1,9 @@
-"""Finds the process at the other end of a local TCP connection, and so the node that called a relay.
+"""Finds the process at the other end of a local TCP connection, and from it the node that connected to a relay.
 
-Why it exists  nodes that share one network cannot be distinguished by their source address.
-Relies on      the kernel for a connection's socket (inet_diag, as used by `ss`), /proc for the process that has it open, and the mark in
-               the environment of each node's processes. Without inet_diag the list of all sockets is read: that takes a tenth of a second
-               for some thousands, and isolated nodes call many times a second.
+Nodes that share one network cannot be told apart by source address. So inet_diag (as used by `ss`) gives the inode of the caller's socket,
+/proc gives the process that has it open, and two environment variables of that process give the run and the node. Without inet_diag the
+list of all sockets is read instead. That takes a tenth of a second for a few thousand sockets, which is slow, because isolated nodes
+reconnect many times a second.
 """
 
 from __future__ import annotations
@@ -21,16 +21,18 @@ End = tuple[str, int]
 
 
 class Callers:
-    """Finds the nodes of one run by their connections."""
+    """Maps incoming connections to the nodes of one run."""
 
     def __init__(self, run: str) -> None:
         self.run = run
-        self.known: dict[str, str] = {}  # process -> node, for earlier callers, which are tried first
-        self.kernel_tells = False  # inet_diag works: then "no such socket" is certain
+        self.known: dict[str, str] = {}  # pid -> node of earlier callers, which are tried first
+        self.kernel_tells = False  # once inet_diag has worked, its "no such socket" can be trusted
 
     def node(self, peer: End, us: End) -> str | None:
-        """The node whose process has the socket at `peer`, connected to `us`; "" if it is not a node of the run; None if the socket is
-        closed already, so that its owner is unknown."""
+        """Return the node whose process owns the socket at `peer` that is connected to `us`.
+
+        Return "" if the owner is not a node of this run, and None if the socket is already closed, so that its owner is unknown.
+        """
         inode = self._inode(peer, us)
         others = (name for name in os.listdir("/proc") if name.isdigit() and name not in self.known)
         for pid in [*self.known, *others] if inode else ():
@@ -47,7 +49,7 @@ class Callers:
 
 
 def asked(peer: End, us: End) -> int:
-    """The inode of a socket, from the kernel; 0 if there is none, or if the kernel does not support inet_diag."""
+    """Return a socket's inode from inet_diag, or 0 if there is no such socket or inet_diag is unsupported."""
     ends = struct.pack("!HH4s12x4s12x4x8s", peer[1], us[1], socket.inet_aton(peer[0]), socket.inet_aton(us[0]), NO_COOKIE)
     question = struct.pack("=BBxxI", socket.AF_INET, socket.IPPROTO_TCP, ANY_STATE) + ends
     with contextlib.suppress(OSError), socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, SOCK_DIAG) as kernel:
@@ -59,7 +61,7 @@ def asked(peer: End, us: End) -> int:
 
 
 def listed(peer: End, us: End) -> int:
-    """The same from the list of all sockets."""
+    """Return a socket's inode from /proc/self/net/tcp, or 0 if it is not listed."""
     with open("/proc/self/net/tcp") as file:
         _, found, rest = file.read().partition(f" {_hex(peer)} {_hex(us)} ")
     return int(rest.split(maxsplit=7)[6]) if found else 0

@@ -1,8 +1,8 @@
-"""Runs single commands for a run, in a node or beside the nodes; none outlives its time limit, the run, or a killed harness.
+"""Runs one-off commands on a node or on the controller, so that none outlives its time limit, the run, or a killed harness.
 
-Why it exists  an operator's command may hang, and has children; in a container nobody would end them.
-Relies on      a shell around the command that leads a process group, and kills it when its stdin closes. That happens when we close it, or
-               when we end for any reason. What a command leaves in the background after its end goes on.
+A user's command may hang and may have children, and in a container nothing else would kill them. So it runs inside a shell that leads a
+process group and kills the group when its stdin closes, which happens when the harness closes it or exits for any reason. Background
+processes that a finished command leaves behind keep running.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ exec 3<&0 </dev/null
 code=$?
 kill -9 $! 2>/dev/null
 exit $code"""
-MOST = 1 << 20  # bytes of output that are kept, the last ones
+MOST = 1 << 20  # only the last bytes of each output stream are kept
 LOOK_S = 0.05
 END_S = 3.0
 TOO_LATE = 124
 
 
 def held(argv: Sequence[str]) -> list[str]:
-    """The command in a shell that ends it when stdin closes."""
+    """Wrap the command in a shell that kills it when stdin closes."""
     return ["/bin/sh", "-c", HOLD, "sh", *argv]
 
 
@@ -47,7 +47,10 @@ def run_here(
     stop: threading.Event,
     enter: Callable[[], None] | None = None,
 ) -> Completed:
-    """Run a command on this machine and wait for its end; code 124 after the limit, when it is killed. `enter`: called in the child."""
+    """Run a command on this machine and wait for it. After `limit_s` kill it and report exit code 124.
+
+    `enter` is called in the child process before the command starts.
+    """
     pipe: Any = subprocess.PIPE
     environment = {**os.environ, **env}
     try:
@@ -62,7 +65,7 @@ def run_here(
             waiting.register(each, selectors.EVENT_READ)
         deadline, late = time.monotonic() + limit_s, False
         while True:
-            over = process.poll() is not None  # before the last look at its output, which something in the background may keep open
+            over = process.poll() is not None  # check before the last read: a background process may keep the pipes open
             ready = waiting.select(LOOK_S if waiting.get_map() else 0)
             for key, _ in ready:
                 if data := os.read(key.fd, 1 << 16):
@@ -83,12 +86,12 @@ def run_here(
 
 
 def exit_code(code: int) -> int:
-    """As shells say it: 137 for a SIGKILL."""
+    """Convert a subprocess return code to the shell's convention, in which SIGKILL gives 137."""
     return code if code >= 0 else 128 - code
 
 
 async def until_cancelled(run: Callable[[threading.Event], Completed]) -> Completed:
-    """Run this in a thread of its own. If the task is cancelled, the event is set, and this waits for the command's end."""
+    """Call `run` in its own thread. If the task is cancelled, set the event that `run` was given and wait for the command to exit."""
     stop, pool = threading.Event(), ThreadPoolExecutor(1, "command")
     running = asyncio.get_running_loop().run_in_executor(pool, run, stop)
     try:

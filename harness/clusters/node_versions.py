@@ -1,8 +1,7 @@
-"""What each node runs: the run's target, until a fault changes its version, or makes it rejoin as a new member.
+"""Tracks what each node runs: the run's target, until a fault changes its version or makes it rejoin as a new member.
 
-Why it exists  for a cluster, upgrades and new members are the same: from its next start a node runs another target instance, with or
-               without its old data.
-Relies on      programs (or images) of the other version being prepared before the run: nothing is fetched or built during it.
+To a cluster, an upgrade and a new member are the same: from its next start the node runs another target instance, with or without its old
+data. The other version's programs or images must be prepared beforehand, since nothing is fetched or built during a run.
 """
 
 from __future__ import annotations
@@ -15,18 +14,18 @@ from splitbrain.harness.target import Site, Target
 
 
 class NodeVersions:
-    """Node -> the target instance that it runs."""
+    """Maps each node to the target instance that it runs."""
 
     def __init__(self, target: Target) -> None:
         self.first = target
         self._now: dict[str, Target] = {}
 
     def of(self, node: str) -> Target:
-        """What it runs now, or after its next start."""
+        """Return the target that the node runs now, or will run after its next start."""
         return self._now.get(node, self.first)
 
     def set(self, node: str, target: Target) -> None:
-        """Run this from the next start on."""
+        """Make the node run this target from its next start on."""
         self._now[node] = target
 
 
@@ -42,12 +41,15 @@ class OtherSite:
 
 
 def other_site(site: Site, program: Callable[[str], str], file: Callable[[str], str] | None = None) -> Site:
-    """The site for a service of another version. Without `file` its files are where the first version's are."""
+    """Return the site for a service of another version. Without `file`, its files are where the first version's are."""
     return cast("Site", OtherSite(site, program, file or site.file))
 
 
 def offers(target: Target, attached: bool, how: str, ready: Callable[[Target], bool]) -> Sequence[Mechanism]:
-    """Whether versions and members can be changed here. `ready(other)`: its programs or image exist; `how`: the method."""
+    """Return whether versions and membership can be changed on this cluster.
+
+    `ready(other)` tells whether the other version's programs or image exist, and `how` describes the mechanism.
+    """
     theirs = "attached containers belong to their owner, so their version is not changed"
     versions = [version for version in target.versions if version != target.opt.get("version")]
     missing = [version for version in versions if not attached and not ready(target.at(version))]

@@ -1,7 +1,7 @@
-"""A Site for running nodes outside our control: it only knows how clients reach them.
+"""A `Site` for running nodes that Splitbrain does not control. It knows only how clients reach them.
 
-Why it exists  a read-only command (`splitbrain diff`) needs no plane, services or folders, only an endpoint for a target's client.
-Relies on      the caller for the nodes' location: given addresses, containers, the nodes of a run.
+A read-only command such as `splitbrain diff` needs no fault backend, services or folders. The caller supplies the nodes' locations:
+addresses, containers, or the nodes of a run.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ _ADDRESS = re.compile(r"(?:\[(?P<six>[0-9a-fA-F:.]+)\]|(?P<host>[^:\[\]\s]+))(?:
 
 
 class Reached:
-    """harness.target.Site for clients alone."""
+    """A `Site` that supports only clients."""
 
     def __init__(self, nodes: Sequence[Node], options: Mapping[str, Any], ways: Ways, run_id: str = "") -> None:
         self.nodes, self.options, self.run_id, self._ways = nodes, options, run_id, ways
 
     def endpoint(self, node: Node, port: int) -> tuple[str, int]:
-        """The address of this port for clients."""
+        """Return the address at which clients reach this port."""
         return self._ways(node, port)
 
     def address(self, node: Node) -> str:
-        """The node's address for clients."""
+        """Return the node's address for clients."""
         return self._ways(node, 0)[0]
 
     def _unknown(self, *_: Any) -> str:
@@ -37,12 +37,12 @@ class Reached:
     listen = data = conf = program = file = _unknown
 
     def accesses(self, timeout_s: float) -> list[Access]:
-        """The access that the target's clients get, for every node."""
+        """Return the `Access` for a client of each node."""
         return [Access(node, self, self.options, timeout_s) for node in self.nodes]
 
 
 def at_addresses(addresses: Sequence[str], options: Mapping[str, Any]) -> Reached:
-    """Nodes at given addresses: host, host:port, [v6]:port; default: the target's port. UsageError for anything else."""
+    """Return a site for nodes at `host`, `host:port` or `[v6]:port`; the target's port is the default. Raise UsageError otherwise."""
     nodes, given = [], {}
     for index, text in enumerate(addresses):
         found = _ADDRESS.fullmatch(text)

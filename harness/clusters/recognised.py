@@ -1,8 +1,7 @@
-"""Matches containers with the registered targets that recognise them.
+"""Matches containers with the registered targets that detect them.
 
-Why it exists  `splitbrain look` and a run without a target must find the same, and a run with one must distinguish its nodes from a web
-               server.
-Relies on      targets' `recognise` on recorded facts: containers are not contacted here.
+`splitbrain look` and a run without a target must find the same systems, and a run with a target must tell its nodes from, say, a web
+server. The targets' `recognise` methods work on recorded facts; no container is contacted here.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ PROXIES = ("haproxy", "pgbouncer", "pgpool", "odyssey", "pgcat", "proxysql", "ma
 
 
 class System(NamedTuple):
-    """A system in a project: its target's registered name, and node -> instance. helpers: other systems that it needs for failovers."""
+    """A system in a project: its target's registered name, node -> instance, and the other systems that it needs for failover."""
 
     target: str
     instances: Mapping[str, Instance]
@@ -30,27 +29,27 @@ class System(NamedTuple):
 
     @property
     def title(self) -> str:
-        """Its usual name."""
+        """The system's usual name."""
         return next(instance for instance in self.instances.values() if instance.serves).system
 
 
 def recognises(target: type[Target] | Target) -> bool:
-    """True if the target can recognise its containers."""
+    """Return True if the target overrides `recognise`."""
     cls = target if isinstance(target, type) else type(target)
     return cls.recognise.__func__ is not Target.recognise.__func__  # type: ignore[attr-defined]
 
 
 def instances_of(target: type[Target] | Target, seen: Mapping[str, Container]) -> dict[str, Instance]:
-    """Node -> the target's instance there; {} if none serves clients, since helpers alone are not a system."""
+    """Return node -> the target's instance there, or {} if none serves clients, since helpers alone are not a system."""
     told = {node: target.recognise(container) for node, container in seen.items()}
     found = {node: instance for node, instance in told.items() if instance is not None}
     return found if any(instance.serves for instance in found.values()) else {}
 
 
 def systems(seen: Mapping[str, Container], own: str = "") -> list[System]:
-    """All systems among these containers, by the names of their targets. One that another one uses for itself is a part of that.
+    """Return all systems among these containers. A system that another one uses as a helper becomes part of that one.
 
-    own: a target to try beside the registered ones, such as a user's file.
+    `own` is a target to try in addition to the registered ones, such as a user's file.
     """
     found: dict[str, Mapping[str, Instance]] = {}
     for name in dict.fromkeys([own] * bool(own) + list(names("targets"))):
@@ -67,7 +66,7 @@ def systems(seen: Mapping[str, Container], own: str = "") -> list[System]:
 
 
 def find_system(target: str, seen: Mapping[str, Container]) -> System | None:
-    """The system of one target: the containers that it recognises, else those that listen on its ports, as in a run."""
+    """Return one target's system: the containers that it detects, or else those that listen on its ports, as in a run."""
     cls = target_class(target)
     if found := next((each for each in systems(seen, target) if each.target == target), None):
         return found
@@ -76,20 +75,20 @@ def find_system(target: str, seen: Mapping[str, Container]) -> System | None:
 
 
 def find_listening(target: type[Target], seen: Mapping[str, Container]) -> dict[str, Instance]:
-    """The nodes of a target that recognises none: those where something listens on one of its ports."""
+    """Return instances for the containers that listen on one of the target's ports; this is for targets that detect none."""
     ports = {*target.ports.values()}
     return {name: Instance(target.name) for name, each in seen.items() if not ports or ports & {*each.ports}}
 
 
 def _helper(instance: Instance) -> Instance:
-    """A part of another system: a node without clients."""
+    """Return the instance as a part of another system: a node without clients."""
     return Instance(instance.system, f"{instance.system}, for failovers", serves=False, version=instance.version, ports=instance.ports)
 
 
 def adopt(target: Target, instances: Mapping[str, Instance]) -> None:
     """Set the target's options that follow from the instances, including credentials. The user's options take precedence.
 
-    UsageError for an option that the target does not declare.
+    Raise UsageError for an option that the target does not declare.
     """
     declared, found = declared_options(type(target)), dict(target.opt)
     for instance in instances.values():
@@ -104,12 +103,12 @@ def adopt(target: Target, instances: Mapping[str, Instance]) -> None:
 
 
 def carried(instance: Instance, container: Container) -> Instance:
-    """The instance as a node carries it: with its addresses, without its options, which may be secret."""
+    """Return the instance as it is stored on a node: with its addresses, and without its options, which may be secret."""
     return msgspec.structs.replace(instance, options={}, addresses=tuple(filter(None, container.networks.values())))
 
 
 def no_instance(container: Container) -> str:
-    """What runs in a container that no target recognises, as text."""
+    """Describe what runs in a container that no target detects."""
     program = next((argv[0].rpartition("/")[2] for argv in container.processes if argv), "")
     listens = f", listening on {', '.join(map(str, container.ports))}" if container.ports else ""
     if program in PROXIES:

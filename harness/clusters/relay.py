@@ -1,13 +1,14 @@
-"""Relays for a cluster without namespaces: one in front of each node, which identifies the calling node and blocks cut links.
+"""TCP relays for a cluster without namespaces: one in front of each node, which identifies the calling node and blocks links.
 
-Why it exists  if nodes share a network namespace, only a proxy between them can cut a link.
-Relies on      callers.py to identify callers. It supports only TCP; callers that are not nodes always pass. A cut holds bytes back until
-               the heal, like dropped packets that are retransmitted; a connection opened during a cut is accepted, but passes no data
-               before the heal, and none at all if the caller gives up earlier.
+When nodes share a network namespace, only a proxy between them can make a partition. `callers.py` identifies the caller, and callers that
+are not nodes always pass. A blocked link holds bytes back until the heal, like dropped packets that are retransmitted. A connection opened
+during a partition is accepted, but carries no data before the heal, and none at all if the caller gives up earlier.
 
-A separate program (`python -I -m harness.clusters.relay RUN`), driven by JSON lines:
-{"id", "do": "open"|"cut"|"dropped"|"probe"|"worsen"|"worsened"|"reset", ..} -> {"id", "ok"|"error"}. It ends when its stdin closes, and so
-does every connection.
+This is a separate program (`python -I -m splitbrain.harness.clusters.relay RUN`), driven by JSON lines:
+
+    {"id", "do": "open"|"cut"|"dropped"|"probe"|"worsen"|"worsened"|"reset", ...} -> {"id", "ok"|"error"}
+
+It exits when its stdin closes, which closes all connections.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from splitbrain.harness.clusters.callers import Callers
 from splitbrain.harness.clusters.relay_streams import Streams
 
 CHUNK = 1 << 16
-WAITING = 64  # most waiting chunks in one direction
+WAITING = 64  # per direction of a connection
 PROBE_S = 0.25
 Pair = tuple[str, str]
 
@@ -39,7 +40,7 @@ class Relay:
         self.cut: set[Pair] = set()
         self.streams = Streams()
         self.open_now: dict[int, tuple[set[str], tuple[asyncio.StreamWriter, ...]]] = {}  # connections between nodes
-        # asyncio keeps no reference to tasks that wait for the second half of a connection
+        # Keep these tasks alive: asyncio holds no reference to one that waits on a half-closed connection.
         self.under_way: dict[int, asyncio.Task[None] | None] = {}
         self.changed = asyncio.Event()
         self.dropped: Counter[Pair] = Counter()
@@ -49,7 +50,7 @@ class Relay:
         self.serial = 0
 
     async def open(self, nodes: dict[str, dict[str, Any]]) -> None:
-        """node -> {"relay": address, "listen": address, "ports": [..]}"""
+        """Start listening for each node, given as node -> {"relay": address, "listen": address, "ports": [...]}."""
         for name, node in nodes.items():
             for port in node["ports"]:
                 self.servers.append(await asyncio.start_server(self._accept(name, node["listen"], port), node["relay"], port))
@@ -85,7 +86,7 @@ class Relay:
         address: tuple[str, int],
         counted: bool = True,
     ) -> None:
-        """Pass bytes both ways between a caller and a node, each direction by its own ordered pair."""
+        """Copy bytes both ways between a caller and a node. Each direction is blocked or delayed independently."""
         if (caller, to) in self.cut and not await self._waits((caller, to), reader, int(counted)):
             writer.transport.abort()
             return
@@ -110,9 +111,12 @@ class Relay:
             far_writer.close()
 
     async def _waits(self, pair: Pair, reader: asyncio.StreamReader, held: int) -> bool:
-        """Whether a caller is still connected after the heal. Isolated nodes call often, and each connection would stay open until then."""
+        """Wait for the heal, and return False if the caller disconnects first.
+
+        Isolated nodes reconnect often, and otherwise each of their connections would stay open until the heal.
+        """
         whole = asyncio.ensure_future(self._until_whole(pair, held))
-        ended = asyncio.ensure_future(reader.readexactly(sys.maxsize))  # ends only with the caller; cancelling it keeps the received data
+        ended = asyncio.ensure_future(reader.readexactly(sys.maxsize))  # finishes only at EOF; cancelling keeps the buffered data
         await asyncio.wait({whole, ended}, return_when=asyncio.FIRST_COMPLETED)
         stayed = not ended.done()
         whole.cancel()
@@ -121,13 +125,14 @@ class Relay:
         return stayed
 
     async def _pump(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, pair: Pair, counted: bool) -> None:
-        """One direction of a connection: bytes wait between reader and writer until they are due."""
+        """Copy one direction of a connection, queueing the bytes until they are due."""
         waiting: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(WAITING)
         sender = asyncio.ensure_future(self._send(waiting, writer, pair, counted))
         try:
             last = 0.0
             while not sender.done():
                 data = await reader.read(CHUNK)
+                # Jitter must not reorder a stream, so due times never decrease.
                 last = max(last, self.streams.due(pair, len(data), counted))
                 put = asyncio.ensure_future(waiting.put((last, data)))
                 await asyncio.wait({put, sender}, return_when=asyncio.FIRST_COMPLETED)
@@ -144,7 +149,7 @@ class Relay:
         while True:
             due, data = await waiting.get()
             await self.streams.until(pair, due)
-            await self._until_whole(pair, len(data) if counted else 0)  # a cut also holds back the end of a connection
+            await self._until_whole(pair, len(data) if counted else 0)  # a partition also holds back EOF
             if not data:
                 break
             writer.write(data)
@@ -155,7 +160,7 @@ class Relay:
         writer.transport.abort()
 
     def reset(self, pairs: list[list[str]]) -> int:
-        """Send an RST to both ends of every connection between these nodes; returns how many there were."""
+        """Send an RST to both ends of every connection between these nodes, and return how many connections there were."""
         wanted = [set(pair) for pair in pairs]
         found = [ends for nodes, ends in self.open_now.values() if nodes in wanted]
         for ends in found:
@@ -166,6 +171,7 @@ class Relay:
         return len(found)
 
     async def _until_whole(self, pair: Pair, held: int) -> None:
+        """Wait until the pair is not blocked. If it is blocked now, add `held` to its count."""
         if pair in self.cut:
             self.dropped[pair] += held
         while pair in self.cut:
@@ -173,13 +179,13 @@ class Relay:
             await changed.wait()
 
     def set_cut(self, pairs: list[list[str]]) -> None:
-        """Set all ordered pairs that are cut from now on."""
+        """Replace the set of blocked (source, destination) pairs."""
         self.cut = {(source, destination) for source, destination in pairs}
         before, self.changed = self.changed, asyncio.Event()
         before.set()
 
     async def probe(self, source: str, destination: str, size: int = 0, limit_s: float = PROBE_S) -> float | None:
-        """Seconds until a message of this size from `source` through the destination's relay has arrived; None if it has not."""
+        """Return the seconds that a message of this size takes from `source` through the destination's relay, or None on a timeout."""
         self.serial += 1
         token = b"%d" % self.serial
         _, writer = await asyncio.open_connection(*self.probes[destination])

@@ -1,7 +1,7 @@
-"""Computes when a relay forwards bytes: delay, jitter and rate of each ordered pair of nodes.
+"""Computes when a relay forwards bytes, from the delay, jitter and rate limit of each ordered pair of nodes.
 
-Why it exists  a stream can be delayed and slowed like a link, but it has no packets to lose, duplicate or reorder.
-Relies on      the relay keeping the order of each stream. The rate of a pair is shared by all its connections, as a link's is.
+A stream can be delayed and throttled like a link, but has no packets to lose, duplicate or reorder; the relay keeps each stream in order.
+As on a real link, all connections of a pair share its rate limit.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ Bad = dict[str, float]  # delay_ms, jitter_ms, rate_kbit
 
 
 class Streams:
-    """All slowed pairs of one run."""
+    """The delays and rate limits of all degraded pairs of one run."""
 
     def __init__(self) -> None:
         self.bad: dict[Pair, Bad] = {}
@@ -25,14 +25,14 @@ class Streams:
         self._changed = asyncio.Event()
 
     def set(self, bad: dict[Pair, Bad]) -> None:
-        """Set all slowed pairs from now on; bytes waiting on other pairs are due at once."""
+        """Replace the set of degraded pairs. Bytes waiting on any other pair become due at once."""
         self.bad = bad
         self._free = {pair: free for pair, free in self._free.items() if pair in bad}
         before, self._changed = self._changed, asyncio.Event()
         before.set()
 
     def due(self, pair: Pair, size: int, counted: bool) -> float:
-        """When bytes that have just arrived are forwarded (in the loop's time)."""
+        """Return the event loop time at which bytes that have just arrived are to be forwarded."""
         now = asyncio.get_running_loop().time()
         bad = self.bad.get(pair)
         if bad is None:
@@ -46,7 +46,7 @@ class Streams:
         return due + max(0.0, bad.get("delay_ms", 0.0) + random.uniform(-jitter, jitter)) / 1e3
 
     async def until(self, pair: Pair, due: float) -> None:
-        """Wait until then, or until the pair is no longer slowed."""
+        """Wait until `due`, or until the pair is no longer degraded."""
         loop = asyncio.get_running_loop()
         while pair in self.bad and (left := due - loop.time()) > 0:
             changed = self._changed

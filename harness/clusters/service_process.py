@@ -1,8 +1,8 @@
-"""Runs a node's service as a child process: starts and watches it, kills it with all its children, and stores its output line by line.
+"""Runs a node's service as a child process: starts and watches it, kills it with all its children, and logs its output line by line.
 
-Why it exists  the local cluster has no init system; and only unexpected exits are findings.
-Relies on      a pidfd for the exit, else a thread that waits for it; /proc for the node's other processes: those in its network
-               namespace, else its descendants.
+The local cluster has no service manager, and must tell expected exits from unexpected ones, which are findings. An exit is detected by a
+pidfd, or else by a waiting thread. A node's other processes are found in /proc: those in its network namespace, or without one, its
+descendants.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ class ServiceProcess:
 
     @property
     def exit_code(self) -> int | None:
-        """None while it runs."""
+        """The exit code, or None while the service runs."""
         return self.process.poll()
 
     def _ended(self) -> None:
@@ -79,12 +79,12 @@ class ServiceProcess:
         self.on_exit(code)
 
     def expect_end(self) -> None:
-        """Mark the coming exit as expected, unless the service has already ended without the event loop noticing."""
+        """Mark the coming exit as expected, unless the service has already exited without the event loop noticing."""
         if self.exit_code is None:
             self.expected = True
 
     async def kill(self) -> None:
-        """SIGKILL all processes of the node until none is left. TimeoutError if one does not end."""
+        """Send SIGKILL to the node's processes until none is left. Raise TimeoutError if one does not die."""
         self.expect_end()
         limit_s = stretch(KILL_LIMIT_S)
         deadline = time.monotonic() + limit_s
@@ -98,7 +98,7 @@ class ServiceProcess:
         await asyncio.wait_for(self.gone.wait(), limit_s)
 
     async def stop(self, limit_s: float) -> bool:
-        """Send SIGTERM to the service, then kill what is left. True if it ended before that."""
+        """Send SIGTERM to the service, then kill what is left. Return True if it exited within `limit_s`."""
         self.expect_end()
         if self.exit_code is not None:
             return True
@@ -114,7 +114,7 @@ class ServiceProcess:
 
     @property
     def last_said(self) -> str:
-        """Its last lines of output, as the end of a sentence; "" if there are none."""
+        """The last lines of output, formatted to be appended to a message, or "" if there are none."""
         lines = [printable(line.decode(errors="replace")) for line in self._log.last if line.strip()]
         return f"; {SAID}{' | '.join(lines)}" if lines else ""
 
@@ -124,9 +124,9 @@ class ServiceProcess:
 
 
 def open_exit_fd(pid: int) -> int:
-    """A descriptor that becomes readable when this child has ended.
+    """Return a file descriptor that becomes readable when this child has exited.
 
-    Pythons built against old kernel headers (conda-forge's) lack os.pidfd_open; kernels before 5.3 and some sandboxes lack the call.
+    Python builds with old Linux headers (conda-forge's) lack os.pidfd_open, and Linux before 5.3 and some sandboxes lack the system call.
     """
     pidfd = int(libc.syscall(SYS_PIDFD_OPEN, pid, 0))
     if pidfd >= 0:
@@ -150,7 +150,7 @@ def enter(netns: str) -> None:
 
 
 def members(pid: int, netns: str) -> list[int]:
-    """Live processes of a node: in its network namespace, or (without one) descendants of its service."""
+    """Return a node's live processes: those in its network namespace, or without one, the descendants of its service."""
     numbers = [int(name) for name in os.listdir("/proc") if name.isdigit()]
     if netns:
         inode = os.stat(netns).st_ino
@@ -173,7 +173,7 @@ def _namespace(pid: int) -> int:
 
 
 def _parent(pid: int) -> int | None:
-    """Parent of a live process; None if it is dead."""
+    """Return the parent of a live process, or None if the process is dead."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             fields = file.read().rpartition(b")")[2].split()
@@ -196,7 +196,7 @@ class LineLog:
         self._loop.add_reader(pipe.fileno(), self._read)
 
     def _read(self) -> bool:
-        """False if there is nothing to read."""
+        """Read and log what is available. Return False if there was nothing."""
         try:
             data = os.read(self._pipe.fileno(), 1 << 16)
         except BlockingIOError:
@@ -211,7 +211,7 @@ class LineLog:
         return True
 
     def drain(self) -> None:
-        """Store what a process wrote before it ended."""
+        """Log what the process wrote before it exited."""
         while not self._file.closed and self._read():
             pass
 

@@ -1,8 +1,8 @@
-"""Separate file systems for nodes, created by the agent's program: the part that all clusters share.
+"""The part of giving each node its own file system that all clusters share.
 
-Why it exists  power loss, full and dead disks need a separate file system from the start of the run.
-Relies on      nemeses/agent/disks, run on the nodes' machine: `volume make PLAN`, `volume drop RUN`. If a cluster cannot have them, the
-               faults that need them are skipped, with the reason.
+Power-loss, full-disk and dead-disk faults need a separate file system from the start of the run. The fault agent's program creates and
+removes them on the nodes' machine (`volume make PLAN`, `volume drop RUN`). If a cluster cannot have them, those faults are skipped, with
+the reason.
 """
 
 from __future__ import annotations
@@ -16,26 +16,27 @@ MEND = "splitbrain doctor"
 
 
 def make_arguments(run_id: str, nodes: Mapping[str, Mapping[str, str]], autoclear: bool, alone: bool = False) -> list[str]:
-    """The arguments for the agent's program. nodes: node -> {"image": path of the file, "mount": mount point; "" if the cluster mounts it}.
+    """Return the agent's arguments for creating the file systems.
 
-    autoclear: devices are freed as soon as they are unused, so that nothing is left if all processes are killed; a process must keep them
-    open. alone: they are mounted in a new mount namespace of the run.
+    `nodes` maps each node to {"image": path of the image file, "mount": mount point, or "" if the cluster mounts it}. With `autoclear`, a
+    device is freed as soon as it is unused, so nothing remains if all processes are killed; some process must then keep it open. With
+    `alone`, the file systems are mounted in a new mount namespace of the run.
     """
     return ["volume", "make", json.dumps({"run": run_id, "nodes": nodes, "autoclear": autoclear, "alone": alone})]
 
 
 def drop_arguments(run_id: str) -> list[str]:
-    """The arguments that remove a run's volumes, if any."""
+    """Return the agent's arguments for removing a run's file systems, if it has any."""
     return ["volume", "drop", run_id]
 
 
 def image_name(run_id: str, node: str) -> str:
-    """The file name by which the agent recognises our devices (nemeses/agent/disks/loops.py)."""
+    """Return the name of a node's image file, by which the agent recognises our loop devices (`loops.py`)."""
     return f"splitbrain-{run_id}-{node}.img"
 
 
 def answer(code: int, out: str, err: str) -> dict[str, Any]:
-    """{"works": True, "fs", "devices": {n: path}}, or {"works": False, "why", "mend"}."""
+    """Parse the agent's output into {"works": True, "fs", "devices": {node: path}} or {"works": False, "why", "mend"}."""
     try:
         found: dict[str, Any] = json.loads(out)
     except ValueError:

@@ -1,1 +1,1 @@
-"""Fault planes: the faults on each kind of cluster, with their proof and undoing."""
+"""Fault backends: how faults are injected, verified and undone on each kind of cluster."""

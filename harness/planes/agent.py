@@ -1,11 +1,15 @@
-"""The fault plane that uses a fault agent, for every cluster that can run one beside its nodes.
+"""The fault backend for every cluster that can run a fault agent beside its nodes.
 
-Why it exists  clusters differ in where a node's processes and addresses are (AgentHost.place), not in how faults are made or healed.
-Relies on      the agent for cuts, pauses and clocks, with their proofs; the host for kill and start, and for links if it has its own
-               mechanism (relay mode). Places are resolved at each injection, since containers change pid and namespace with each start.
+The agent makes and verifies partitions, pauses and clock changes. The cluster kills and starts nodes, blocks links in relay mode, and
+locates the nodes (`AgentHost.place`), anew at each injection, because a container's pid and namespace change with each start.
 
-Exercised: a cut dropped packets between the nodes; a pause stopped running processes for its whole duration; a kill ended a running
-service, which stayed down; a live process still saw the wrong time when a clock fault ended.
+Undoing: every effect is filed under its fault id (`token`) before it is made, so an interrupted injection is still undone. `undo` visits
+each place that may hold an effect: undo functions, disks, relays, the agent, and the nodes held down. `heal` does that for every id, starts
+all nodes and checks that no trace remains. For example, if faults A and B both kill n1, undoing A leaves it down, and undoing B starts it.
+If the agent dies, its watchdog heals its faults, which are then marked as lost and do not count as exercised.
+
+A fault is exercised if: a partition dropped packets between the nodes; a pause stopped running processes for its whole duration; a kill
+stopped a running service, which stayed down; or a live process still saw the wrong time when a clock fault ended.
 """
 
 from __future__ import annotations
@@ -49,7 +53,7 @@ NOT_BUILT = "not supported by this version"
 
 
 class AgentPlane:
-    """FaultPlane of one run. `open` before use, `close` after; `timing` shortens timeouts and leases in tests."""
+    """The `FaultPlane` of one run. Call `open` before use and `close` afterwards. `timing` shortens timeouts and leases in tests."""
 
     def __init__(self, host: AgentHost, emit: Emit, say: Say, timing: Mapping[str, float] | None = None) -> None:
         self.host, self.emit, self.say, self.timing = host, emit, say, dict(timing or {})
@@ -58,12 +62,12 @@ class AgentPlane:
         self._link = AgentLink()
         self._relay = RelayCuts(host.links, host.status) if host.links is not None else None
         self._mechanisms: dict[str, Mechanism] = {}
-        self._in_agent: dict[str, list[str]] = {}  # token -> its nodes, while the agent holds it
-        self._lost: set[str] = set()  # tokens whose agent died and whose watchdog healed them
+        self._in_agent: dict[str, list[str]] = {}  # fault id -> its nodes, while the agent holds its effects
+        self._lost: set[str] = set()  # faults that a watchdog healed because their agent died
         self._down: dict[str, Kill] = {}
         self._pending_undo = PendingUndo(emit)
         self._disks = DiskFaults(self)
-        self._busy = 0
+        self._busy = 0  # injections in progress
         self._stopping = StoppingNodes()
         self._beside = Beside(host, self._call)
         self._restarts = 0
@@ -71,7 +75,7 @@ class AgentPlane:
         self._watcher: asyncio.Task[None] | None = None
 
     async def open(self) -> None:
-        """Start the agent, probe what can be broken here, and emit ("mechanisms", ...). SetupError if it does not start."""
+        """Start the agent, probe which faults work here, and emit the `mechanisms` event. Raise SetupError if it does not start."""
         try:
             await self._open()
         except (OSError, AgentGone, Refused) as error:
@@ -101,14 +105,14 @@ class AgentPlane:
         self._watcher = asyncio.create_task(self._watch(self._link))
 
     async def close(self) -> None:
-        """End of the run: the agent heals everything and ends. Safe to call twice."""
+        """Make the agent heal everything and exit. This may be called twice."""
         self.closing = True
         if self._watcher is not None:
             self._watcher.cancel()
         await self._link.close()
 
     async def mechanisms(self) -> Mapping[str, Mechanism]:
-        """effect -> mechanism, as probed."""
+        """Return effect -> mechanism, as probed at the start."""
         return self._mechanisms
 
     async def cut(self, token: str, pairs: Sequence[Pair]) -> Evidence:
@@ -124,7 +128,7 @@ class AgentPlane:
             return await self._inject("pause", "pause", {"token": token, "nodes": await self._places(nodes)})
 
     async def skew(self, token: str, clocks: Mapping[str, ClockChange]) -> Evidence:
-        """Change the nodes' wall clocks, in addition to other tokens' changes; also after a node restarts."""
+        """Change the nodes' wall clocks, on top of other faults' changes. The change also applies after a node restarts."""
         effect = "clock:real" if any(change.real for change in clocks.values()) else "clock"
         async with self._injecting(effect):
             asked = {node: msgspec.to_builtins(change) for node, change in clocks.items()}
@@ -132,14 +136,14 @@ class AgentPlane:
             return await self._inject(effect, do, {"token": token, "clocks": asked, "nodes": await self._places(clocks)})
 
     async def renew(self, nodes: Sequence[str]) -> None:
-        """These nodes were restarted by something else: apply their faults to the new processes, and to new addresses."""
+        """Apply the active faults to the new processes and addresses of nodes that something else restarted."""
         struck = [node for node in nodes if any(node in concerned for concerned in self._in_agent.values())]
         if struck:
             with contextlib.suppress(Refused, LostError, OSError):
                 await self._call("renew", nodes=await self._places(struck))
 
     async def kill(self, token: str, nodes: Sequence[str]) -> Evidence:
-        """SIGKILL every process of the nodes at once; they stay down until the token is undone. `was_up`: the node had processes."""
+        """Send SIGKILL to all processes of the nodes at once. They stay down until the fault is undone."""
         async with self._injecting("process"):
             along = fall_with(self.host, nodes)
             before = await self._places(nodes := [*nodes, *along])
@@ -158,7 +162,7 @@ class AgentPlane:
             return ended_nodes("SIGKILL", shown, whys, took_ms, along)
 
     async def stop(self, token: str, nodes: Sequence[str], limit_s: float) -> Evidence:
-        """SIGTERM to the nodes' services at once; they stay down until the token is undone."""
+        """Send SIGTERM to the nodes' services at once. They stay down until the fault is undone."""
         async with self._injecting("process"):
             along = fall_with(self.host, nodes)
             before = await self._places(nodes := [*nodes, *along])
@@ -178,12 +182,11 @@ class AgentPlane:
             return ended_nodes("SIGTERM", shown, whys, took_ms, along)
 
     def owe(self, token: str, undo: Undo, leaving: Sequence[str] = ()) -> None:
-        """Register a function that undoes the token, in addition to its other effects; services on `leaving` nodes may end by themselves
-        until then."""
+        """Register a function to call when the fault is undone. Until then, services on `leaving` nodes may exit on their own."""
         self._pending_undo.owe(token, undo, leaving)
 
     async def _restart_ended(self, token: str) -> list[Evidence]:
-        """After a limit ends, start the services that ended under it. Only later exits are findings, since Docker may report exits late."""
+        """Start the services that exited under a fault. Only later exits are findings, since Docker may report exits late."""
         held = self.held_down()
         ended = [node for node in self._pending_undo.possibly_ended(token) if node not in held and await has_ended(self.host, node)]
         started = await self._start(ended) if ended else None
@@ -208,7 +211,7 @@ class AgentPlane:
             return await self._strike_links(effects[0], "shape", token, pairs, quality=quality)
 
     async def flap(self, token: str, pairs: Sequence[Pair], down_s: float, up_s: float) -> Evidence:
-        """Cut and restore these pairs repeatedly, timed by the agent."""
+        """Block and unblock these pairs repeatedly, timed by the agent."""
         async with self._injecting("flap"):
             return await self._strike_links("flap", "flap", token, pairs, down_s=down_s, up_s=up_s)
 
@@ -234,18 +237,18 @@ class AgentPlane:
             return await self._inject(effect, "limit", {"token": token, "limits": limits, "nodes": await self._places(nodes)})
 
     async def disk(self, token: str, nodes: Sequence[str], **what: Any) -> Evidence:
-        """Make a disk fault on the nodes."""
+        """Inject a disk fault on the nodes."""
         (effect,) = (f"disk:{name}" for name in what)
         async with self._injecting(effect):
             ((name, how),) = what.items()
             return {"mechanism": self._mechanisms[effect].name, **await self._disks.strike(token, nodes, name, how)}
 
     async def settle_disks(self) -> None:
-        """Sync the nodes' disks, so that a power cut loses only later data."""
+        """Sync the nodes' disks, so that a power fault loses only later data."""
         await self._disks.flush()
 
     async def undo(self, token: str) -> Evidence:
-        """Undo one token's effects; their exercised figures."""
+        """Undo all effects of one fault. Return evidence of whether it was exercised and is now gone."""
         parts = await self._pending_undo.run_undo(token)
         if token in self._disks.dead:
             parts.append(await self._disks.undo(token))
@@ -266,12 +269,13 @@ class AgentPlane:
         """Undo everything, start all nodes, and check that nothing is left."""
         self.closing = self.closing or closing
         deadline = time.monotonic() + stretch(IN_FLIGHT_S)
+        # An injection that is still in progress could take effect after its undo.
         while self._busy and time.monotonic() < deadline:
             await asyncio.sleep(0.01)
         held = self._pending_undo.tokens
         held += [*self._in_agent, *self._lost, *self._down, *self._disks.tokens, *(self._relay.tokens if self._relay is not None else ())]
-        ordered = sorted(dict.fromkeys(held), key=self._pending_undo.has_undo)  # those that need the target itself come last
-        theirs = {token for token in ordered if self._pending_undo.has_undo(token)}
+        ordered = sorted(dict.fromkeys(held), key=self._pending_undo.has_undo)  # undo functions need a working target: last
+        theirs = {token for token in ordered if self._pending_undo.has_undo(token)}  # their failures are the target's, not "ours"
         figures, ours = {}, []
         for token in ordered:
             try:
@@ -292,7 +296,7 @@ class AgentPlane:
         return {"healed": not left, "left": left, "ours": ours, "tokens": figures, "damaged": self._disks.damaged, "others": others}
 
     async def traces(self) -> list[str]:
-        """Descriptions of all effects that are still active."""
+        """Describe all effects that are still active."""
         found = [f"{node} is killed" for kill in self._down.values() for node in kill.nodes] + self._disks.traces()
         if self._relay is not None:
             found += self._relay.traces()
@@ -322,7 +326,7 @@ class AgentPlane:
             evidence = await self._call(do, **asked)
         except Refused as error:
             return {"mechanism": self._mechanisms[effect].name, "in_place": False, "why": str(error)}
-        if asked["token"] in self._lost:  # marked as lost while the agent was being replaced; the new agent has made it and holds it
+        if asked["token"] in self._lost:  # the agent was replaced just before the call, so the new one holds the fault
             self._lost.discard(asked["token"])
             self._in_agent[asked["token"]] = list(asked["nodes"])
         return evidence
@@ -353,7 +357,7 @@ class AgentPlane:
         }
 
     async def _start(self, nodes: Sequence[str]) -> Evidence:
-        """Start nodes that are down, and check again, since another harness may end a node meanwhile."""
+        """Start the nodes that are down. On shared nodes try twice, since another harness may kill one in the meantime."""
         started = await self._start_now(nodes)
         ended = [node for node, found in started["nodes"].items() if not found["in_place"]]
         if ended and getattr(self.host, "shared", False):
@@ -362,7 +366,7 @@ class AgentPlane:
         return {**started, "in_place": all(found["in_place"] for found in started["nodes"].values())}
 
     async def _start_now(self, nodes: Sequence[str]) -> Evidence:
-        """Start nodes that are down; the agent applies their faults to the new processes while they start, not afterwards."""
+        """Start the nodes that are down. The agent applies their active faults while the processes start, not afterwards."""
         await self._stopping.wait_for(nodes)
         nodes = [node for node in nodes if node not in getattr(self.host, "finished", ())]  # do not start finished jobs again
         held = await self._beside.down(self.held_down())
@@ -392,8 +396,7 @@ class AgentPlane:
         return {"nodes": shown}
 
     async def _strike_links(self, effect: str, do: str, token: str, pairs: Sequence[Pair], **more: Any) -> Evidence:
-        """Make the agent strike links, but only those that belong to the nodes alone. Unsupported if there are none, since other containers
-        would be affected."""
+        """Have the agent inject a fault on the links that only nodes use. Raise Unsupported if there are none."""
         found = await linked(pairs, self._places)
         asked = {"token": token, "pairs": [list(pair) for pair in found.pairs], **more, "nodes": found.places}
         return found.told(await self._inject(effect, do, asked))
@@ -412,57 +415,56 @@ class AgentPlane:
             for node, place in zip(ordered, places, strict=True)
         }
 
-    # harness.planes.disks.Plane: what disk faults use
+    # The methods that disk faults use.
 
     async def ask(self, do: str, **fields: Any) -> Evidence:
-        """A command to the agent. Raises Refused, LostError."""
+        """Send a command to the agent. Raise `Refused` if it fails, and LostError if the agent is lost."""
         return await self._call(do, **fields)
 
     async def read(self, do: str, **fields: Any) -> Evidence:
-        """A read-only command, which does not replace a lost agent, since the number of replacements is limited. Raises Refused,
-        AgentGone."""
+        """Send a read-only command, without using up one of the limited agent restarts. Raise `Refused` or `AgentGone`."""
         return await self._link.call(do, **fields)
 
     async def inject(self, effect: str, do: str, asked: dict[str, Any]) -> Evidence:
-        """A command whose effect lasts until the agent undoes it."""
+        """Send a command whose effect lasts until the agent undoes it."""
         return await self._inject(effect, do, asked)
 
     async def places(self, nodes: Sequence[str]) -> dict[str, dict[str, Any]]:
-        """The nodes' current places."""
+        """Return the nodes' current processes, namespaces and addresses."""
         return await self._places(nodes)
 
     def let_go(self, token: str) -> None:
-        """Forget this token: the agent holds no effect of it."""
+        """Record that the agent holds no effect of this fault."""
         self._in_agent.pop(token, None)
 
     async def hold_down(self, token: str, nodes: Sequence[str]) -> None:
-        """Kill these running nodes; they stay down until the token is undone."""
+        """Record that these nodes, which the caller is about to kill, stay down until the fault is undone."""
         self._down[token] = Kill(dict.fromkeys(nodes, True), time.monotonic())
         await self._beside.down(self.held_down())
 
     async def start_again(self, nodes: Sequence[str]) -> Evidence:
-        """Start nodes, except those that a token keeps down."""
+        """Start these nodes, except those that a fault keeps down."""
         held = self.held_down()
         return await self._start([node for node in nodes if node not in held])
 
     def held_down(self) -> set[str]:
-        """Nodes that a token keeps down."""
+        """Return the nodes that a fault keeps down."""
         return {node for kill in self._down.values() for node in kill.nodes}
 
     async def _call(self, do: str, **fields: Any) -> Evidence:
-        """A command to the agent, which is replaced first if it has died. Raises Refused, LostError."""
+        """Send a command to the agent, first replacing it if it has died. Raise `Refused` or LostError."""
         if self._link.gone.is_set():
             await self._replace()
         try:
             return await self._link.call(do, **fields)
         except AgentGone as error:
             await self._replace()
-            if do in ("heal", "traces", "undo", "renew"):  # a new agent holds nothing, so the answer is known
+            if do in ("heal", "traces", "undo", "renew"):  # safe to repeat: a new agent holds no faults
                 return await self._link.call(do, **fields)
             raise LostError(f"{error}, during the command {do}", "its watchdog undoes its faults", "splitbrain heal") from error
 
     async def _replace(self) -> None:
-        """Replace a dead agent; its watchdog heals its faults, which are reported."""
+        """Start a new agent in place of a dead one, and mark the dead one's faults as lost."""
         async with self._lock:
             if not self._link.gone.is_set():
                 return
@@ -481,16 +483,16 @@ class AgentPlane:
                 ) from error
 
     async def _watch(self, link: AgentLink) -> None:
-        """Notice the agent's death at once, even without a command."""
+        """Notice the agent's death at once, even if no command is pending."""
         await link.gone.wait()
         if not self.closing:
             self.emit("agent-lost", {"says": link.last_words(), "tokens": list(self._in_agent)})
             self.say(f"{link.last_words()}; its watchdog heals, and a new agent takes over")
             try:
-                await self._replace()  # at once, since the watchdog may be dead too, and its faults must not last until the next command
+                await self._replace()  # now: the watchdog may be dead too, and the faults must not last until the next command
             except SplitbrainError as error:
                 self.say(str(error))
-        if self._link is link:  # otherwise a new agent may already hold tokens
+        if self._link is link:  # otherwise a new agent may already hold faults
             self._mark_lost()
 
     def _mark_lost(self) -> None:

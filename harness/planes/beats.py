@@ -1,11 +1,11 @@
-"""The small process between the event loop and the fault agent: it sends heartbeats as long as the loop reports that it is alive.
+"""The small process between the harness and the fault agent that sends heartbeats while the harness's event loop is alive.
 
-Why it exists  a long call into C blocks every thread of the harness for seconds. A harness that is only busy must keep its faults, but one
-               that hangs must not. So the loop reports "alive until t", and this lightweight process sends the heartbeats.
-Relies on      only the standard library (it starts in 20 ms); both processes having the same monotonic clock; pipes closing when a process
-               ends: when the harness ends, the agent's stdin is closed at once, and the agent heals.
+The agent heals when heartbeats stop. A long call into C can block every thread of the harness for seconds; a harness that is merely busy
+must keep its faults, but one that hangs must not. So the event loop sends a lease, {"alive_until": t}, and this process sends heartbeats
+until t. Both use the same monotonic clock. All other lines are forwarded unchanged, in both directions.
 
-Lines from the loop are commands for the agent and are forwarded, except {"alive_until": s}. The agent's answers are forwarded unchanged.
+When the harness exits, its pipe closes, this process closes the agent's stdin at once, and the agent heals. Only the standard library is
+used, so that it starts in 20 ms.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ import sys
 import time
 
 BEAT_S = 1.0
-LAST_WORDS_S = 15.0  # the agent heals before it ends
+LAST_WORDS_S = 15.0  # the agent heals before it exits
 ALIVE, BEAT = b'{"alive_until"', b'{"do": "beat"}\n'
 
 
 def relay(agent: subprocess.Popen[bytes]) -> int:
-    """Forward lines both ways and send heartbeats until one side ends; returns the agent's exit code."""
+    """Forward lines both ways and send heartbeats until either side exits. Return the agent's exit code."""
     assert agent.stdin is not None and agent.stdout is not None
     to_agent, from_agent = agent.stdin.fileno(), agent.stdout.fileno()
     alive_until, beat_at, rest = 0.0, 0.0, b""
@@ -57,7 +57,7 @@ def relay(agent: subprocess.Popen[bytes]) -> int:
 
 
 def _end(agent: subprocess.Popen[bytes]) -> int:
-    """The harness has ended: close the agent's stdin, and forward its last output."""
+    """Close the agent's stdin, forward its last output, and return its exit code."""
     assert agent.stdin is not None and agent.stdout is not None
     with contextlib.suppress(BrokenPipeError):
         agent.stdin.close()
@@ -86,7 +86,7 @@ def main() -> int:
     """`beats.py -- AGENT ARGV...`: start the agent and relay between both."""
     with contextlib.suppress(OSError):
         os.nice(-5)  # on a busy machine a late heartbeat would end the faults
-    # it gets all file descriptors that this process was given on purpose
+    # close_fds=False: the agent inherits the file descriptors that were deliberately passed to this process.
     agent = subprocess.Popen(sys.argv[2:], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0, close_fds=False)
     return relay(agent)
 

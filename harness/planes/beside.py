@@ -1,10 +1,8 @@
-"""Coordination with other harnesses on the same nodes: which nodes they keep down, their other faults, and which nodes this harness keeps
-down.
+"""Coordinates with other harnesses that work on the same nodes.
 
-Why it exists  healing starts every node that is down, and must not start one that another harness has just killed; and a node that does not
-               serve because another harness pauses it is not a finding.
-Relies on      the record shared by all fault agents on a machine, read through our own agent. Harnesses identify nodes by container names;
-               nodes without one cannot be shared.
+Healing starts every node that is down, but must not start one that another harness has just killed. Nor is it a finding if a node does not
+serve because another harness has paused it. All fault agents on a machine share one record, which is read and written through our own
+agent. Nodes are identified there by container name, so nodes without one cannot be shared.
 """
 
 from __future__ import annotations
@@ -19,13 +17,13 @@ from splitbrain.harness.planes.link import Refused
 
 
 class Beside:
-    """What is known about them. `call` sends a command to our agent."""
+    """Access to the shared record of all harnesses. `call` sends a command to our agent."""
 
     def __init__(self, host: AgentHost, call: Callable[..., Awaitable[Mapping[str, Any]]]) -> None:
         self._host, self._call = host, call
 
     async def down(self, ours: Collection[str]) -> dict[str, str]:
-        """Publish which nodes this harness keeps down; returns node -> other harnesses that do the same."""
+        """Publish which nodes this harness keeps down. Return node -> a description of another harness that keeps it down."""
         container: Callable[[str], str] | None = getattr(self._host, "container", None)
         if container is None:
             return {}
@@ -37,7 +35,7 @@ class Beside:
         return {node: f"another harness (run {run}), which keeps it down" for node, run in held.items()}
 
     async def others(self, places: Mapping[str, Any]) -> list[str]:
-        """Descriptions of other harnesses' current faults on these nodes."""
+        """Describe other harnesses' active faults on these nodes."""
         with contextlib.suppress(Refused, LostError, OSError):
             found: list[str] = (await self._call("others", nodes=places))["others"]
             return found

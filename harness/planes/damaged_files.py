@@ -1,8 +1,7 @@
-"""Lists files that a run has damaged: damage is never undone, so the owner must know which files it was.
+"""Lists the files that a run has damaged. Damage is never undone, so their owner must be told which they are.
 
-Why it exists  the plane, the report, `splitbrain fault` and `splitbrain heal` all show this list.
-Relies on      the evidence of damage (harness.planes.disks): "damaged" of each node. Names come from users' systems, so control characters
-               are escaped.
+The fault backend, the report, `splitbrain fault` and `splitbrain heal` all show this list, which comes from each node's "damaged" entry in
+a fault's evidence. File names come from users' systems, so control characters are escaped.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ SHOWN = 12  # files per node in output for people; the evidence has all
 
 
 def damaged_by(evidence: Any) -> dict[str, list[str]]:
-    """Node -> the files that a fault damaged, with the node's paths."""
+    """Return node -> the files that one fault damaged, as paths on the node."""
     nodes = evidence.get("nodes") if isinstance(evidence, Mapping) else None
     found = (
         {node: shown.get("damaged") for node, shown in nodes.items() if isinstance(shown, Mapping)} if isinstance(nodes, Mapping) else {}
@@ -27,7 +26,7 @@ def damaged_by(evidence: Any) -> dict[str, list[str]]:
 
 
 def damaged_in(done: Iterable[Op | None]) -> dict[str, list[str]]:
-    """All files that a run damaged, from the completions of its nemesis ops."""
+    """Return node -> all files that a run damaged, from the completions of its nemesis operations."""
     found: list[Mapping[str, Sequence[str]]] = []
     for op in done:
         evidence = op.value.get("evidence") if op is not None and isinstance(op.value, Mapping) else None
@@ -37,7 +36,7 @@ def damaged_in(done: Iterable[Op | None]) -> dict[str, list[str]]:
 
 
 def united(parts: Iterable[Mapping[str, Sequence[str]]]) -> dict[str, list[str]]:
-    """Merge the files of several faults: node -> names without duplicates."""
+    """Merge the files of several faults into node -> sorted names without duplicates."""
     found: dict[str, set[str]] = {}
     for part in parts:
         for node, names in part.items():
@@ -46,16 +45,16 @@ def united(parts: Iterable[Mapping[str, Sequence[str]]]) -> dict[str, list[str]]
 
 
 def in_words(files: Mapping[str, Sequence[str]], called: Mapping[str, str] | None = None) -> str:
-    """ "n1: /data/a, /data/b; n2: /data/c"; called: node -> its container or host name."""
+    """Format the files as "n1: /data/a, /data/b; n2: /data/c". `called` maps a node to its container or host name."""
     return "; ".join(f"{(called or {}).get(node, node)}: {listed(names)}" for node, names in files.items())
 
 
 def listed(names: Sequence[str]) -> str:
-    """A readable list of the first names."""
+    """Format the first few names, and count the rest."""
     shown = ", ".join(as_text(name) for name in names[:SHOWN])
     return shown + (f" and {len(names) - SHOWN} more" if len(names) > SHOWN else "")
 
 
 def as_text(name: str) -> str:
-    """A name with control and markup characters escaped."""
+    """Return the name with control and markup characters escaped."""
     return printable(name)

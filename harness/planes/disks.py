@@ -1,13 +1,12 @@
-"""Disk faults with a fault agent: coordinates the agent's actions on disks and files with killing and starting nodes.
+"""Disk faults: coordinates the fault agent's work on disks and files with killing and starting nodes.
 
-Why it exists  a power cut has several steps: the agent stops the processes and shuts the disks down, the cluster kills the nodes, the agent
-               mounts the disks again; and a disk stays shut down until this plane has it mounted again, even if an agent is lost.
-Relies on      harness.planes.agent for commands, places, kills and starts. `dead` and `damaged` are kept here, since they must survive an
-               agent.
+A power fault has three steps: the agent stops the processes and shuts the disks down, the cluster kills the nodes, and the agent remounts
+the disks. A disk stays shut down until it is remounted, even if the agent is lost in between. So the undo record (`dead`) is kept here and
+not in the agent, and a disk is entered in it before the agent is asked to shut it down.
 
 Damage (flipped bits, truncated or overwritten files) is never undone; `damaged` lists the files. A majority of the nodes must keep its
-data, or the data loss would be the fault's and not the system's; so over the whole run at most a minority is damaged, except in the helix
-layout or on request. A file shared by several nodes (selected by its path) counts for each of them.
+data, or else data loss would be the fault's doing and not the system's. So over the whole run at most a minority is damaged, except on
+request or in the helix layout, which damages different parts on each node. A file that several nodes share counts for each of them.
 """
 
 from __future__ import annotations
@@ -26,60 +25,60 @@ from splitbrain.harness.planes.link import Refused
 from splitbrain.harness.planes.linked import fall_with
 
 OWN_VOLUME = frozenset({"disk:power", "disk:eio", "disk:full", "disk:slow"})  # effects that need a separate file system for each node
-# Also for a power cut: if a node exits during it, the cut fails, and the others run with dead disks until these are mounted again.
+# Why a node may exit under each effect. A power fault is included: if it fails halfway, nodes run on dead disks until the remount.
 WHY = {"power": "its disk is dead", "eio": "its disk is dead", "full": "its disk is full", "damage": "its files were damaged"}
 RETRIES = 2
 BUSY_S = 20.0  # how long a disk may stay busy, on a machine where containers end slowly
 
 
 class Plane(Protocol):
-    """What disk faults need of the plane that they belong to."""
+    """What disk faults need from the fault backend that they belong to."""
 
     host: AgentHost
     emit: Emit
 
     async def ask(self, do: str, **fields: Any) -> Evidence:
-        """A command to the agent. Raises Refused, LostError."""
+        """Send a command to the agent. Raise `Refused` if it fails, and LostError if the agent is lost."""
         ...
 
     async def inject(self, effect: str, do: str, asked: dict[str, Any]) -> Evidence:
-        """A command whose effect lasts until the agent undoes it."""
+        """Send a command whose effect lasts until the agent undoes it."""
         ...
 
     async def places(self, nodes: Sequence[str]) -> dict[str, dict[str, Any]]:
-        """The nodes' current places."""
+        """Return the nodes' current processes, namespaces and addresses."""
         ...
 
     def let_go(self, token: str) -> None:
-        """Forget this token: the agent holds no effect of it."""
+        """Record that the agent holds no effect of this fault."""
         ...
 
     async def hold_down(self, token: str, nodes: Sequence[str]) -> None:
-        """Kill these running nodes; they stay down until the token is undone."""
+        """Record that these nodes, which the caller is about to kill, stay down until the fault is undone."""
         ...
 
     async def start_again(self, nodes: Sequence[str]) -> Evidence:
-        """Start nodes, except those that a token keeps down."""
+        """Start these nodes, except those that a fault keeps down."""
         ...
 
     def held_down(self) -> set[str]:
-        """Nodes that a token keeps down."""
+        """Return the nodes that a fault keeps down."""
         ...
 
 
 class DiskFaults:
-    """The disks of one plane's nodes."""
+    """The disk faults of one run."""
 
     def __init__(self, plane: Plane) -> None:
         self._plane = plane
-        self.dead: dict[str, dict[str, Any]] = {}  # token -> node -> its place when its disk was shut down
-        self._allowed_exits: dict[str, tuple[list[str], str]] = {}  # token -> (nodes that may end by themselves, the effect)
+        self.dead: dict[str, dict[str, Any]] = {}  # fault id -> node -> its location when its disk was shut down
+        self._allowed_exits: dict[str, tuple[list[str], str]] = {}  # fault id -> (nodes that may exit on their own, the effect)
         self.damaged: dict[str, list[str]] = {}  # node -> its files
-        self._damaged: set[str] = set()
+        self._damaged: set[str] = set()  # nodes that count against the minority limit
         self._helix = False
 
     async def strike(self, token: str, nodes: Sequence[str], name: str, how: Mapping[str, Any]) -> Evidence:
-        """Make one disk effect. Effects that need a process skip nodes without one."""
+        """Inject one disk effect. Effects that need a process skip the nodes that have none."""
         if name == "damage":
             return await self._damage(token, nodes, dict(how))
         places = await self._plane.places(nodes)
@@ -94,7 +93,7 @@ class DiskFaults:
         if name in WHY:
             self._allow_exits(token, list(up), name)
         if name in ("power", "eio"):
-            self.dead[token] = dict(up)  # until the answer: an agent that dies during this call may have done all of it
+            self.dead[token] = dict(up)  # assume the worst: an agent that dies in this call may have shut them all down
         evidence = await self._plane.inject(f"disk:{name}", "disk", {"token": token, "what": {name: dict(how)}, "nodes": up})
         if name in ("power", "eio"):
             self._plane.let_go(token)  # there is nothing for the agent to undo
@@ -108,8 +107,7 @@ class DiskFaults:
         return {**evidence, "left_out": down} if down else evidence
 
     async def _cut_power(self, token: str, up: dict[str, Any], evidence: Evidence) -> Evidence:
-        """All processes are stopped and all disks shut down: kill the processes and mount the disks again. The nodes stay down until the
-        token is undone."""
+        """Finish a power fault: kill the stopped processes and remount the disks. The nodes stay down until it is undone."""
         start = time.monotonic()
         await self._plane.hold_down(token, list(up))
         await self._plane.host.kill(list(up))
@@ -121,7 +119,7 @@ class DiskFaults:
         return {**evidence, "in_place": False, "why": "; ".join(whys)} if whys else evidence
 
     async def _remount(self, token: str) -> tuple[dict[str, Any], list[str]]:
-        """Mount the token's dead disks again while their nodes are down: (node -> result, reason of a failure)."""
+        """Remount the fault's dead disks while their nodes are down. Return node -> result, and the reasons for failures."""
         dead = self.dead.get(token, {})
         shown: dict[str, Any] = {}
         lost: list[str] = []
@@ -143,9 +141,9 @@ class DiskFaults:
         return shown, whys or (lost[-1:] if dead else [])
 
     async def undo(self, token: str) -> Evidence:
-        """Restore dead disks: kill their nodes, mount the disks again, start the nodes.
+        """Restore dead disks: kill their nodes, remount the disks and start the nodes.
 
-        Exercised: the node had files open on the disk when it was shut down, or exited by itself.
+        The fault was exercised if a node had files open on its disk when that was shut down, or exited on its own.
         """
         dead = dict(self.dead[token])
         held = self._plane.held_down()
@@ -159,7 +157,7 @@ class DiskFaults:
         return {**evidence, **({"why": "; ".join(whys)} if whys else {})}
 
     async def _damage(self, token: str, nodes: Sequence[str], how: dict[str, Any]) -> Evidence:
-        """Damage files while the services are down (until the token is undone) or running."""
+        """Damage files, either with the services running, or with them killed until the fault is undone."""
         names = [node.name for node in self._plane.host.nodes]
         self._spare_majority(nodes, how, names)
         along = fall_with(self._plane.host, nodes) if how["service"] == "down" else {}
@@ -208,7 +206,7 @@ class DiskFaults:
         return {**evidence, "mechanism": "writes to the node's files", "replay": {"exact": exact}, "took_ms": took_ms}
 
     async def _act(self, token: str, places: Mapping[str, Any], what: Mapping[str, Any]) -> Evidence:
-        """Damage open files, and record which ones."""
+        """Damage the files that the agent has opened, and record which they were."""
         try:
             evidence: Evidence = dict(await self._plane.ask("disk", token=token, what={"damage": what}, nodes=places))
         except LostError:
@@ -220,13 +218,13 @@ class DiskFaults:
         return evidence
 
     async def _note(self, files: Mapping[str, Sequence[str]]) -> None:
-        """Record them, also for `splitbrain heal` if this process is killed."""
+        """Record damaged files here, and with the cluster for `splitbrain heal` in case this process is killed."""
         self.damaged = united([self.damaged, files])
         if files and (note := getattr(self._plane.host, "note_damage", None)):
             await note(files)
 
     async def _spare_sharers(self, token: str, opened: Mapping[str, Any], how: Mapping[str, Any], names: Sequence[str]) -> None:
-        """Shared files are damaged for all nodes that use them, and count for each if intact copies are required."""
+        """Apply the minority limit to all nodes that share the opened files, and count them as damaged."""
         by_label = {node.label: node.name for node in self._plane.host.nodes}
         reached = {by_label[name] for each in opened.values() for name in each.get("shared", ()) if name in by_label}
         try:
@@ -241,6 +239,7 @@ class DiskFaults:
         self._damaged |= reached | set(opened)
 
     def _spare_majority(self, nodes: Sequence[str], how: Mapping[str, Any], names: Sequence[str], who: str = "") -> None:
+        """Raise Unsupported unless a majority keeps intact data after these nodes are damaged."""
         if how["majority_too"]:
             return
         most = (len(names) - 1) // 2
@@ -259,17 +258,17 @@ class DiskFaults:
             )
 
     async def flush(self) -> None:
-        """Before the first fault: sync data written during set-up."""
+        """Sync the data written during set-up; call this before the first fault."""
         nodes = [node.name for node in self._plane.host.nodes]
         await self._plane.ask("disk_flush", nodes=await self._plane.places(nodes))
 
     def _allow_exits(self, token: str, nodes: list[str], name: str) -> None:
-        """Allow these services to end by themselves during this effect, since that is correct behaviour."""
+        """Allow these services to exit on their own during this effect, which is correct behaviour."""
         self._allowed_exits[token] = nodes, name
         self._plane.emit("may-exit", {"token": token, "nodes": nodes, "why": WHY[name], "for_good": name == "damage"})
 
     async def end_allowed_exits(self, token: str) -> list[Evidence]:
-        """After the token is undone: start services that ended under it; later exits are findings."""
+        """Start the services that exited under a fault that is now undone. Later exits are findings."""
         if token not in self._allowed_exits:
             return []
         nodes, name = self._allowed_exits.pop(token)
@@ -281,13 +280,13 @@ class DiskFaults:
 
     @property
     def tokens(self) -> list[str]:
-        """Tokens with disk effects to undo."""
+        """The ids of the faults with disk effects to undo."""
         return [*self.dead, *self._allowed_exits]
 
     def dead_nodes(self) -> set[str]:
-        """Nodes whose disk is dead, and which would fail if they were started now."""
+        """Return the nodes whose disk is dead, and which would fail if they were started now."""
         return {node for nodes in self.dead.values() for node in nodes}
 
     def traces(self) -> list[str]:
-        """Descriptions of dead disks."""
+        """Describe the dead disks."""
         return [f"the disk of {node} is dead" for nodes in self.dead.values() for node in nodes]

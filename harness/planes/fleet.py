@@ -1,11 +1,10 @@
-"""Several fault agents behind one interface: each host's agent gets its part of a command at the same moment, and their evidence is merged.
+"""Several fault agents behind the interface of one: each host's agent gets its part of a command at once, and the evidence is merged.
 
-Why it exists  ssh hosts have an agent each, with its own heartbeats and watchdog, but the plane uses a single link.
-Relies on      commands having `nodes`, and for links `pairs`: a pair is cut at the receiver and degraded at the sender (fleet_links). A
-               probe involves two agents, so the fleet coordinates it, before and after a fault.
+Each ssh host has its own agent, with its own heartbeats and watchdog, but the fault backend talks to a single `AgentLink`. Commands are
+split by their `nodes` or `pairs`. A link is blocked at the receiver and degraded at the sender (`fleet_links.py`). A probe involves two
+agents, so the fleet coordinates it, before and after a fault.
 
-If one agent is lost, the whole fleet is replaced: the others heal, and a new fleet takes over. So a fault never continues on only some of
-its hosts.
+If one agent is lost, the others heal and the whole fleet is replaced, so a fault never continues on only some of its hosts.
 """
 
 from __future__ import annotations
@@ -24,21 +23,21 @@ ARRIVE_S, ABSENT_S = 0.3, 0.15  # probes between hosts take milliseconds; later 
 
 
 class AgentFleet:
-    """Same interface as AgentLink. argv_of: node -> the controller's command that runs its host's agent."""
+    """The agents of all hosts, with the interface of `AgentLink`. `argv_of(node)` is the command that runs that host's agent."""
 
     def __init__(self, nodes: Sequence[str], argv_of: Callable[[str], Sequence[str]], connections: Callable[[str], Sequence[str]]) -> None:
         self.gone = asyncio.Event()
         self.pids: dict[str, tuple[int, int]] = {}
         self._argv_of, self._connections = argv_of, connections
         self._links = {node: AgentLink() for node in nodes}
-        self._cuts: dict[str, tuple[list[Pair], Mapping[str, Any]]] = {}  # token -> its pairs, and the places at that time
+        self._cuts: dict[str, tuple[list[Pair], Mapping[str, Any]]] = {}  # fault id -> (its pairs, the nodes' locations then)
         self._linking = asyncio.Lock()  # one link change at a time, since a link must not change while it is measured
         self._worse = FleetLinks(self._each)
-        self._proved: set[Pair] = set()  # pairs whose probes arrived before the cut
+        self._proved: set[Pair] = set()  # pairs whose probes arrived before they were blocked
         self._watchers: list[asyncio.Task[None]] = []
 
     async def start(self, argv: Sequence[str]) -> None:
-        """Start every agent; the argv of the plane's host is ignored. Raises OSError."""
+        """Start every agent; `argv` is ignored. Raise OSError if one cannot be started."""
         await asyncio.gather(*(link.start(self._argv_of(node)) for node, link in self._links.items()))
         self._watchers = [asyncio.create_task(self._watch(link)) for link in self._links.values()]
 
@@ -47,7 +46,7 @@ class AgentFleet:
         self.gone.set()
 
     async def call(self, do: str, **fields: Any) -> Answer:
-        """Send a command and return the merged answer. Raises Refused, AgentGone, naming the host."""
+        """Send a command and return the merged answer. Raise `Refused` or `AgentGone`, naming the host."""
         if do == "open":
             return await self._open(fields)
         if "pairs" in fields or (do == "undo" and (fields["token"] in self._cuts or self._worse.holds(fields["token"]))):
@@ -91,6 +90,7 @@ class AgentFleet:
     async def _cut(self, fields: Answer) -> Answer:
         pairs = [(source, destination) for source, destination in fields["pairs"]]
         already = {pair for held, _ in self._cuts.values() for pair in held}
+        # Silence after the block is proof only for a pair whose probes arrived before it.
         before = await self._probe([pair for pair in pairs if pair not in already], fields["nodes"], ARRIVE_S)
         proved = self._proved = before | (self._proved & already)
         self._cuts[fields["token"]] = (pairs, fields["nodes"])
@@ -123,18 +123,17 @@ class AgentFleet:
         return answer
 
     async def _power(self, fields: Answer) -> Answer:
-        """Stop the nodes on all hosts before the first disk is shut down, so that no node sends anything after another one has lost
-        power."""
+        """Pause the nodes on all hosts before any disk is shut down, so that none sends anything after another has lost power."""
         still = f"{fields['token']} stands still"
         nodes = list(self._links)
         try:
             await self._each("pause", shares("pause", {"token": still, "nodes": fields["nodes"]}, nodes))
             return merge(await self._each("disk", shares("disk", fields, nodes)))
-        finally:  # nodes without power stay stopped by the token itself
+        finally:  # nodes that lost power stay stopped by the fault itself
             await self._each("undo", {node: {"token": still} for node in fields["nodes"]})
 
     async def _probe(self, pairs: Sequence[Pair], places: Mapping[str, Any], wait_s: float) -> set[Pair]:
-        """Pairs between which datagrams arrive: all agents listen, then all send, then all report."""
+        """Return the pairs between which datagrams arrive. All agents listen, then all send, then all report."""
         ways = {
             (pair, a, b) for pair in pairs for a in _shared(places[pair[0]]) for b in _shared(places[pair[1]]) if (":" in a) == (":" in b)
         }
@@ -161,7 +160,7 @@ class AgentFleet:
         return {pair for pair, a, b in ways if (pair[1], a, b) in arrived}
 
     async def _each(self, do: str, asked: Mapping[str, Answer]) -> dict[str, Answer]:
-        """Send commands to these hosts' agents at once; node -> answer. The first error is raised once all have answered."""
+        """Send each host's agent its request concurrently, and return node -> answer. When all are done, raise the first error."""
         found = await asyncio.gather(*(self._links[node].call(do, **fields) for node, fields in asked.items()), return_exceptions=True)
         answers: dict[str, Answer] = {}
         for node, result in zip(asked, found, strict=True):
@@ -173,26 +172,28 @@ class AgentFleet:
         return answers
 
     def hang_up(self) -> None:
-        """Close the connections: every agent heals and ends."""
+        """Close the connections, which makes every agent heal and exit."""
         for link in self._links.values():
             link.hang_up()
 
     async def close(self) -> None:
-        """Close the connections and wait until all agents have healed and ended."""
+        """Close the connections and wait until all agents have healed and exited."""
         for watcher in self._watchers:
             watcher.cancel()
         await asyncio.gather(*(link.close() for link in self._links.values()))
         self.gone.set()
 
     def last_words(self) -> str:
-        """The last output of lost agents."""
+        """Return the last output of the agents that were lost."""
         gone = [f"{node}: {link.last_words()}" for node, link in self._links.items() if link.gone.is_set()]
         return "; ".join(gone) or "no fault agent was lost"
 
 
 def shares(do: str, fields: Answer, nodes: Sequence[str]) -> dict[str, Answer]:
-    """Each host's part of a command: node -> fields. Pairs go to the receiver's host, with the places of both; fields without nodes go to
-    all."""
+    """Split a command into node -> its host's fields.
+
+    A pair goes to the receiver's host, with the locations of both nodes. A command without nodes goes to all hosts.
+    """
     if "pairs" in fields:
         ends = {destination for _, destination in fields["pairs"]}
         return {node: {**fields, "pairs": [pair for pair in fields["pairs"] if pair[1] == node]} for node in nodes if node in ends}
@@ -209,7 +210,7 @@ def shares(do: str, fields: Answer, nodes: Sequence[str]) -> dict[str, Answer]:
 
 
 def merge(answers: Mapping[str, Answer]) -> Answer:
-    """Merge the evidence of several hosts: all nodes and pairs, in place if everywhere, exercised if anywhere, the slowest time."""
+    """Merge the evidence of several hosts: verified if it is everywhere, exercised if it is anywhere, with the longest times."""
     merged: Answer = {}
     whys: list[str] = []
     for node, answer in answers.items():
@@ -240,14 +241,14 @@ def merge(answers: Mapping[str, Answer]) -> Answer:
 
 
 def summed(answer: Answer, what: str) -> Answer:
-    """Evidence whose parts were checked again: in place if all are, with the reasons."""
+    """Recompute the overall `in_place` and `why` from the parts in `answer[what]`, after those were checked again."""
     whys = [part["why"] for part in answer[what] if part.get("why")]
     answer["in_place"] = all(part["in_place"] for part in answer[what])
     return {**answer, **({"why": "; ".join(dict.fromkeys(whys))} if whys else {})}
 
 
 def mechanisms(by_node: Mapping[str, Mapping[str, Answer]]) -> dict[str, Answer]:
-    """effect -> mechanism of the whole fleet: it works only if it works on every host; otherwise it names the hosts."""
+    """Return effect -> mechanism for the whole fleet. An effect works only if it works on every host."""
     effects = list(dict.fromkeys(effect for found in by_node.values() for effect in found))
     merged: dict[str, Answer] = {}
     for effect in effects:

@@ -1,9 +1,7 @@
-"""Degraded links and resets between hosts, which need the agents at both ends.
+"""Degraded links and connection resets between ssh hosts, which need the agents at both ends.
 
-Why it exists  a link is degraded at the sender and measured at the receiver, and a connection is reset from both sides; no single agent can
-               do both.
-Relies on      the agents' halves (nemeses/agent: quality/host_trains, links/host_resets); `each`, which asks several hosts at the same
-               moment.
+A link is degraded at the sender and measured at the receiver, and a connection is reset from both sides. Each agent does its half
+(`host_trains.py`, `host_resets.py`), and this module coordinates them.
 """
 
 from __future__ import annotations
@@ -19,12 +17,12 @@ Answer = dict[str, Any]
 Each = Callable[[str, Mapping[str, Answer]], Awaitable[dict[str, Answer]]]
 SHARED = "ssh"  # id of the network that peers use
 LOOK_S = 0.04
-LOOKS = 3  # a real network sometimes loses a probe; a link that is not healed loses them each time
+LOOKS = 3  # a real network sometimes loses a probe; an unhealed link loses them every time
 TRIES, ENDED_S = 8, 0.1  # a busy connection may have advanced before its reset arrives
 
 
 class Way(NamedTuple):
-    """The path of a series of probes: from one node's address to another's."""
+    """The path of a probe burst: from the address `own` of the node `source` to the address `peer` of `destination`."""
 
     source: str
     destination: str
@@ -33,20 +31,20 @@ class Way(NamedTuple):
 
 
 class FleetLinks:
-    """Operations that need the agents of several hosts."""
+    """Link faults that need the agents of several hosts. `each` sends a command to several of them concurrently."""
 
     def __init__(self, each: Each) -> None:
         self._each = each
-        self._worse: dict[str, dict[Way, bool]] = {}  # token -> the paths of its pairs, and whether probes arrived on them
+        self._worse: dict[str, dict[Way, bool]] = {}  # fault id -> path -> whether probes arrived on it
 
     @staticmethod
     def begins(fields: Answer) -> dict[str, Answer]:
-        """Each host's part: the pairs whose sender is there."""
+        """Split a command into node -> its host's fields, giving each pair to its sender."""
         sources = {source for source, _ in fields["pairs"]}
         return {node: {**fields, "pairs": [pair for pair in fields["pairs"] if pair[0] == node]} for node in sorted(sources)}
 
     async def prove(self, token: str, answer: Answer, cut: Collection[Pair]) -> Answer:
-        """Measure these degraded pairs, except those that are cut."""
+        """Measure the degraded pairs, except blocked ones, and add the results to the evidence."""
         ways = {Way(*found[:4]): found[4] for found in answer.pop("prove", [])}
         self._worse[token] = dict.fromkeys(ways, False)
         seen = await self._trains({way: quality for way, quality in ways.items() if way[:2] not in cut}, whole=False)
@@ -65,15 +63,15 @@ class FleetLinks:
         return answer
 
     def holds(self, token: str) -> bool:
-        """True if the token's links are degraded."""
+        """Return True if this fault is degrading links."""
         return token in self._worse
 
     def forget(self) -> None:
-        """Forget all tokens after everything is healed."""
+        """Forget all faults, after everything has been healed."""
         self._worse.clear()
 
     async def healed(self, token: str, answer: Answer, cut: Collection[Pair]) -> Answer:
-        """Check that the token's links work normally again, unless other faults affect them."""
+        """Verify that the fault's links work normally again, except those that other faults affect."""
         ways = self._worse.pop(token)
         still = {way for others in self._worse.values() for way in others}
         left: dict[Way, Answer] = {way: {} for way in ways if way not in still and way[:2] not in cut}
@@ -88,7 +86,7 @@ class FleetLinks:
         return {**answer, "in_place": False, "why": "; ".join([*filter(None, [answer.get("why")]), why])}
 
     async def _trains(self, ways: Mapping[Way, Answer], whole: bool) -> dict[Way, Answer]:
-        """Send a series of probes on each path: all agents listen, then all send, then all report."""
+        """Send a probe burst on each path and return the measurements. All agents listen, then all send, then all report."""
         if not ways:
             return {}
         nonce, ordered = secrets.token_hex(8), sorted(ways)
@@ -118,13 +116,13 @@ class FleetLinks:
         return found
 
     async def reset(self, pairs: Sequence[Pair], places: Mapping[str, Any], cut: Collection[Pair]) -> Answer:
-        """Reset every connection between these nodes, from both sides. Evidence as harness.plane describes it."""
+        """Reset every connection between these nodes from both sides, and return the evidence."""
         start = time.monotonic()
         wanted = sorted({(min(pair), max(pair)) for pair in pairs})
         addresses = {node: [address for _, address in place["addresses"]] for node, place in places.items()}
         beneath = {(min(pair), max(pair)) for pair in cut}  # no connection is possible there
         tried = [pair for pair in wanted if pair not in beneath]
-        opened = await self._connects(tried, places) | beneath  # only pairs that could connect before, since a firewall may forbid others
+        opened = await self._connects(tried, places) | beneath  # a firewall may forbid some pairs even without a fault
         before = after = await self._between(wanted, addresses)
         for _ in range(TRIES):
             if not any(after.values()):
@@ -156,7 +154,7 @@ class FleetLinks:
         return {**evidence, **({"why": "; ".join(whys)} if whys else {})}
 
     async def _between(self, pairs: Sequence[Pair], addresses: Mapping[str, Sequence[str]]) -> dict[Pair, set[tuple[Any, ...]]]:
-        """Connections of each pair that still exist at either end, from the first node's view: (own, port, peer, port)."""
+        """Return each pair's connections that exist at either end, as (own address, port, peer address, port) of its first node."""
         asked: dict[str, Answer] = {}
         for a, b in pairs:
             asked.setdefault(a, {"addresses": []})["addresses"].append([addresses[a], addresses[b]])
@@ -169,7 +167,7 @@ class FleetLinks:
         return found
 
     async def _connects(self, pairs: Sequence[Pair], places: Mapping[str, Any]) -> set[Pair]:
-        """Pairs between which a new connection succeeds."""
+        """Return the pairs between which a new connection succeeds."""
         shared = {node: [str(address) for network, address in place["addresses"] if network == SHARED] for node, place in places.items()}
         ways = [(a, b, x, y) for a, b in pairs for x in shared[a] for y in shared[b] if (":" in x) == (":" in y)]
         doors = {b: {"addresses": shared[b]} for _, b, _, _ in ways}
@@ -184,12 +182,12 @@ class FleetLinks:
 
 
 def _silent(way: Way, found: Answer, came: bool) -> str:
-    """An error if probes do not arrive although they did while the link was degraded."""
+    """Return an error message if probes do not arrive now, although they did while the link was degraded."""
     return f"probes from {way.own} to {way.peer} still do not arrive" if came and not found["reached"] else ""
 
 
 def _shares(left: Mapping[Pair, set[tuple[Any, ...]]]) -> dict[str, Answer]:
-    """Each host's part: connections from its own view, whose remote ends it must reset."""
+    """Return node -> the connections, as it sees them, whose remote ends its agent must reset."""
     asked: dict[str, Answer] = {}
     for (a, b), found in left.items():
         for each in sorted(found):

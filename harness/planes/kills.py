@@ -1,8 +1,4 @@
-"""Evidence for faults that end nodes: the nodes that a token keeps down, how they ended, and merging several effects of a token.
-
-Why it exists  kills, stops and power cuts share the same kind of evidence.
-Relies on      evidence as harness.plane describes it.
-"""
+"""Records and evidence shared by the faults that take nodes down: kills, stops and power faults."""
 
 from __future__ import annotations
 
@@ -13,21 +9,21 @@ from splitbrain.harness.plane import Evidence
 
 
 class Kill:
-    """A token's kill: the nodes that it keeps down, and whether each was up before."""
+    """The nodes that one fault keeps down, each with whether it was up before, and the time of the kill."""
 
     def __init__(self, nodes: dict[str, bool], since: float) -> None:
         self.nodes, self.since = nodes, since
 
 
 def ended_nodes(mechanism: str, nodes: dict[str, Any], whys: list[str], took_ms: float, along: Mapping[str, str]) -> Evidence:
-    """Evidence for ended nodes. along: nodes that ended because others did."""
+    """Build the evidence for nodes that were taken down. `along` maps those that went down with another one to the reason."""
     nodes = {node: {**shown, "note": f"it ended too: {along[node]}"} if node in along else shown for node, shown in nodes.items()}
     shown: Evidence = {"mechanism": mechanism, "in_place": not whys, "nodes": nodes, "took_ms": round(took_ms, 2)}
     return {**shown, "why": "; ".join(whys)} if whys else shown
 
 
 def together(parts: Sequence[Evidence]) -> Evidence:
-    """Merge several effects of one token: exercised if any was, in place (undone) if all are."""
+    """Merge the evidence from undoing a fault's effects: exercised if any effect was, and undone (`in_place`) if all are."""
     whole: Evidence = {}
     for part in parts:
         whole.update(part)

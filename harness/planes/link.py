@@ -1,8 +1,7 @@
-"""The connection to one fault agent: commands and answers, the event loop's alive messages, and detection of the agent's end.
+"""The connection to one fault agent: sends commands, receives answers, renews the heartbeat lease, and detects the agent's exit.
 
-Why it exists  the plane (harness.planes.agent) handles nodes and faults; this handles processes, pipes and lines.
-Relies on      harness/planes/beats.py between the harness and the agent. Both run in a separate session, so that Ctrl-C reaches only the
-               harness, and the faults end in order.
+The fault backend deals with nodes and faults; this module deals with processes, pipes and lines. The heartbeat process (`beats.py`) sits
+between the harness and the agent. Both run in a separate session, so Ctrl-C reaches only the harness, which can then heal in order.
 """
 
 from __future__ import annotations
@@ -29,15 +28,15 @@ BEATS = Path(__file__).with_name("beats.py")
 
 
 class AgentGone(Exception):
-    """The agent ended or does not answer; the text has the details."""
+    """Raised if the agent has exited or does not answer."""
 
 
 class Refused(Exception):
-    """The agent refused or failed; the text has the reason."""
+    """Raised if the agent refuses a command or fails to carry it out."""
 
 
 class AgentLink:
-    """One agent process."""
+    """The connection to one agent process. `gone` is set when it has exited."""
 
     def __init__(self) -> None:
         self.gone = asyncio.Event()
@@ -49,7 +48,7 @@ class AgentLink:
         self._answered = 0.0  # time of the last answer (time.monotonic)
 
     async def start(self, argv: Sequence[str], keep: Sequence[int] = ()) -> None:
-        """Start the heartbeat process with the agent, which gets the file descriptors in `keep`. Raises OSError."""
+        """Start the heartbeat process and the agent, which inherits the file descriptors in `keep`. Raise OSError on failure."""
         pipe = asyncio.subprocess.PIPE
         command = [sys.executable, "-I", "-u", str(BEATS), "--", *argv]
         self._process = await asyncio.create_subprocess_exec(
@@ -58,7 +57,7 @@ class AgentLink:
         self._tasks = [asyncio.create_task(each) for each in (self._read(), self._read_says(), self._live())]
 
     async def call(self, do: str, **fields: Any) -> dict[str, Any]:
-        """Send a command and return its answer. Raises Refused, AgentGone."""
+        """Send a command and return its answer. Raise AgentError if it fails, and AgentGone if the agent is lost."""
         if self.gone.is_set():
             raise AgentGone(self.last_words())
         self._number += 1
@@ -67,7 +66,7 @@ class AgentLink:
         self._write({"id": number, "do": do, **fields})
         asked, limit_s = time.monotonic(), OPEN_LIMIT_S if do == "open" else COMMAND_LIMIT_S
         try:
-            while not answer.done():  # it handles one command at a time: while it answers others, this one waits its turn
+            while not answer.done():  # the agent is sequential, so each answer to another command restarts the timeout
                 allowed_s = stretch(limit_s)
                 left = max(asked, self._answered) + allowed_s - time.monotonic()
                 if left <= 0:
@@ -83,12 +82,12 @@ class AgentLink:
         return done
 
     def hang_up(self) -> None:
-        """Close the agent's stdin: it heals everything and ends."""
+        """Close the agent's stdin, which makes it heal everything and exit."""
         if self._process is not None and self._process.stdin is not None:
             self._process.stdin.close()
 
     async def close(self) -> None:
-        """Close the agent's stdin and wait until it has healed and ended."""
+        """Close the agent's stdin and wait until it has healed and exited."""
         self.hang_up()
         if self._process is not None:
             try:
@@ -103,7 +102,7 @@ class AgentLink:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def last_words(self) -> str:
-        """The agent's last lines on stderr."""
+        """Return a message about the agent's exit, with its last lines on stderr."""
         return f"the fault agent has ended: {'; '.join(list(self.says)[-3:]) or 'without a message'}"
 
     def _write(self, line: dict[str, Any]) -> None:

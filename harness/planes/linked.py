@@ -1,10 +1,8 @@
-"""Selects the links that a fault can strike: containers in one shared network are struck together, and those without their own network not
-at all.
+"""Selects the links that a network fault can affect.
 
-Why it exists  one container on its host's network must not prevent cutting the others, nor must a database that its proxy cannot reach
-               anyway; and a sidecar has the same addresses as the container whose network it shares, so a cut affects both, and both are
-               reported.
-Relies on      places that say whose network a node uses (harness.cluster.Place).
+Containers that share a network namespace have the same addresses, so a fault on one affects all of them, and all are reported. Containers
+without a network of their own are skipped. Neither a container on its host's network, nor a pair with no network in common, may prevent the
+fault on the other links. A node's `Place` says whose network it uses.
 """
 
 from __future__ import annotations
@@ -20,10 +18,10 @@ Places = dict[str, dict[str, Any]]
 
 
 class Linked(NamedTuple):
-    """The ordered pairs that can be struck, the places of their nodes, and what to report.
+    """The ordered pairs that a fault can affect, their nodes' locations, and what to report.
 
-    left_whole  node -> why none of its requested links can be struck
-    along       node -> nodes and other containers with the same addresses
+    left_whole  node -> why none of its requested links can be affected
+    along       node -> the nodes and other containers that have the same addresses
     """
 
     pairs: list[Pair]
@@ -32,13 +30,13 @@ class Linked(NamedTuple):
     along: Mapping[str, Sequence[str]]
 
     def told(self, evidence: Evidence) -> Evidence:
-        """The evidence with the nodes left out and the additional containers struck."""
+        """Return the evidence with the skipped nodes and the additionally affected containers added."""
         said: Evidence = {"left_whole": dict(self.left_whole)} if self.left_whole else {}
         return {**evidence, **said, **({"along": {node: list(names) for node, names in self.along.items()}} if self.along else {})}
 
 
 async def linked(pairs: Iterable[Pair], places_of: Callable[[set[str]], Awaitable[Places]]) -> Linked:
-    """Unsupported if not one of the pairs can be struck."""
+    """Select the requested pairs that can be affected, extended to nodes that share their addresses. Raise Unsupported if none can."""
     asked = sorted(set(pairs))
     if concerns_clients(asked):
         raise Unsupported("only a run's own clients can be cut off, and here there are none")
@@ -63,7 +61,7 @@ async def linked(pairs: Iterable[Pair], places_of: Callable[[set[str]], Awaitabl
 
 
 def fall_with(host: Any, nodes: Sequence[str]) -> dict[str, str]:
-    """Other nodes that end with these, with the reasons. Unsupported if a container that is not a node would also end."""
+    """Return the other nodes that go down with these, with the reasons. Raise Unsupported if a container that is not a node would."""
     find = getattr(host, "fall_with", None)  # only containers share namespaces
     found, others = find(nodes) if find is not None else ({}, {})
     if others:
@@ -73,7 +71,7 @@ def fall_with(host: Any, nodes: Sequence[str]) -> dict[str, str]:
 
 
 async def linked_nodes(nodes: Iterable[str], places_of: Callable[[set[str]], Awaitable[Places]]) -> Linked:
-    """The same for faults on a node's whole network. Unsupported if no node has its own network."""
+    """Like `select_links`, for faults on a node's whole network. Raise Unsupported if no node has a network of its own."""
     places = await places_of(set(nodes))
     whole = {node: str(place["not_its"]) for node, place in places.items() if place["not_its"]}
     free = {mate for node, place in places.items() if node not in whole for mate in (node, *place["mates"])}
@@ -84,19 +82,19 @@ async def linked_nodes(nodes: Iterable[str], places_of: Callable[[set[str]], Awa
 
 
 def _meet(one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
-    """False if both have addresses, but no network in common. A node that is down may have none until it is back."""
+    """Return False if both nodes have addresses but no network in common. A node that is down may have no address."""
     networks, others = ({network for network, _ in place["addresses"]} for place in (one, other))
     return not networks or not others or bool(networks & others)
 
 
 def _along(places: Places, struck: Iterable[str]) -> dict[str, list[str]]:
-    """Each group of containers in one network, under its first node."""
+    """Return each group of containers that share a network namespace, keyed by its first node."""
     found = {node: [*places[node]["mates"], *places[node]["besides"]] for node in sorted(struck)}
     return {node: names for node, names in found.items() if names and node <= min([node, *places[node]["mates"]])}
 
 
 def _why(node: str, asked: Sequence[Pair], places: Places, mates: Mapping[str, Sequence[str]]) -> str:
-    """Why a node's links cannot be struck; "" if the reason is another node."""
+    """Return why a node's links cannot be affected, or "" if the reason lies with another node."""
     if places[node]["not_its"]:
         return str(places[node]["not_its"])
     near = [b if a == node else a for a, b in asked if node in (a, b) and b in mates[a]]

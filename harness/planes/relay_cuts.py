@@ -1,8 +1,7 @@
-"""Cuts by relays, for clusters without namespaces: each node's relay drops data from callers that are cut off.
+"""Partitions made by relays, for clusters without namespaces. Each node's relay holds back data from blocked callers.
 
-Why it exists  several tokens may cut the same pairs, while relays get the complete set at once; and a relay's cut is proved by a probe,
-               like any other.
-Relies on      harness.cluster.Links. Relays and their cuts end with the harness, so no agent is needed.
+Several faults may block the same pair, but the relays take the complete set of blocked pairs each time. Like any partition, this one is
+verified by a probe. The relays exit with the harness, so no agent is needed to undo it.
 """
 
 from __future__ import annotations
@@ -18,13 +17,15 @@ from splitbrain.harness.planes.relay_shapes import RelayShapes
 
 
 class _Cut(NamedTuple):
+    """An active partition: its pairs, its start time, and the drop counts at that time."""
+
     pairs: tuple[Pair, ...]
     since: float
     base: Mapping[Pair, int]
 
 
 class RelayCuts:
-    """All cuts of one run in relay mode."""
+    """All partitions of one run in relay mode."""
 
     def __init__(self, links: Links, status: Callable[[str], Awaitable[Status]]) -> None:
         self._links, self._status, self.mechanism = links, status, links.mechanism
@@ -33,15 +34,15 @@ class RelayCuts:
 
     @property
     def tokens(self) -> list[str]:
-        """Tokens whose cuts are in effect."""
+        """The ids of the faults that are blocking or degrading links."""
         return [*self._tokens, *self.shapes.tokens]
 
     def holds(self, token: str) -> bool:
-        """True while the token's cut or degraded links are in effect."""
+        """Return True while the fault is blocking or degrading links."""
         return token in self.tokens
 
     def traces(self) -> list[str]:
-        """Descriptions of the cut pairs."""
+        """Describe the blocked and degraded links."""
         cut = [f"the relays cut {source} from {destination}" for source, destination in sorted(self._wanted())]
         return cut + self.shapes.traces()
 
@@ -49,7 +50,7 @@ class RelayCuts:
         return {pair for cut in self._tokens.values() for pair in cut.pairs}
 
     async def cut(self, token: str, pairs: Sequence[Pair]) -> Evidence:
-        """Cut the pairs, and check that a probe does not get through."""
+        """Block the pairs, and verify that probes do not get through."""
         start = time.monotonic()
         self._tokens[token] = _Cut(tuple(pairs), start, dict(await self._links.dropped()))
         await self._links.set_cut(sorted(self._wanted()))
@@ -68,7 +69,7 @@ class RelayCuts:
         return await self.shapes.shape(token, pairs, quality, sorted(self._wanted()))
 
     async def undo(self, token: str) -> Evidence:
-        """Undo the token. If a counter was reset (a renewed cut), its current value is used."""
+        """Undo one fault and verify that its links work again. If a drop counter was reset in between, its current value is used."""
         if token in self.shapes.tokens:
             down = {node for pair in self.shapes.pairs(token) for node in pair if not (await self._status(node)).running}
             unsure = [pair for pair in self.shapes.pairs(token) if pair in self._wanted() or set(pair) & down]

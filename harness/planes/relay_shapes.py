@@ -1,7 +1,6 @@
-"""Degraded links by relays: they delay and slow down streams, and reset connections.
+"""Degraded links made by relays, which can delay and throttle streams and reset connections.
 
-Why it exists  without namespaces there is no access to packets, but a relay can still delay, slow down or close a connection.
-Relies on      harness.cluster.Links. Relays and their effects end with the harness.
+Without namespaces there is no access to packets, so this is all that can be done to TCP. The effects end with the harness.
 """
 
 from __future__ import annotations
@@ -17,12 +16,14 @@ from splitbrain.harness.plane import Evidence, Mechanism, Pair
 NO_PACKETS = "relays carry TCP streams, which have no packets to lose, duplicate, reorder or corrupt"
 NO_OTHER = "messages between these nodes can be delayed, slowed down, lost and cut off, nothing else"
 RESET = "the relays close connections (RST)"
-RATE_PROBE_S = 0.2  # the time that a slow link needs for a probe
+RATE_PROBE_S = 0.2  # probes are sized to take this long on a throttled link
 LEAST_BYTES, MOST_BYTES = 200, 40_000
 SLACK_MS, WHOLE_MS = 1.0, 50.0
 
 
 class _Bad(NamedTuple):
+    """An active degradation: its pairs and settings, its start time, and the byte counts at that time."""
+
     pairs: tuple[Pair, ...]
     quality: Mapping[str, float]
     since: float
@@ -30,7 +31,7 @@ class _Bad(NamedTuple):
 
 
 def mechanisms(name: str, lossy: bool = False) -> dict[str, Mechanism]:
-    """The mechanisms of relays, except cuts. lossy: of a network that carries messages, and can lose them."""
+    """Return the relays' mechanisms other than partitions. `lossy` is for a network that carries messages and can lose them."""
     works = ("delay", "rate", "loss") if lossy else ("delay", "rate")
     found = {f"shape:{kind}": Mechanism(f"shape:{kind}", name) for kind in works}
     for kind in {"loss", "duplicate", "reorder", "corrupt"}.difference(works):
@@ -51,7 +52,7 @@ class RelayShapes:
 
     @property
     def tokens(self) -> list[str]:
-        """Tokens whose effects are in place."""
+        """The ids of the faults that are degrading links."""
         return list(self._tokens)
 
     @property
@@ -60,15 +61,15 @@ class RelayShapes:
         return set(self._wanted())
 
     def pairs(self, token: str) -> tuple[Pair, ...]:
-        """The pairs of one token."""
+        """Return the pairs of one fault."""
         return self._tokens[token].pairs
 
     def traces(self) -> list[str]:
-        """Descriptions of degraded pairs."""
+        """Describe the degraded links."""
         return [f"the relays degrade {source} to {destination}" for source, destination in sorted(self._wanted())]
 
     def _wanted(self) -> dict[Pair, dict[str, float]]:
-        """Delays and jitter add up, chances multiply; the smallest rate counts."""
+        """Combine all faults per pair: delays and jitter add up, losses are independent, and the lowest rate wins."""
         found: dict[Pair, dict[str, float]] = {}
         for bad in self._tokens.values():
             for pair in bad.pairs:
@@ -81,7 +82,7 @@ class RelayShapes:
         return found
 
     async def shape(self, token: str, pairs: Sequence[Pair], quality: Mapping[str, float], cut: Sequence[Pair]) -> Evidence:
-        """Degrade these pairs; each is measured by a probe, unless it is cut."""
+        """Degrade these pairs, and measure each with a probe unless it is blocked."""
         start = time.monotonic()
         self._tokens[token] = _Bad(tuple(pairs), dict(quality), start, dict(await self._links.worsened()))
         wanted = self._wanted()
@@ -115,7 +116,7 @@ class RelayShapes:
         return {**shown, "proof": "probe", "measured": measured}
 
     async def undo(self, token: str, unsure: Sequence[Pair]) -> Evidence:
-        """Undo one token; `unsure`: pairs that are cut, or whose receiver is down, and which cannot be probed."""
+        """Undo one fault. `unsure` lists the pairs that cannot be probed because they are blocked or a node is down."""
         bad = self._tokens.pop(token)
         counts, wanted = await self._links.worsened(), self._wanted()
         await self._links.worsen(wanted)

@@ -1,8 +1,7 @@
-"""Tracks nodes that are being stopped or killed, so that a start waits for that.
+"""Tracks nodes that are being stopped or killed, so that starting them waits until that has finished.
 
-Why it exists  a paused node ends long after the signal. Until then it looks as if it were running; if healing therefore did not start it,
-               it would stay down, and the run would blame the system.
-Relies on      all code that ends nodes using this, from the request to the node's end.
+A paused node exits long after the signal, and until then appears to be running. If healing therefore did not start it, it would stay down,
+and the run would blame the system. All code that stops nodes must mark them here from the request until the exit.
 """
 
 from __future__ import annotations
@@ -17,18 +16,18 @@ from splitbrain.harness.busy import stretch
 from splitbrain.harness.cluster import AgentHost
 
 LOOK_EVERY_S = 0.01
-NOTICED_S = 10.0  # how long a cluster may take to notice that a service has ended
+NOTICED_S = 10.0  # how long a cluster may take to notice that a service has exited
 
 
 class StoppingNodes:
-    """The nodes that are being ended, with a count for each."""
+    """The nodes that are being stopped, with a count for each."""
 
     def __init__(self) -> None:
         self._nodes: Counter[str] = Counter()
 
     @contextlib.contextmanager
     def mark(self, nodes: Sequence[str]) -> Iterator[None]:
-        """Mark these nodes as being ended while the body runs."""
+        """Mark these nodes as being stopped during the `with` block."""
         self._nodes.update(nodes)
         try:
             yield
@@ -36,13 +35,13 @@ class StoppingNodes:
             self._nodes.subtract(nodes)
 
     async def wait_for(self, nodes: Sequence[str]) -> None:
-        """Wait until none of these nodes is being ended."""
+        """Wait until none of these nodes is being stopped."""
         while any(self._nodes[node] for node in nodes):
             await asyncio.sleep(LOOK_EVERY_S)
 
 
 async def has_ended(host: AgentHost, node: str) -> bool:
-    """True if the node's service has ended. Docker may call a container running for a while after its last process is gone."""
+    """Return True if the node's service has exited. Docker may show a container as running for a while after its last process is gone."""
     deadline = time.monotonic() + stretch(NOTICED_S)
     while (status := await host.status(node)).running and not status.pids and time.monotonic() < deadline:
         await asyncio.sleep(0.1)

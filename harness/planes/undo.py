@@ -1,8 +1,10 @@
-"""Pending clean-up of a plane: faults that are undone by the target itself, and services that may end under a limit.
+"""A fault backend's pending clean-up: undo functions that faults have registered, and services that are allowed to exit.
 
-Why it exists  a removed member must join again, whatever ends the fault; and a process that dies under a memory limit is not a finding if
-               it comes back.
-Relies on      tokens; the events `may-exit` and `may-exit-no-more`, which mark the time in which an exit is not a finding.
+Some faults cannot be undone by the agent. A fault that removes a member, for example, registers a function that makes it join again. The
+function stays registered until it succeeds, so the final heal retries one that failed when its fault ended.
+
+A process that dies under a memory limit is not a finding if it comes back. The events `may-exit` and `may-exit-no-more` mark the period in
+which an exit is allowed.
 """
 
 from __future__ import annotations
@@ -23,25 +25,25 @@ class PendingUndo:
     def __init__(self, emit: Callable[[str, Mapping[str, Any]], None]) -> None:
         self._emit = emit
         self._undo: dict[str, Undo] = {}
-        self._may_end_nodes: dict[str, list[str]] = {}  # token -> nodes whose services may end by themselves
+        self._may_end_nodes: dict[str, list[str]] = {}  # fault id -> nodes whose services may exit on their own
 
     def owe(self, token: str, undo: Undo, leaving: Sequence[str] = ()) -> None:
-        """Register `undo` for this token; services on `leaving` nodes may end by themselves until then."""
+        """Register `undo` for this fault. Until it is undone, services on the `leaving` nodes may exit on their own."""
         self._undo[token] = undo
         if leaving:
             self._may_end(token, list(leaving), "its fault may end it")
 
     def has_undo(self, token: str) -> bool:
-        """True if a token has its own undo function."""
+        """Return True if the fault has an undo function."""
         return token in self._undo
 
     @property
     def tokens(self) -> list[str]:
-        """Tokens with pending clean-up."""
+        """The ids of the faults with pending clean-up."""
         return list(dict.fromkeys([*self._undo, *self._may_end_nodes]))
 
     async def run_undo(self, token: str) -> list[Evidence]:
-        """Call the token's undo function, if it has one; a failure becomes evidence, too."""
+        """Call the fault's undo function, if it has one, and return its evidence. A failure is returned as evidence too."""
         undo = self._undo.pop(token, None)
         if undo is None:
             return []
@@ -54,7 +56,7 @@ class PendingUndo:
         return [evidence]
 
     def may_end(self, token: str, effect: str, nodes: list[str]) -> None:
-        """Allow these nodes' services to end by themselves during the token, if its effect can cause that."""
+        """Allow these nodes' services to exit during the fault, if its effect can cause that."""
         if effect in WHY:
             self._may_end(token, nodes, WHY[effect])
 
@@ -63,10 +65,10 @@ class PendingUndo:
         self._emit("may-exit", {"token": token, "nodes": nodes, "why": why, "for_good": False})
 
     def possibly_ended(self, token: str) -> Sequence[str]:
-        """The nodes whose services may have ended under this token."""
+        """Return the nodes whose services were allowed to exit during this fault."""
         return self._may_end_nodes.get(token, ())
 
     def forget(self, token: str) -> None:
-        """The token has ended: later exits are findings."""
+        """End the fault's allowance, so that later exits are findings."""
         if nodes := self._may_end_nodes.pop(token, []):
             self._emit("may-exit-no-more", {"token": token, "nodes": nodes})

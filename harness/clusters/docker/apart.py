@@ -1,9 +1,7 @@
-"""Finds attached containers that belong to the project, but are not nodes of the target: it does not recognise them, or nothing listens
-there.
+"""Finds attached containers that are not members of the target: it does not recognise them, or nothing listens on its client port.
 
-Why it exists  `--compose shop` selects the databases, but also a web server, Sentinels, exporters; users should not have to sort them by
-               hand.
-Relies on      a service listening within the target's `ready_timeout` after its container's start: only younger containers are waited for.
+`--compose shop` selects the databases, but also web servers, Sentinels and exporters, and users should not have to sort them by hand. A
+service is expected to listen within the target's `ready_timeout` of its container's start, so only younger containers are waited for.
 """
 
 from __future__ import annotations
@@ -30,7 +28,7 @@ LONGEST_S, LOOK_EVERY_S = 60.0, 0.5
 async def find_apart(
     endpoints: Endpoints, seen: Mapping[str, Seen], called: Callable[[str], str], ports: Sequence[int], limit_s: float, say: Say
 ) -> dict[str, str]:
-    """Node -> why no client connects to it. {} if no node listens: then something else is wrong, and a later step reports it."""
+    """Return node -> why no client connects to it. Return {} if no node listens at all, which a later step reports as an error."""
 
     async def listens(node: str) -> bool:
         return any(await asyncio.gather(*(endpoints.listens(node, port, seen[node]) for port in ports)))
@@ -55,7 +53,7 @@ async def find_apart(
 
 
 def _started(seen: Seen) -> float:
-    """The start time of a container; 0 if unknown."""
+    """Return a container's start time in seconds since 1970, or 0 if it is unknown."""
     try:
         return datetime.fromisoformat(f"{seen.started[:19]}+00:00").timestamp()
     except ValueError:
@@ -63,10 +61,10 @@ def _started(seen: Seen) -> float:
 
 
 def recognised(engine: Engine, target: Target, nodes: Sequence[Node]) -> tuple[list[Node], dict[str, str]]:
-    """The nodes with the roles that the target recognises, and node -> why it is not the target's. Sets the resulting options of the
-    target.
+    """Let the target detect its instances among the containers, and set the target options that follow from them.
 
-    The unchanged nodes and {} if it recognises none: then the clients' port decides.
+    Return the nodes with their instances, and node -> why it is not one of the target's. If the target detects none, return the nodes
+    unchanged and {}; the client port then decides.
     """
     if not recognises(target):
         return list(nodes), {}

@@ -1,8 +1,8 @@
-"""Existing containers that a run attaches to: selected by compose project, label or name, and only changed by faults.
+"""Selects the existing containers that a run attaches to, by compose project, label or name. Only faults ever change them.
 
-Why it exists  many systems under test run already, with their own images, capabilities, users, volumes and networks. Projects also contain
-               finished jobs, one-off containers, and stopped ones. These are left out, each with its name and the reason.
-Relies on      the labels that compose puts on containers; names staying the same when a container is restarted or recreated.
+Many systems under test are already running, with their own images, capabilities, users, volumes and networks. Their projects also contain
+finished jobs, one-off containers and stopped containers; each of these is left out and reported with the reason. The code relies on
+compose's labels, and on a container keeping its name when it is restarted or recreated.
 """
 
 from __future__ import annotations
@@ -31,15 +31,20 @@ Containers = Sequence[dict[str, Any]]
 
 
 class Choice(NamedTuple):
-    """The nodes n1.. to attach to (label = the container's name, role = its compose service); the project's other containers, with the
-    reason for leaving them out."""
+    """The nodes n1, n2, ... to attach to, and the project's other containers with the reason for leaving each out.
+
+    A node's label is its container's name, and its role is the compose service.
+    """
 
     nodes: list[Node]
     left_out: list[LeftOut]
 
 
 def choose(engine: Engine, attach: Attach) -> Choice:
-    """The containers asked for, as far as they run. UsageError for an unknown name; SetupError if none runs, or a named one is paused."""
+    """Select the requested containers that are running.
+
+    Raise UsageError for an unknown name, and SetupError if none is running or an explicitly named one is paused.
+    """
     everything, chosen = _found(engine, attach)
     with engine.asking("looking at the containers to attach to"):
         how = {each["Id"]: standing(engine, each, chosen) for each in chosen}
@@ -54,15 +59,17 @@ def choose(engine: Engine, attach: Attach) -> Choice:
 
 
 def _is_named(container: dict[str, Any], attach: Attach, running: Containers) -> bool:
-    """Was this container asked for by name, or as all that there is of a service?"""
+    """Return True if the container was requested by name, or its service was requested and has no running container."""
     if not attach.services:
         return bool(attach.containers)
     return _labels(container).get(SERVICE) not in {_labels(each).get(SERVICE) for each in running}
 
 
 def attach_to(engine: Engine, spec: ClusterSpec) -> tuple[list[Node], list[LeftOut], NodeBonds]:
-    """The nodes of a run, the containers left out, and those that share namespaces; a volume records their present state, for `heal` after
-    a kill -9."""
+    """Return the run's nodes, the containers left out, and the namespaces that containers share.
+
+    Also record the containers' current state in a volume, so that `splitbrain heal` can restore it after a kill -9.
+    """
     if not engine.image(helper_tag()):
         way_out = f"splitbrain prepare {spec.target.name} --cluster docker"
         raise SetupError("the fault agent's image is missing", "nothing was touched", way_out)
@@ -76,9 +83,9 @@ def attach_to(engine: Engine, spec: ClusterSpec) -> tuple[list[Node], list[LeftO
 
 
 def find_nodes(engine: Engine, attach: Attach, must_run: bool = True, ours: bool = False) -> list[Node]:
-    """The nodes from `choose`. must_run = False: also those that are down, except finished jobs.
+    """Return the nodes for the selected containers. With `must_run=False`, include stopped ones, except finished jobs.
 
-    ours: a run created them, and they keep its nodes' names.
+    `ours` means that a run created the containers, so they keep the node names of that run.
     """
     if must_run:
         return choose(engine, attach).nodes
@@ -90,7 +97,7 @@ def find_nodes(engine: Engine, attach: Attach, must_run: bool = True, ours: bool
 
 
 def _found(engine: Engine, attach: Attach) -> tuple[Containers, Containers]:
-    """All containers, and the selected ones."""
+    """Return all containers, and the selected ones."""
     with engine.asking("looking for the containers to attach to"):
         everything = [each for each in engine.api.containers(all=True) if _labels(each).get(ROLE) in (None, "node")]
     if attach.compose:
@@ -122,7 +129,10 @@ def _of_project(everything: Containers, attach: Attach) -> Containers:
 
 
 def _with_labels(everything: Containers, wanted: Sequence[str]) -> Containers:
-    """The containers that have all labels. A text is one label or several separated by commas, since a value may contain commas too."""
+    """Return the containers that have all wanted labels.
+
+    Each text is first tried as one label, because a value may contain commas; otherwise it is split into several.
+    """
     found = list(everything)
     for text in wanted:
         for label in [text] if any(_has(each, text) for each in everything) else filter(None, SPACE.split(text)):
@@ -153,7 +163,7 @@ def _by_name(everything: Containers, names: Sequence[str]) -> Containers:
 
 
 def _beside(everything: Containers, chosen: Containers, attach: Attach) -> list[LeftOut]:
-    """The other containers of the same projects, which no fault affects."""
+    """Return the unselected containers of the same projects, which no fault affects."""
     projects = {_labels(each)[PROJECT] for each in chosen if PROJECT in _labels(each)}
     ours = {each["Id"] for each in chosen}
     others = [each for each in everything if _labels(each).get(PROJECT) in projects and each["Id"] not in ours]
@@ -173,7 +183,7 @@ def _left_out(container: dict[str, Any], why: str) -> LeftOut:
 
 
 def _none_runs(chosen: Containers, how: dict[str, ContainerState], last: Collection[str]) -> SetupError:
-    """The error if there is no container to attach to. last: those that ended when the project was stopped, which were no jobs."""
+    """Build the error for when no container is running. `last` holds those that exited with the project, and so are not jobs."""
     paused = [_name(each) for each in chosen if how[each["Id"]].paused]
     stopped = [each for each in chosen if how[each["Id"]].finished and each["Id"] in last]
     down = [_name(each) for each in chosen if each in stopped or not (how[each["Id"]].finished or how[each["Id"]].paused)]
@@ -184,7 +194,7 @@ def _none_runs(chosen: Containers, how: dict[str, ContainerState], last: Collect
 
 
 def _ended_last(engine: Engine, chosen: Containers) -> set[str]:
-    """Ids of the containers that ended together with the one that ended last."""
+    """Return the ids of the containers that exited at about the same time as the last one."""
     with engine.asking("looking at the containers to attach to"):
         said = {each["Id"]: str(engine.api.inspect_container(each["Id"])["State"].get("FinishedAt") or "") for each in chosen}
     ends = {name: datetime.fromisoformat(text) for name, text in said.items() if text[:4] > "0001"}
@@ -217,7 +227,7 @@ def _as_nodes(containers: Containers) -> list[Node]:
 
 
 def _known(container: dict[str, Any]) -> Known:
-    """The names that users may use for a container: redis, redis.2, shop_redis_2, shop-redis, its id."""
+    """Return the names that users may use for a container: redis, redis.2, shop_redis_2, shop-redis, or its id."""
     labels = _labels(container)
     project, service, number = (labels.get(key, "") for key in (PROJECT, SERVICE, NUMBER))
     of_service = (f"{service}-{number}", f"{project}-{service}", f"{project}-{service}-{number}") if service else ()
@@ -225,7 +235,7 @@ def _known(container: dict[str, Any]) -> Known:
 
 
 def _project_name(text: str) -> str:
-    """The project name that compose derives from a folder's name or `-p`."""
+    """Normalise a folder name or `-p` value to a project name, as compose does."""
     return re.sub(r"[^-_a-z0-9]", "", text.lower())
 
 
@@ -238,11 +248,11 @@ def _labels(container: dict[str, Any]) -> dict[str, str]:
 
 
 def _name(container: dict[str, Any]) -> str:
-    """A container's name, without aliases from links, which have a second slash. A dead one may have none: then its id."""
+    """Return a container's name, ignoring link aliases (which have a second slash), or the id of a dead container without a name."""
     names = [name.lstrip("/") for name in container.get("Names") or ()]
     return str(next((name for name in names if "/" not in name), names[0] if names else container["Id"][:12]))
 
 
 def is_ours(labels: dict[str, str]) -> bool:
-    """True for containers that a run created."""
+    """Return True if these are the labels of a container that a run created."""
     return LABEL in labels

@@ -1,8 +1,8 @@
-"""Finds the services behind a proxy: containers without the clients' port, which the clients' nodes connect to.
+"""Finds the services behind a proxy: containers that do not serve the client port, but that the client-facing nodes connect to.
 
-Why it exists  behind a proxy the data is in containers that no client talks to; faults that spared them would test only the proxy.
-Relies on      the TCP sockets of each container. A closed connection stays there for a minute, on the side that closed it first. A web
-               server in front of a database connects the other way round, and so is no backend.
+Behind a proxy the data is in containers that no client talks to, and faults that spared them would test only the proxy. The connections are
+read from each container's TCP socket table, where a closed connection stays for a minute on the side that closed first. A web server in
+front of a database connects in the opposite direction, so it is not taken for a backend.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from splitbrain.harness.target import Node
 
 
 def find_backends(engine: Engine, nodes: Sequence[Node], apart: Collection[str]) -> list[str]:
-    """The nodes of `apart` that the others depend on. Empty if the target has recognised its containers: it knows better."""
+    """Return the nodes in `apart` (those without clients) that the others depend on; none if the target detected its own instances."""
     if any(node.instance is not None for node in nodes):
         return []
     owners = {address: node for node, each in containers(engine, nodes).items() for address in each.networks.values()}
@@ -24,9 +24,9 @@ def find_backends(engine: Engine, nodes: Sequence[Node], apart: Collection[str])
 
 
 def trace_backends(tables: Mapping[str, str], owners: Mapping[str, str], apart: Collection[str]) -> list[str]:
-    """The nodes of `apart` that connections lead to from the others, also through each other.
+    """Return the nodes in `apart` that the other nodes connect to, directly or transitively.
 
-    tables: node -> its /proc/net/tcp and tcp6. owners: address -> node.
+    `tables` maps a node to its /proc/net/tcp and tcp6, and `owners` maps an address to its node.
     """
     calls: dict[str, set[str]] = {node: set() for node in tables}
     for node, table in tables.items():
@@ -42,9 +42,9 @@ def trace_backends(tables: Mapping[str, str], owners: Mapping[str, str], apart: 
 
 
 def _read_connections(table: str) -> Iterator[tuple[int, str]]:
-    """(local port, remote address) of each socket that does not listen."""
+    """Yield (local port, remote address) for each socket that is not listening."""
     for fields in map(str.split, table.splitlines()):
         if len(fields) > 3 and ":" in fields[1] and fields[3] != LISTENS:
-            words = bytes.fromhex(fields[2].partition(":")[0])  # the kernel prints each 32 bits as a little-endian number
+            words = bytes.fromhex(fields[2].partition(":")[0])  # Linux prints each 32 bits as a little-endian number
             address = ipaddress.ip_address(b"".join(words[at : at + 4][::-1] for at in range(0, len(words), 4)))
             yield int(fields[1].partition(":")[2], 16), str(getattr(address, "ipv4_mapped", None) or address)

@@ -1,9 +1,8 @@
-"""Finds containers that share another one's network or process namespace: a fault on one also affects the other.
+"""Finds containers that share another container's network or pid namespace, so that a fault on one also affects the other.
 
-Why it exists  a sidecar is cut off with its host, whose addresses it has; it ends with the first process of a process namespace that it
-               joined; and it loses its network when its host restarts. A fault's record must name both.
-Relies on      inspecting all running containers, because Docker's list only shows shared networks. Uses names, because compose recreates
-               containers under the same names.
+A sidecar has its host container's addresses and is partitioned with it. It loses its network when the host restarts, and it dies with the
+first process of a pid namespace that it joined. A fault's record must therefore name both containers. All running containers are inspected,
+because Docker's list shows only shared networks. They are identified by name, which survives recreation by compose.
 """
 
 from __future__ import annotations
@@ -21,23 +20,26 @@ THREADS = 16
 
 
 class Bonds(NamedTuple):
-    """Container -> the one whose network it shares; container -> the one whose process namespace it joined. All are running."""
+    """The namespaces that running containers share.
+
+    `network` and `processes` map a container to the one whose network or pid namespace it joined.
+    """
 
     network: Mapping[str, str] = {}
     processes: Mapping[str, str] = {}
 
     def neighbours(self, name: str) -> list[str]:
-        """All others that have this container's addresses."""
+        """Return the other containers in this container's network namespace."""
         home = self.network.get(name, name)
         return sorted(({home} | {guest for guest, host in self.network.items() if host == home}) - {name})
 
     def fall_with(self, name: str) -> dict[str, str]:
-        """Containers that stop working when this one ends, each with the reason."""
+        """Return the containers that stop working when this one exits, each with the reason."""
         found = {guest: f"it shares the network of {name}" for guest, host in self.network.items() if host == name}
         return found | {guest: f"it shares the process namespace of {name}" for guest, host in self.processes.items() if host == name}
 
     def groups(self, names: Collection[str]) -> list[list[str]]:
-        """Groups of these containers that share namespaces, directly or indirectly."""
+        """Group the named containers by the namespaces that they share, directly or indirectly. Omit groups of one."""
         found: list[set[str]] = []
         for pair in [*self.network.items(), *self.processes.items()]:
             touched = [group for group in found if group & set(pair)]
@@ -46,7 +48,7 @@ class Bonds(NamedTuple):
 
 
 class NodeBonds:
-    """The same with the names of a run's nodes (n1, ...); other containers keep their own names."""
+    """`SharedNamespaces` in terms of a run's node names (n1, ...). Containers that are not nodes keep their own names."""
 
     def __init__(self, nodes: Sequence[Node], known: Bonds) -> None:
         self._known = known
@@ -55,16 +57,16 @@ class NodeBonds:
 
     @property
     def groups(self) -> list[list[str]]:
-        """Nodes that share a network or process namespace."""
+        """The groups of nodes that share a network or pid namespace."""
         return [[self._names[name] for name in group] for group in self._known.groups(self._names)]
 
     def neighbours(self, node: str) -> tuple[list[str], list[str]]:
-        """Others in a node's network: nodes and other containers."""
+        """Return the other nodes, and the other containers, in this node's network namespace."""
         found = self._known.neighbours(self._labels.get(node, node))
         return [self._names[name] for name in found if name in self._names], [name for name in found if name not in self._names]
 
     def fall_with(self, nodes: Sequence[str]) -> tuple[dict[str, str], dict[str, str]]:
-        """Nodes and other containers that stop working when these end, each with the reason."""
+        """Return the nodes and the other containers that stop working when these nodes exit, each with the reason."""
         found: dict[str, str] = {}
         waiting = [self._labels.get(node, node) for node in nodes]
         while waiting:
@@ -77,7 +79,7 @@ class NodeBonds:
 
 
 def bonds(engine: Engine) -> Bonds:
-    """The present state. Raises Docker's exceptions."""
+    """Inspect all running containers and return the namespaces that they share. Docker's exceptions propagate."""
     listed = [each["Id"] for each in engine.api.containers() if (each.get("Labels") or {}).get(ROLE) in (None, "node")]
     with ThreadPoolExecutor(THREADS) as pool:
         found = [each for each in pool.map(lambda ident: _inspect(engine, ident), listed) if each]
@@ -93,7 +95,7 @@ def _inspect(engine: Engine, ident: str) -> dict[str, Any]:
 
 
 def _homes(found: list[dict[str, Any]], names: Mapping[str, str], mode: str) -> dict[str, str]:
-    """Guest -> host, by name."""
+    """Map each container to the one whose namespace it joined, by name. `mode` is "NetworkMode" or "PidMode"."""
     hosts = {each["Id"]: str(each["HostConfig"].get(mode) or "").partition("container:")[2] for each in found}
     by_any = {**{name: name for name in names.values()}, **names}
     return {names[guest]: by_any[host] for guest, host in hosts.items() if host in by_any}

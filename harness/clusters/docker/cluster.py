@@ -1,8 +1,7 @@
-"""The Docker cluster: containers created from a target's recipe, or existing ones that a run attaches to.
+"""The Docker cluster: containers created from a target's recipe (`made.py`), or existing ones that a run attaches to (`attach.py`).
 
-Why it exists  most systems run in containers; targets and the plane need Docker's information (pids, addresses, bridges, exits).
-Relies on      the SDK, whose blocking calls run in threads; made.py for created containers, attach.py for existing ones; the
-               fault agent in a helper container (helper.py).
+It gives targets and the fault backend what Docker knows: pids, addresses, bridges and exits. The SDK's calls block, so they run in threads.
+The fault agent runs in a helper container (`helper.py`).
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ THREADS, PENDING_S = 32, 20.0
 
 
 class DockerCluster:
-    """Cluster, Site and AgentHost of one run on one Docker Engine."""
+    """The `Cluster`, `Site` and `AgentHost` of one run on one Docker Engine."""
 
     name: ClassVar[str] = "docker"
     keeps: ClassVar[bool] = True
@@ -70,20 +69,20 @@ class DockerCluster:
         self._loop: asyncio.AbstractEventLoop | None = None
         self.left_out: Sequence[LeftOut] = ()
         self._near = NodeBonds((), Bonds())
-        self.apart: Mapping[str, str] = {}  # nodes that are not the target's -> the reason
+        self.apart: Mapping[str, str] = {}  # nodes that are not members of the target -> the reason
         self.finished: set[str] = set()  # completed jobs, which are not started again
-        self.serves: dict[str, bool] = {}  # set by the run: whether the nodes that its target checked served at the end
+        self.serves: dict[str, bool] = {}  # set by the run: whether each node that the target checked was serving at the end
         self.needs_tidying = True  # cleared by a run that ends before its first write
         self._baseline: Baseline | None = None
 
     @classmethod
     def enclose(cls, main: Callable[[], int]) -> int:
-        """Nothing to do: Docker makes its own namespaces."""
+        """Call `main` directly: Docker creates its own namespaces."""
         return main()
 
     @classmethod
     def diagnose(cls) -> Sequence[Diagnosis]:
-        """Docker's lines in `splitbrain doctor`."""
+        """Return Docker's lines for `splitbrain doctor`."""
         return leftovers.diagnose()
 
     @classmethod
@@ -106,7 +105,7 @@ class DockerCluster:
         return leftovers.heal_crashed(run_id, say)
 
     async def up(self) -> None:
-        """Network, containers (not started) and agent; or the containers to attach to, and the agent."""
+        """Create the network and the containers (not yet started), or attach to existing ones. Then start the fault agent."""
         self._loop = asyncio.get_running_loop()
         self._engine = engine = await self._do(Engine)
         self._endpoints = Endpoints(engine, self.run_id, self.spec.owner_pid)
@@ -143,7 +142,7 @@ class DockerCluster:
             await self._first_start()
 
     async def probe(self) -> Mapping[str, Mechanism]:
-        """The possible faults: creates an agent and disks like a run, but no node (harness.by_hand.probing)."""
+        """Return the available fault mechanisms. This creates an agent and disks as a run does, but no nodes."""
         self._engine = await self._do(Engine)
         if not await self._do(self._up.image, images.helper_tag()):
             way_out = "splitbrain prepare quorum_store --cluster docker builds it; so does the first run"
@@ -153,7 +152,7 @@ class DockerCluster:
         return await self.plane.mechanisms()
 
     async def start(self, nodes: Sequence[str]) -> None:
-        """Start services that are down. Before the run a failure is an error; later it is an event for the plane."""
+        """Start the services that are down. A failure raises on the first start; later it emits a `start-failed` event."""
         labels = own_labels(self.run_id, self.spec.owner_pid, "holds")
         failed = await self._do(self._all.start_all, [self._node(name) for name in nodes], labels)
         for name, error in failed.items():
@@ -167,22 +166,22 @@ class DockerCluster:
             await self._first_start()
 
     async def kill(self, nodes: Sequence[str]) -> None:
-        """SIGKILL to all processes of all these containers at once."""
+        """Send SIGKILL to all processes of these containers at once."""
         await self._each(self._all.kill, nodes)
 
     async def stop(self, nodes: Sequence[str], limit_s: float) -> list[str]:
-        """Send the containers' stop signal; returns those that had to be killed."""
+        """Send each container its stop signal, and return the nodes that had to be killed."""
         ended = await asyncio.gather(*(self._do(self._all.stop, self._node(name), limit_s) for name in nodes))
         return [name for name, graceful in zip(nodes, ended, strict=True) if not graceful]
 
     async def status(self, node: str) -> Status:
-        """The container's state."""
+        """Return the state of the node's container."""
         seen, pids = await self._do(self._all.look_closely, self._node(node))
         words = self._all.moved(self._node(node))
         return Status(seen.running, pids, seen.exit_code, seen.detail, {"moved": words} if words else {})
 
     async def place(self, node: str) -> Place:
-        """Its current processes and addresses."""
+        """Return the node's current processes, namespaces and addresses."""
         seen, pids = await self._do(self._all.look_closely, self._node(node))
         device = self._made.devices.get(node, "") if self._made is not None else ""
         data = self._made.data(self._node(node)) if self._made is not None else next(iter(seen.folders), "")
@@ -194,11 +193,11 @@ class DockerCluster:
 
     @property
     def together(self) -> list[list[str]]:
-        """Nodes that share a network or process namespace."""
+        """The groups of nodes that share a network or pid namespace."""
         return self._near.groups
 
     def fall_with(self, nodes: Sequence[str]) -> tuple[dict[str, str], dict[str, str]]:
-        """Nodes and other containers that stop working when these nodes end, each with the reason. Unsupported if one would be deleted."""
+        """Return the other nodes and containers that stop working with these nodes, with reasons. Refuse if one would be deleted."""
         along, others = self._near.fall_with(nodes)
         if self._baseline is not None:
             self._baseline.refuse_deletion([*nodes, *along])
@@ -206,15 +205,15 @@ class DockerCluster:
 
     @property
     def linkless(self) -> list[str]:
-        """Nodes that share their links with others."""
+        """The nodes without network links of their own, which therefore cannot be partitioned."""
         return [name for name, seen in self._all.seen.items() if self._all.explain_shared_links(seen)]
 
     async def backends(self) -> list[str]:
-        """The nodes without clients that the serving ones connect to."""
+        """Return the nodes without clients that the client-facing nodes connect to."""
         return await self._do(find_backends, self._up, self.nodes, self.apart)
 
     async def whose(self, nodes: Sequence[str]) -> Mapping[str, Any]:
-        """The owners of folders that attached containers write to; a created container has only its own."""
+        """Return who else uses the folders that attached containers write to. Created containers share none."""
         if not self.spec.attach:
             return {}
         return await self._do(docker_folders.whose, self._up, {name: self._node(name).label for name in nodes})
@@ -223,20 +222,20 @@ class DockerCluster:
         """Record damage for `splitbrain heal`, because damage to existing containers outlasts the run."""
         if self.spec.attach:
             called = {self._node(name).label: names for name, names in files.items()}
-            with contextlib.suppress(LostError, SetupError):  # the fault's evidence has it too
+            with contextlib.suppress(LostError, SetupError):  # the fault's evidence lists the damage too
                 await self._do(docker_damage.note, self._up, own_labels(self.run_id, self.spec.owner_pid, "damage"), called)
 
     @property
     def shared(self) -> bool:
-        """Other runs may be attached to the same containers."""
+        """Whether other runs may be attached to the same containers."""
         return bool(self.spec.attach)
 
     def container(self, node: str) -> str:
-        """Its container's name, which other runs use too."""
+        """Return the name of the node's container, which is the same for every run."""
         return self._all.container(self._node(node))
 
     async def exec(self, node: str, argv: Sequence[str], timeout_s: float = 30.0, env: Mapping[str, str] = NOTHING) -> Completed:
-        """Run a command in the node's container; code 124 when it took too long (it is killed), 125 when the node is down."""
+        """Run a command in the node's container. The exit code is 124 if it timed out and was killed, and 125 if the node is down."""
         return await until_cancelled(lambda stop: self._all.exec(self._node(node), argv, timeout_s, env, stop))
 
     async def put(self, node: str, path: str, content: bytes) -> None:
@@ -244,42 +243,42 @@ class DockerCluster:
         await self._do(self._all.put, self._node(node), path, content)
 
     async def get(self, node: str, path: str) -> bytes:
-        """Read a file. FileNotFoundError if there is none."""
+        """Read a file. Raise FileNotFoundError if it does not exist."""
         return await self._do(self._all.get, self._node(node), path)
 
     def address(self, node: Node) -> str:
-        """Fixed for a created container; the current one of an attached container."""
+        """Return the node's address: fixed for a created container, the current one for an attached container."""
         if self._made is not None:
             return self._made.address(node)
         return self._all.seen[node.name].address
 
     def listen(self, node: Node) -> str:
-        """What the node's service binds: its own address."""
+        """Return the address that the node's service binds, which is its own."""
         return self.address(node)
 
     def endpoint(self, node: Node, port: int) -> tuple[str, int]:
-        """As probed; other ports are reached at the container's address."""
+        """Return where clients reach this port: by the probed route, or else at the container's address."""
         assert self._endpoints is not None
         return self._endpoints.endpoint(node.name, port, self._all.seen[node.name])
 
     def data(self, node: Node) -> str:
-        """On the node's volume."""
+        """Return the node's data folder, which is on its volume."""
         return self._made.data(node) if self._made is not None else self._of_made("")
 
     def conf(self, node: Node) -> str:
-        """In the container."""
+        """Return the configuration folder inside the container."""
         return self._of_made(images.CONF)
 
     def program(self, name: str) -> str:
-        """Wheels' programs in our folder, packages' on PATH."""
+        """Return a program's path in the image, or its bare name if it is on PATH."""
         return self._of_made(images.program(self.spec.target.recipe(), name))
 
     def file(self, name: str) -> str:
-        """The path of a recipe's file in the image."""
+        """Return the path of a recipe's file in the image."""
         return self._of_made(f"{images.FILES}/{name}")
 
     def describe(self) -> Mapping[str, Any]:
-        """What was created and how it is reached."""
+        """Describe what was created or attached to, and how it is reached."""
         attached = f"attached to {', '.join(node.label for node in self.nodes)}"
         says = attached if self.spec.attach else "containers of the run's own"
         mode = "attached" if self.spec.attach else "made"
@@ -310,7 +309,7 @@ class DockerCluster:
             self._pool.shutdown(wait=False)
 
     def agent_argv(self) -> Sequence[str]:
-        """The helper container's agent."""
+        """Return the command that runs the fault agent in a helper container."""
         keep = [node.label for node in self.nodes] if self.spec.attach else []
         host = docker_volumes.ACCESS if self._made is not None and self._made.devices else {}
         return agent_argv(self.run_id, own_labels(self.run_id, self.spec.owner_pid, "helper"), keep, host)
@@ -326,13 +325,13 @@ class DockerCluster:
         return self._nodes
 
     async def _each(self, step: Callable[[Node], Any], names: Sequence[str]) -> None:
-        """Run a blocking step for several nodes at once; raises the first error after all are done."""
+        """Run a blocking step for several nodes concurrently. When all are done, raise the first error."""
         for result in await asyncio.gather(*(self._do(step, self._node(name)) for name in names), return_exceptions=True):
             if isinstance(result, BaseException):
                 raise result
 
     async def _first_start(self) -> None:
-        """After the first start of the services: choose how to reach each; later failures count as part of the run."""
+        """Choose a route to each node after the services first start. From here on, failures count as part of the run."""
         assert self._endpoints is not None
         await self._each(self._all.look, [node.name for node in self.nodes])
         ports = sorted(set(self.spec.target.ports.values()))
@@ -357,7 +356,7 @@ class DockerCluster:
         return await asyncio.wrap_future(future)
 
     def _emit(self, kind: str, fields: Mapping[str, Any]) -> None:
-        """Handle events of the plane; a lost agent is replaced at once, because its watchdog ended with its container."""
+        """Forward an event of the fault backend. Replace a lost agent at once, because its watchdog died with its container."""
         self.spec.emit(kind, fields)
         if kind == "agent-lost" and not self._ending:
             task = asyncio.ensure_future(self._replace_agent())
@@ -366,6 +365,7 @@ class DockerCluster:
 
     async def _replace_agent(self) -> None:
         with contextlib.suppress(LostError, SetupError):
+            # Any request makes the fault backend start a new agent.
             await self.plane.traces()
 
     def _node(self, name: str) -> Node:
@@ -387,7 +387,7 @@ class DockerCluster:
         return target.service(node, other_site(self, lambda name: images.program(target.recipe(), name)))
 
     def runs(self, node: str) -> Target:
-        """What a node runs now, or after its next start."""
+        """Return the target version that the node runs now, or will run after its next start."""
         return self._becoming.of(node)
 
     async def become(self, node: str, target: Target, wiped: bool = False) -> None:
@@ -396,7 +396,7 @@ class DockerCluster:
         await self._do(self._remake, self._node(node), wiped)
 
     def offers(self) -> Sequence[Mechanism]:
-        """The possible changes of version and membership, determined when the cluster came up."""
+        """Return the available version and membership changes, as determined when the cluster came up."""
         return self._offers
 
     # Blocking steps, each in a thread of the pool.
@@ -435,7 +435,7 @@ class DockerCluster:
         self._all.look(node)
 
     async def _leave(self) -> list[str]:
-        """Restore attached containers: running, and without the run's data. Returns what failed, as text."""
+        """Restart attached containers that are down and remove the run's data from them. Return a message for each failure."""
         if not self.spec.attach or self._nodes is None:
             return []
         labels = own_labels(self.run_id, self.spec.owner_pid, "holds")
@@ -470,7 +470,7 @@ class DockerCluster:
             raise SetupError("; ".join(left), "the rest is as it was" if self.spec.attach else "the rest is removed", "splitbrain heal")
 
     def _on_start(self, node: str) -> None:
-        """Called in the events thread: from now on, faults apply to the restarted container."""
+        """Reapply the active faults to a restarted container. Called in the events thread."""
 
         def renew() -> None:
             task = asyncio.ensure_future(self.plane.renew([node]))
@@ -482,12 +482,12 @@ class DockerCluster:
                 self._loop.call_soon_threadsafe(renew)
 
     def _on_stop(self, node: str) -> None:
-        """Called in the events thread: a user's `docker stop` is not a finding, and is not undone."""
+        """Report a user's `docker stop`, which is not a finding and is not undone. Called in the events thread."""
         says = f"{self._node(node).label or node} was stopped with `docker stop`; it stays down"
         self._tell("exit-by-others", {"node": node, "says": says})
 
     def _on_exit(self, node: str, code: int, last: str) -> None:
-        """Called in the events thread."""
+        """Classify and report an exit that the run did not request. Called in the events thread."""
         end = judge_end(self._up, self._others, self._node(node), code, last, self.apart, bool(self.spec.target.ports))
         self.finished |= {node} if end.finished else set()
         self._tell(end.kind, {"node": node, "code": code, "says": end.says})

@@ -1,9 +1,8 @@
-"""Finds the Docker Engine that the program `docker` would use here.
+"""Finds the Docker Engine that the `docker` command would use here.
 
-Why it exists  faults must hit the containers that `docker ps` shows, and versions of the SDK read contexts in different ways.
-Relies on      the same settings as `docker`, in its order: DOCKER_HOST, DOCKER_CONTEXT, `currentContext` of its config.json; a context's
-               files under its settings' folder (DOCKER_CONFIG); DOCKER_TLS_VERIFY, DOCKER_TLS and DOCKER_CERT_PATH for the host of
-               DOCKER_HOST.
+Faults must hit the containers that `docker ps` shows, and versions of the SDK read contexts in different ways. So this module reads the
+same settings as `docker`, in the same order: DOCKER_HOST, DOCKER_CONTEXT, then `currentContext` in config.json. A context's files are under
+DOCKER_CONFIG. DOCKER_TLS_VERIFY, DOCKER_TLS and DOCKER_CERT_PATH apply to DOCKER_HOST.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ class Tls(NamedTuple):
 
 
 class Endpoint(NamedTuple):
-    """Where an Engine listens: unix:///path, tcp://host:port, ssh://user@host:port; and the setting that says so."""
+    """Where an Engine listens (unix:///path, tcp://host:port or ssh://user@host:port), and the Docker context that names it, if any."""
 
     url: str
     tls: Tls | None = None
@@ -47,13 +46,13 @@ class Endpoint(NamedTuple):
 
     @property
     def machine(self) -> str:
-        """Where published ports are: this machine, or the host of a remote Engine."""
+        """The host on which ports are published: this machine, or that of a remote Engine."""
         host = urlsplit(self.url).hostname or ""
         return host if host and not host.startswith(LOOPBACK) else "127.0.0.1"
 
 
 def endpoint(env: Mapping[str, str] | None = None) -> Endpoint:
-    """The Engine of this environment. SetupError for a context or an address that `docker` refuses too."""
+    """Return the Engine that this environment selects. Raise SetupError for a context or address that `docker` also rejects."""
     env = os.environ if env is None else env
     folder = Path(env.get("DOCKER_CONFIG") or Path.home() / ".docker")
     name = DEFAULT if env.get("DOCKER_HOST") else env.get("DOCKER_CONTEXT") or _chosen(folder) or DEFAULT
@@ -61,7 +60,7 @@ def endpoint(env: Mapping[str, str] | None = None) -> Endpoint:
 
 
 def _chosen(folder: Path) -> str:
-    """The choice of `docker context use`; an unreadable file is ignored, as by `docker`."""
+    """Return the context selected by `docker context use`. An unreadable file is ignored, as by `docker`."""
     with contextlib.suppress(OSError, ValueError):
         found = json.loads((folder / "config.json").read_bytes())
         return str(found.get("currentContext") or "") if isinstance(found, dict) else ""
@@ -102,7 +101,7 @@ def _of_context(contexts: Path, name: str) -> Endpoint:
 
 
 def address(text: str) -> str:
-    """An address in full, as `docker` completes it: `host`, `host:port`, `tcp://`, `unix://`. SetupError for what it refuses."""
+    """Complete an address (`host`, `host:port`, `tcp://`, `unix://`) as `docker` does. Raise SetupError if it is invalid."""
     kind, there, rest = text.partition("://")
     if not there:
         kind, rest = "tcp", text

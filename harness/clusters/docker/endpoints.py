@@ -1,9 +1,8 @@
-"""How the controller's clients reach each node's ports: the container's address, else a published port, else a forwarder.
+"""Chooses how clients on the controller reach each node's ports: the container's address, else a published port, else a forwarder.
 
-Why it exists  container addresses do not work on Docker Desktop and behind some firewalls, and compose files may publish no ports; the
-               working way is probed once and shown in the report.
-Relies on      a TCP connect as the probe; the forwarder (forward.py) in its own helper container, which connects from inside the node's
-               network namespace, so that firewalls and partitions do not affect it.
+Container addresses do not work on Docker Desktop or behind some firewalls, and compose files may publish no ports. Each route is probed
+once with a TCP connect, and the result is shown in the report. The forwarder (`forward.py`) runs in its own helper container and connects
+from inside the node's network namespace, so firewalls and partitions do not affect it.
 """
 
 from __future__ import annotations
@@ -36,14 +35,14 @@ ADDRESS, PUBLISHED, FORWARDER = "container address", "published port", "forwarde
 
 
 class Way(NamedTuple):
-    """How one port of one node is reached; `fixed` is None if it is the container's current address."""
+    """How one port of one node is reached. `fixed` is the forwarder's address, or None for routes whose address may change."""
 
     how: str
     fixed: tuple[str, int] | None = None
 
 
 class Forwarder:
-    """A forwarder container for some ports; it ends when our socket closes."""
+    """A forwarder container for a set of ports. It exits when our connection to its stdin closes."""
 
     def __init__(self, engine: Engine, run_id: str, owner_pid: int) -> None:
         self._engine, self._run_id, self._labels = engine, run_id, own_labels(run_id, owner_pid, "forwarder")
@@ -53,7 +52,7 @@ class Forwarder:
         self.listens: dict[tuple[str, int], tuple[str, int]] = {}
 
     def open(self, wanted: Sequence[tuple[str, str, int]], published: bool) -> None:
-        """Listen for (node, container, port)s: on the Engine host's loopback, or through the container's published ports."""
+        """Start forwarding each (node, container, port), on the Engine host's loopback or through published ports."""
         name = f"sb-{self._run_id}-forward-{secrets.token_hex(2)}"
         ways = [[node, container, port, INNER + i if published else 0] for i, (node, container, port) in enumerate(wanted)]
         command = ["python3", "-I", "-u", FORWARD, json.dumps({"bind": "0.0.0.0" if published else "127.0.0.1", "ways": ways})]
@@ -74,14 +73,14 @@ class Forwarder:
         self.listens = {(node, port): (self._engine.host, ports[i]) for i, (node, _, port) in enumerate(wanted)}
 
     def accepts(self, container: str, port: int) -> bool:
-        """True if the container's port accepts a connection. A connection to the forwarder cannot tell: it is always accepted first."""
+        """Ask the forwarder whether the container's port accepts connections. Connecting to the forwarder always succeeds."""
         assert self._stream is not None
         with self._asking:
             self._stream.sendall(json.dumps([container, port]).encode() + b"\n")
             return bool(self._read_line())
 
     def _read_line(self) -> Any:
-        """Its next answer. Raises OSError."""
+        """Return the forwarder's next JSON line. Raise OSError if it has exited."""
         assert self._stream is not None
         errors = b""
         self._stream.settimeout(stretch(HELLO_S))
@@ -95,7 +94,7 @@ class Forwarder:
         return json.loads(line)
 
     def close(self) -> None:
-        """End it; may be called twice."""
+        """Remove the forwarder. This may be called twice."""
         self.listens = {}
         if self._stream is not None:
             with contextlib.suppress(OSError):
@@ -107,7 +106,7 @@ class Forwarder:
 
 
 class Endpoints:
-    """How to reach all ports of all nodes."""
+    """The routes to all ports of all nodes."""
 
     def __init__(self, engine: Engine, run_id: str, owner_pid: int) -> None:
         self._engine, self._run_id, self._owner_pid = engine, run_id, owner_pid
@@ -116,7 +115,7 @@ class Endpoints:
         self.ways: dict[tuple[str, int], Way] = {}
 
     async def choose(self, seen: Mapping[str, Seen], ports: Sequence[int] | Mapping[str, Sequence[int]], patient: bool = True) -> None:
-        """Probe each port of each node once. patient: wait for services that are still starting; else a refused connection is final."""
+        """Find a route to each port of each node. If `patient`, wait for services that are starting; otherwise a refusal is final."""
         wanted = [(node, port) for node in seen for port in (ports[node] if isinstance(ports, Mapping) else ports)]
         probes = (self._probe(seen[node].address, seen[node].published.get(port), port, patient) for node, port in wanted)
         found = await asyncio.gather(*probes)
@@ -130,7 +129,7 @@ class Endpoints:
             await self._forward(closed, seen)
 
     def endpoint(self, node: str, port: int, seen: Seen) -> tuple[str, int]:
-        """As probed; other ports are reached at the container's address."""
+        """Return where clients reach this port: by the probed route, or else at the container's address."""
         way = self.ways.get((node, port))
         if way is not None and way.fixed is not None:
             return way.fixed
@@ -139,7 +138,7 @@ class Endpoints:
         return seen.address, port
 
     def describe(self, seen: Mapping[str, Seen]) -> dict[str, str]:
-        """Node -> how its ports are reached, as text."""
+        """Return node -> a description of how its ports are reached."""
         shown: dict[str, list[str]] = {}
         for (node, port), way in self.ways.items():
             host, number = self.endpoint(node, port, seen[node])
@@ -147,10 +146,10 @@ class Endpoints:
         return {node: "; ".join(ways) for node, ways in shown.items()}
 
     async def listens(self, node: str, port: int, seen: Seen) -> bool:
-        """True if something in the container listens on this port.
+        """Return True if something in the container listens on this port.
 
-        A forwarder and Docker's proxy for published ports accept every connection, and close it some time later. On a busy machine no wait
-        is long enough to tell that from a silent server, so the container is asked.
+        A forwarder, like Docker's proxy for published ports, accepts every connection and closes it some time later. On a busy machine no
+        wait is long enough to tell that from a silent server, so for those routes the container itself is checked.
         """
         how = self.ways.get((node, port), Way(ADDRESS)).how
         if how == ADDRESS:
@@ -166,7 +165,7 @@ class Endpoints:
                 raise SetupError(f"the forwarder to {node} failed: {error}", "nothing was run", "run again; splitbrain doctor") from error
 
     async def _probe(self, address: str, host_port: int | None, port: int, patient: bool) -> Way | None:
-        """Address or published port, whichever answers first in this order; None if neither does."""
+        """Try the container's address and then the published port. Return the route that works, or None."""
         deadline = time.monotonic() + LISTEN_S
         while True:
             answer = await _reach_container(address, port)
@@ -181,7 +180,7 @@ class Endpoints:
             await asyncio.sleep(0.05)  # refused: the service may still be starting
 
     async def _forward(self, closed: Sequence[tuple[str, int]], seen: Mapping[str, Seen]) -> None:
-        """Use a forwarder for the ports that only it gets through to, and for containers whose address does not answer at all."""
+        """Use a forwarder for ports that only it can reach, and for containers whose address does not answer at all."""
         self.ways |= dict.fromkeys(closed, Way(ADDRESS))
         asked = [(node, seen[node].container, port) for node, port in closed]
         for published in (False, True):
@@ -206,7 +205,7 @@ class Endpoints:
                 return
 
     def close(self) -> None:
-        """End the forwarders."""
+        """Remove the forwarders."""
         with self._lock:
             for forwarder in self._forwarders:
                 forwarder.close()
@@ -214,12 +213,12 @@ class Endpoints:
 
 
 async def _reach_container(address: str, port: int) -> str:
-    """Like `reach`, for a container that may have no address."""
+    """Call `try_connect` for a container that may have no address."""
     return await reach(address, port) if address else "silent"
 
 
 async def reach(host: str, port: int, stays_s: float = 0.0) -> str:
-    """ "open", "refused" or "silent"; with `stays_s` the connection must also stay open that long, or send data."""
+    """Connect and return "open", "refused" or "silent". With `stays_s`, the connection must also stay open that long or send data."""
     try:
         reader, writer = await asyncio.wait_for(asyncio.open_connection(host, port), stretch(CONNECT_S))
     except ConnectionRefusedError:

@@ -1,8 +1,7 @@
-"""Decides whether the unexpected end of a container is a finding, and whether to start it again.
+"""Decides whether a container's unexpected exit is a finding, and whether the container should be started again.
 
-Why it exists  a crashed database is a finding; a finished migration, a web server without its database, or a container that another run
-               killed is not; and a finished job must not run twice.
-Relies on      states.py for what a finished job looks like.
+A crashed database is a finding. A finished migration, a web server that lost its database, or a container killed by another run is not, and
+a finished job must not run twice. `states.py` defines what a finished job looks like.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ NOTICED_S, LOOK_EVERY_S = 2.0, 0.05
 
 
 class End(NamedTuple):
-    """An event's kind and text; finished: a completed job."""
+    """The kind and message of the event for an exit. `finished` marks a completed job."""
 
     kind: str
     says: str
@@ -32,21 +31,21 @@ class End(NamedTuple):
 
 
 class Others:
-    """Containers that other runs may have ended. It remembers signals, because the other run may be over when the end is judged."""
+    """Tracks which containers other runs may have killed. Signals are remembered, since that run may be over when the exit is seen."""
 
     def __init__(self, engine: Engine, run_id: str, node: Callable[[str], Node]) -> None:
         self._engine, self._run_id, self._node = engine, run_id, node
         self._signalled: set[str] = set()
 
     def signalled(self, name: str) -> None:
-        """Record that this node gets a signal from outside the run."""
+        """Note that this node is about to get a signal from outside the run."""
         self._signalled.discard(name)
         with contextlib.suppress(APIError, requests.RequestException):
             if self._hold(self._node(name).label):
                 self._signalled.add(name)
 
     def may_have_ended(self, node: Node) -> bool:
-        """True if another run is attached to it, or was at its last signal. Raises Docker's exceptions."""
+        """Return True if another run is attached to the node, or was at its last signal. Docker's exceptions propagate."""
         return node.name in self._signalled or self._hold(node.label)
 
     def _hold(self, label: str) -> bool:
@@ -56,7 +55,7 @@ class Others:
 
 
 def judge_end(engine: Engine, others: Others, node: Node, code: int, last: str, apart: Container[str], known: bool) -> End:
-    """Classify the end of a container. apart: nodes that are not the target's; known: False if these are unknown."""
+    """Classify a container's exit. `apart` holds the nodes that are not members of the target; `known` is False if that is unknown."""
     said = f"; it said last: {last}" if last else ""
     beside = node.name in apart
     try:
@@ -75,7 +74,7 @@ def judge_end(engine: Engine, others: Others, node: Node, code: int, last: str, 
 
 
 def _is_done(engine: Engine, name: str) -> bool:
-    """True for a finished job. The Engine's event may come slightly before its list is updated."""
+    """Return True if the container is a finished job. The Engine's exit event may arrive just before its list is updated."""
     deadline = time.monotonic() + stretch(NOTICED_S)
     while True:
         listed = engine.api.containers(all=True)

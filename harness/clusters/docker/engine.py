@@ -1,8 +1,7 @@
-"""The connection to the Docker Engine, its errors as messages, and the labels that mark a run's objects.
+"""The connection to the Docker Engine, the translation of its errors into messages, and the labels that mark a run's objects.
 
-Why it exists  every Docker module needs to know whether the Engine is there, what it refused, and whether a run's owner is still alive.
-Relies on      the SDK `docker`; context.py to choose the Engine, road.py for remote ones; /proc (else `ps`) for the start time of an owner,
-               because pids are reused.
+`context.py` chooses the Engine, and `road.py` reaches a remote one. The labels identify a run's owner process by pid and start time (from
+/proc, or else `ps`), because pids are reused.
 """
 
 from __future__ import annotations
@@ -34,8 +33,11 @@ CONNECTIONS = 64
 
 
 class Engine:
-    """A connection. `lost_is`: the exception for its loss, SetupError before a run, LostError during it; `left`: what the message says
-    about leftovers."""
+    """A connection to the Docker Engine.
+
+    `lost_is` is the exception class raised when a call fails: SetupError before a run, LostError during it. `left` is what the message then
+    says about leftovers.
+    """
 
     _timeout_s = TIMEOUT_S
 
@@ -61,12 +63,12 @@ class Engine:
 
     @property
     def host(self) -> str:
-        """Where published ports are: this machine, or the host of a remote Engine."""
+        """The host on which ports are published: this machine, or that of a remote Engine."""
         return self.at.machine
 
     @contextlib.contextmanager
     def asking(self, doing: str) -> Iterator[None]:
-        """Turn Docker's exceptions into one message: "<doing> failed: <why>". Calls get a timeout that suits the current load."""
+        """Turn Docker's exceptions in the block into the message "<doing> failed: <why>", and scale timeouts to the current load."""
         self.api.timeout = stretch(self._timeout_s)
         try:
             yield
@@ -81,12 +83,12 @@ class Engine:
             raise self.lost_is(f"the Docker Engine was lost while {doing}: {reason}", self.left, self._way_out(reason)) from error
 
     def _reason(self, error: BaseException) -> str:
-        """The Engine's address, and the error of the connection to it, else the root cause of the SDK's exception."""
+        """Return the Engine's address with the tunnel's error, or else with the root cause of the SDK's exception."""
         said = self._road.trouble() if self._road is not None else ""
         return f"{self.at}: {said or plain_reason(error)}"
 
     def _way_out(self, reason: str) -> str:
-        """What to do about an Engine that does not answer."""
+        """Return the hint for an Engine that does not answer."""
         if not self.at.url.startswith("unix:") or self.at.context:
             return "see whether `docker info` reaches it; DOCKER_HOST, else `docker context ls`, says which one is meant"
         if "Permission denied" in reason:
@@ -112,7 +114,7 @@ class Engine:
         return bool(self.api.info().get("CPUShares"))
 
     def image(self, tag: str) -> str:
-        """An image's id; "" if it is missing."""
+        """Return an image's id, or "" if it is missing."""
         try:
             return str(self.api.inspect_image(tag)["Id"])
         except NotFound:
@@ -126,12 +128,12 @@ class Engine:
 
 
 def explanation(error: APIError) -> str:
-    """The Engine's error message."""
+    """Return the Engine's error message on one line."""
     return " ".join(str(error.explanation or error).split())[:400]
 
 
 def plain_reason(error: BaseException) -> str:
-    """The root cause of nested exceptions."""
+    """Return the root cause of a chain of exceptions as text."""
     found: BaseException | None = error
     reason = str(error)
     for _ in range(12):
@@ -145,13 +147,13 @@ def plain_reason(error: BaseException) -> str:
 
 
 def own_labels(run_id: str, owner_pid: int, role: str) -> dict[str, str]:
-    """The labels of everything that a run creates."""
+    """Return the labels that go on every object that a run creates."""
     pid = owner_pid or os.getpid()
     return {LABEL: "1", RUN: run_id, ROLE: role, OWNER: str(pid), STARTED: start_time(pid), HOST: host_identity()}
 
 
 def owner_lives(labels: Mapping[str, str]) -> bool:
-    """True if the run's owner may be alive; an owner on another machine counts as alive."""
+    """Return True if the run's owner process may be alive. An owner on another machine counts as alive."""
     if labels.get(HOST, "") != host_identity():
         return True
     pid = labels.get(OWNER, "")
@@ -159,7 +161,7 @@ def owner_lives(labels: Mapping[str, str]) -> bool:
 
 
 def start_time(pid: int) -> str:
-    """The start time of a process in a constant unit; "" if there is none, or only a zombie."""
+    """Return an opaque string for a process's start time, or "" if the process does not exist or is a zombie."""
     if os.path.isdir("/proc/self"):
         try:
             with open(f"/proc/{pid}/stat", "rb") as file:
@@ -172,7 +174,7 @@ def start_time(pid: int) -> str:
 
 
 def host_identity() -> str:
-    """Identifies this machine and its pid namespace."""
+    """Return a string that identifies this machine and its pid namespace."""
     space = ""
     with contextlib.suppress(OSError):
         space = os.readlink("/proc/self/ns/pid")

@@ -1,8 +1,8 @@
-"""Inspects containers from outside: Docker's data, their processes, and listening ports.
+"""Inspects containers from the outside: Docker's metadata, their processes and their listening ports.
 
-Why it exists  systems are recognised by their processes, without changing anything: no command runs in a container, and no port is tried.
-Relies on      the Engine's `top` for processes; /proc for full arguments and listening ports, if the Engine is on this machine. Elsewhere
-               ports come from a helper container in the host's pid namespace, if its image is there.
+Systems are detected from these facts without changing anything: no command runs in a container, and no port is probed. Processes come from
+the Engine's `top`. Full arguments and listening ports come from /proc if the Engine is on this machine; otherwise the ports come from a
+helper container in the host's pid namespace, if its image exists.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from splitbrain.harness.clusters.docker.restart_risks import assess_restart
 from splitbrain.harness.systems.facts import Container
 from splitbrain.harness.target import Node
 
-IN_FILE, LONGEST = "_FILE", 1000  # bytes of a user's name or a password
+IN_FILE, LONGEST = "_FILE", 1000  # a larger file is not a user name or password
 LISTENS = "0A"  # a socket's state in /proc/net/tcp
 TABLES = ("tcp", "tcp6")
 READ = """import glob, json, sys
@@ -33,7 +33,7 @@ print(json.dumps({p: [open(path).read() for t in ('tcp', 'tcp6') for path in glo
 
 
 def containers(engine: Engine, nodes: Sequence[Node]) -> dict[str, Container]:
-    """Node -> the facts about its container."""
+    """Return node -> the facts about its container."""
     with engine.asking("looking at the containers"):
         shown = {node.name: engine.api.inspect_container(node.label) for node in nodes}
         listed = {name: _processes(engine, each) for name, each in shown.items()}
@@ -46,13 +46,13 @@ def containers(engine: Engine, nodes: Sequence[Node]) -> dict[str, Container]:
 
 
 def read_listening_ports(engine: Engine, shown: Mapping[str, Mapping[str, Any]]) -> dict[str, tuple[int, ...]]:
-    """Node -> the ports on which its container listens; `shown`: node -> its `inspect`. Raises Docker's exceptions."""
+    """Return node -> the ports on which its container listens. `shown` maps each node to its `docker inspect` output."""
     listed = {name: _processes(engine, each) for name, each in shown.items()}
     return _ports(engine, listed)
 
 
 def _in_files(engine: Engine, container: str, env: Mapping[str, str]) -> dict[str, str]:
-    """Variables whose values lie in files of the container, as images take secrets: NAME_FILE says where NAME is."""
+    """Read the variables that are passed as files, as images do for secrets: NAME_FILE is the path of the value of NAME."""
     found = {}
     for name, path in env.items():
         if not name.endswith(IN_FILE) or not path.startswith("/") or name.removesuffix(IN_FILE) in env:
@@ -64,7 +64,7 @@ def _in_files(engine: Engine, container: str, env: Mapping[str, str]) -> dict[st
             with tarfile.open(fileobj=io.BytesIO(b"".join(stream))) as tar:
                 content = tar.extractfile(tar.next() or "")
                 found[name.removesuffix(IN_FILE)] = content.read().decode().strip() if content else ""
-        except (APIError, tarfile.TarError, KeyError, UnicodeDecodeError):  # no such file, a folder, no text: it was no secret
+        except (APIError, tarfile.TarError, KeyError, UnicodeDecodeError):  # missing, a folder, or not text: not a secret
             continue
     return found
 
@@ -91,7 +91,7 @@ def _container(node: Node, shown: Mapping[str, Any], processes: Sequence[tuple[s
 
 
 def _processes(engine: Engine, shown: Mapping[str, Any]) -> dict[int, tuple[str, ...]]:
-    """Pid (on the Engine's host) -> argv."""
+    """Return pid (on the Engine's host) -> argv for a container's processes."""
     if not shown["State"]["Running"]:
         return {}
     asked, title = ("hpid,args", "HPID") if engine.is_podman else ("-eo pid,args", "PID")
@@ -104,7 +104,7 @@ def _processes(engine: Engine, shown: Mapping[str, Any]) -> dict[int, tuple[str,
 
 
 def _argv(pid: int, text: str) -> tuple[str, ...]:
-    """The exact arguments if the process is on this machine, else the text split at spaces, as for a process that set its own title."""
+    """Return a process's exact arguments if it is on this machine. Otherwise, or if it set its own title, split `text` at spaces."""
     try:
         words = Path(f"/proc/{pid}/cmdline").read_bytes().rstrip(b"\0").decode(errors="replace").split("\0")
     except OSError:
@@ -113,18 +113,18 @@ def _argv(pid: int, text: str) -> tuple[str, ...]:
 
 
 def _ports(engine: Engine, listed: Mapping[str, Mapping[int, tuple[str, ...]]]) -> dict[str, tuple[int, ...]]:
-    """Node -> listening ports in its network namespace."""
+    """Return node -> the listening ports in its network namespace."""
     return {name: listening(table) for name, table in _read_tables(engine, listed).items()}
 
 
 def socket_tables(engine: Engine, nodes: Sequence[Node]) -> dict[str, str]:
-    """Node -> the text of /proc/net/tcp and tcp6 in its network namespace; "" if it cannot be read."""
+    """Return node -> the text of /proc/net/tcp and tcp6 in its network namespace, or "" if that cannot be read."""
     with engine.asking("looking at the containers' connections"):
         return _read_tables(engine, {node.name: _processes(engine, engine.api.inspect_container(node.label)) for node in nodes})
 
 
 def _read_tables(engine: Engine, listed: Mapping[str, Mapping[int, tuple[str, ...]]]) -> dict[str, str]:
-    """Node -> its socket tables; `listed`: node -> its processes."""
+    """Return node -> its socket tables. `listed` maps each node to its processes."""
     first = {name: next(iter(found), 0) for name, found in listed.items()}
     tables: dict[str, list[str]] = {}
     if all(_is_here(pid, listed[name].get(pid, ())) for name, pid in first.items() if pid):
@@ -137,7 +137,7 @@ def _read_tables(engine: Engine, listed: Mapping[str, Mapping[int, tuple[str, ..
 
 
 def _is_here(pid: int, argv: tuple[str, ...]) -> bool:
-    """True if the Engine's pid means the same process on this machine."""
+    """Return True if the Engine's pid refers to the same process on this machine."""
     return " ".join(argv).split() == _read(f"/proc/{pid}/cmdline").replace("\0", " ").split()
 
 
@@ -149,7 +149,7 @@ def _read(path: str) -> str:
 
 
 def listening(table: str) -> tuple[int, ...]:
-    """The ports of listening sockets in /proc/net/tcp's text; without those on loopback only."""
+    """Return the ports of the listening sockets in the text of /proc/net/tcp, except those bound to loopback."""
     found = set()
     for line in table.splitlines():
         fields = line.split()

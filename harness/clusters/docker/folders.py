@@ -1,9 +1,8 @@
-"""Describes the folders that attached containers may write to: the kind of each, its other users, and whether it is a place for data.
+"""Describes the folders that attached containers can write to: what each is, who else uses it, and whether it is meant for data.
 
-Why it exists  damage to files must only affect the chosen node. This module has Docker's knowledge about a folder; the fault agent, which
-               sees the disk, decides (nemeses/agent/disks/ownership.py).
-Relies on      the Engine's list of all containers, running or not, and of all volumes. Paths are compared literally, and with links
-               resolved if the Engine is on this machine; the agent finds other aliases of a folder by device and path.
+File damage must affect only the selected node. This module collects what Docker knows from its lists of all containers and volumes; the
+fault agent, which sees the disk, makes the decision (`ownership.py`). Paths are compared literally, and with symlinks resolved if the
+Engine is on this machine. The agent finds other aliases of a folder by device and path.
 """
 
 from __future__ import annotations
@@ -35,17 +34,18 @@ HOSTS = re.compile(  # system folders of a host, home folders, and folders that 
 
 
 def whose(engine: Engine, containers: Mapping[str, str]) -> dict[str, dict[str, Any]]:
-    """Node -> the data about its container (given by name) that the agent needs before it damages any file.
+    """Return node -> what the agent must know about its container before damaging a file. `containers` maps nodes to container names.
 
-    {"folders": [{"path", "what": as text, "host": it is the host's, "names": other containers that have it, "why": it is not for data}],
-     "others": {running container: [pid, mount points of the Engine's whole file system]}}
+    {"folders": [{"path", "what": a description, "host": it is a folder of the host, "names": other containers that mount it,
+                  "why": why it is not for data}],
+     "others": {running container: [pid, where it mounts the Engine's whole file system]}}
     """
     with engine.asking("finding the owners of the nodes' folders"):
         return _Containers(engine).all_of(containers)
 
 
 class _Containers:
-    """All containers of an Engine at one moment."""
+    """A snapshot of all containers of an Engine."""
 
     def __init__(self, engine: Engine) -> None:
         self._api = api = engine.api
@@ -56,7 +56,7 @@ class _Containers:
         self._seen = {ident: found for ident in self._mounts if (found := self._inspect(ident))}
 
     def all_of(self, containers: Mapping[str, str]) -> dict[str, dict[str, Any]]:
-        """The result of `whose` for one container."""
+        """Return the result of `describe_folders` for these containers."""
         named = {_name(found): ident for ident, found in self._seen.items()}
         nothing: dict[str, Any] = {"folders": [], "others": {}}  # for a container that was just removed
         return {node: self._of(named[name]) if name in named else nothing for node, name in containers.items()}
@@ -85,16 +85,16 @@ class _Containers:
         return found
 
     def _is_whole_host(self, mount: Mapping[str, Any]) -> bool:
-        """True for a mount that contains all volumes: such a container manages the host, and does not share this folder in particular."""
+        """Return True if the mount contains all volumes. Such a container manages the host; it does not share one folder."""
         return any(_under(f"{self._top}/volumes", place) for place in mount["at"])
 
     def _shares(self, ident: str, mount: Mapping[str, Any]) -> bool:
-        """True if a container mounts this folder, a part of it, or a parent; read-only or not."""
+        """Return True if the container mounts this folder, a part of it or a parent, even read-only."""
         theirs = [place for each in self._mounts[ident] if not self._is_whole_host(each) for place in each["at"]]
         return any(_under(one, other) or _under(other, one) for one in mount["at"] for other in theirs)
 
     def _was_done(self, ident: str, mine: str) -> bool:
-        """True for an init container: it ran shortly and ended before this one began."""
+        """Return True for an init container: it ran briefly and exited before the node's container started."""
         state, policy = self._seen[ident]["State"], (self._seen[ident]["HostConfig"].get("RestartPolicy") or {}).get("Name")
         if state["Status"] != "exited" or state["ExitCode"] != 0 or policy not in (None, "", "no"):
             return False
@@ -104,7 +104,7 @@ class _Containers:
         return ended <= start and ended - began < SHORT
 
     def _is_hosts(self, mount: Mapping[str, Any]) -> bool:
-        """True for a folder of the host, even if it is declared as a volume."""
+        """Return True if the mount is a folder of the host, even if it is declared as a volume."""
         return mount["Type"] == "bind" or (mount["at"][0].startswith("/") and not _under(mount["at"][0], self._top))
 
     def _what(self, mount: Mapping[str, Any]) -> str:
@@ -114,7 +114,7 @@ class _Containers:
         return "an anonymous volume" if NAMELESS.fullmatch(name) else f"the volume {name}"
 
     def _no_data(self, mine: str, mount: Mapping[str, Any]) -> str:
-        """Why this is not a place for a service's data, as the end of a sentence; "" if it may be."""
+        """Return why the mount is not a place for a service's data, as the end of a sentence, or "" if it may be one."""
         path, project = str(mount["Destination"]), str((self._seen[mine]["Config"].get("Labels") or {}).get(WORKING_DIR, ""))
         if NO_DATA.fullmatch(path):
             return "which is not a usual place for data"
@@ -127,7 +127,7 @@ class _Containers:
         return "" if DATA.fullmatch(path) or path in self._declared(mine) else "and nothing says that it is there for data"
 
     def _declared(self, ident: str) -> Mapping[str, Any]:
-        """Folders that its image declares as volumes."""
+        """Return the folders that the container's image declares as volumes."""
         try:
             return (self._api.inspect_image(self._seen[ident]["Image"]).get("Config") or {}).get("Volumes") or {}
         except APIError:  # removed since
@@ -135,7 +135,10 @@ class _Containers:
 
 
 def _mounts(listed: Mapping[str, Any], volumes: Mapping[str, Mapping[str, Any]]) -> list[dict[str, Any]]:
-    """A container's mounts, each with "at": its path on the Engine's host, as written and without links; a volume elsewhere: its name."""
+    """Return a container's mounts, each with "at": its path on the Engine's host, as written and with symlinks resolved.
+
+    A volume without a path on the host is identified by its name.
+    """
     found = []
     for mount in listed.get("Mounts") or ():
         place = str(mount.get("Source") or "")

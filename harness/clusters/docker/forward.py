@@ -1,12 +1,13 @@
-"""The forwarder: connects to a node's port from inside the node's network namespace, for controllers that cannot reach it.
+"""The forwarder: connects to a node's port from inside the node's network namespace, for controllers that cannot reach it directly.
 
-Why it exists  container addresses are not reachable on Docker Desktop, a firewall may block connections from a host to its containers, and
-               compose files often publish no ports.
-Relies on      the helper's image and its capabilities (setns into a container's namespace); the standard library alone; cgroup names that
-               contain the container's id. It ends when its stdin closes.
+Container addresses are unreachable on Docker Desktop, a firewall may block a host's connections to its containers, and compose files often
+publish no ports. This script runs in the helper image, whose capabilities allow setns, and uses only the standard library. It finds a
+container's processes by the container id in their cgroup names.
 
-`forward.py '{"bind": "127.0.0.1", "ways": [["n1", CONTAINER, PORT, LISTEN], ...]}'`; LISTEN 0: any free port. Prints one line:
-[[node, port, listening], ...]. Each line [CONTAINER, PORT] on stdin is answered by a line: true if that port accepts a connection.
+    forward.py '{"bind": "127.0.0.1", "ways": [["n1", CONTAINER, PORT, LISTEN], ...]}'
+
+LISTEN 0 means any free port. The script prints one line, [[node, port, listening port], ...]. It then answers each line [CONTAINER, PORT]
+on stdin with true if that port accepts a connection, and exits when stdin closes.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ _pids: dict[str, int] = {}
 
 
 def pid_of(container: str) -> int:
-    """A current process of the container; OSError if it has none."""
+    """Return the pid of a process in the container. Raise OSError if it has none."""
     known = _pids.get(container)
     for pid in ([str(known)] if known else []) + [name for name in os.listdir("/proc") if name.isdigit()]:
         with contextlib.suppress(OSError), open(f"/proc/{pid}/cgroup") as file:
@@ -40,7 +41,7 @@ def pid_of(container: str) -> int:
 
 
 def address_of(pid: int, port: int) -> str:
-    """The address on which the port listens in the process's network namespace."""
+    """Return the address on which the port listens in the process's network namespace."""
     for name, family, anywhere in (("tcp", socket.AF_INET, "127.0.0.1"), ("tcp6", socket.AF_INET6, "::1")):
         with contextlib.suppress(OSError), open(f"/proc/{pid}/net/{name}") as file:
             for line in file.readlines()[1:]:
@@ -54,8 +55,7 @@ def address_of(pid: int, port: int) -> str:
 
 
 def socket_inside(pid: int, family: int) -> socket.socket:
-    """Create a socket in the process's network namespace. There must be no await between the two setns calls, since all tasks share a
-    thread."""
+    """Create a socket in the process's network namespace. Do not await between the two setns calls: all tasks share the thread."""
     home, there = os.open("/proc/self/ns/net", os.O_RDONLY), os.open(f"/proc/{pid}/ns/net", os.O_RDONLY)
     try:
         if _libc.setns(there, CLONE_NEWNET):
@@ -71,7 +71,7 @@ def socket_inside(pid: int, family: int) -> socket.socket:
 
 
 async def connect(container: str, port: int) -> socket.socket:
-    """A connection to a container's port. Raises OSError."""
+    """Return a connection to a container's port, or raise OSError."""
     pid = pid_of(container)
     address = address_of(pid, port)
     inner = socket_inside(pid, socket.AF_INET6 if ":" in address else socket.AF_INET)
@@ -84,7 +84,7 @@ async def connect(container: str, port: int) -> socket.socket:
 
 
 async def accepts(container: str, port: int) -> bool:
-    """True if a container's port accepts a connection."""
+    """Return True if a container's port accepts a connection."""
     try:
         (await asyncio.wait_for(connect(container, port), CONNECT_S)).close()
     except OSError:
@@ -116,7 +116,7 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 
 async def serve(bind: str, ways: list[list]) -> None:  # type: ignore[type-arg]
-    """Listen for all ports, print the addresses, and answer questions until stdin closes."""
+    """Listen on all ports, print the port numbers, and answer queries until stdin closes."""
     servers, said = [], []
     for node, container, port, listen in ways:
         server = await asyncio.start_server(partial(forward, container, port), bind, listen)

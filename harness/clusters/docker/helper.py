@@ -1,7 +1,8 @@
-"""The helper container: where the fault agent runs, in the host's network and pid namespaces, with selected capabilities, never privileged.
+"""Helper containers, in which the fault agent and one-off commands run.
 
-Why it exists  the agent must see every node's processes and the bridge between them, without changing the nodes' containers.
-Relies on      the helper's image; `pipe` as the process on the controller whose stdin and stdout are the agent's.
+The agent must see every node's processes and the bridge between them without changing the nodes' containers. So a helper joins the host's
+network and pid namespaces. It has selected capabilities and is never privileged. On the controller, the process `pipe.py` connects to the
+agent's stdin and stdout.
 """
 
 from __future__ import annotations
@@ -45,9 +46,9 @@ class Done(NamedTuple):
 
 
 def create(engine: Engine, name: str, command: Sequence[str] | None, labels: Mapping[str, str], **extra: Any) -> str:
-    """A helper container, not yet started, that removes itself when it ends; its id."""
+    """Create, but do not start, a helper container that removes itself when it exits. Return its id."""
     api = engine.api
-    spaces = dict.fromkeys(("network_mode", "pid_mode", "ipc_mode"), "host")  # ipc for the record that all runs share
+    spaces = dict.fromkeys(("network_mode", "pid_mode", "ipc_mode"), "host")  # ipc: for the undo record shared by all runs
     settings: dict[str, Any] = {**spaces, "auto_remove": True, **extra.pop("host", {})}
     settings["binds"] = [CGROUPS, *settings.get("binds", ())]
     settings["security_opt"] = [UNCONFINED, *settings.get("security_opt", ())]
@@ -69,7 +70,7 @@ def create(engine: Engine, name: str, command: Sequence[str] | None, labels: Map
 
 
 def attach(engine: Engine, container: str) -> socket.socket:
-    """The container's stdin, stdout and stderr as a socket; attach before the start to get all output."""
+    """Return the container's stdin, stdout and stderr as one socket. Attach before starting it to get all output."""
     stream = engine.api.attach_socket(container, params={"stdin": 1, "stdout": 1, "stderr": 1, "stream": 1})
     raw: socket.socket = getattr(stream, "_sock", stream)
     with contextlib.suppress(AttributeError, OSError):
@@ -78,13 +79,13 @@ def attach(engine: Engine, container: str) -> socket.socket:
 
 
 class Frames:
-    """Parses an attached stream: (1 stdout | 2 stderr, data). A terminal's stream has no frames."""
+    """A parser for Docker's multiplexed attach stream. A terminal's stream has no frames."""
 
     def __init__(self, terminal: bool = False) -> None:
         self._terminal, self._rest = terminal, b""
 
     def feed(self, data: bytes) -> list[tuple[int, bytes]]:
-        """The whole frames so far."""
+        """Add data and return the frames completed so far as (1 for stdout or 2 for stderr, data)."""
         if self._terminal:
             return [(1, data)]
         self._rest += data
@@ -99,9 +100,9 @@ class Frames:
 
 
 def agent_argv(run_id: str, labels: Mapping[str, str], keep_running: Sequence[str], host: Mapping[str, Any] | None = None) -> list[str]:
-    """The controller's command for the agent.
+    """Return the command that runs the agent from the controller.
 
-    keep_running: containers to restart if the harness dies. host: additional settings of the container.
+    `keep_running` names the containers to restart if the harness dies. `host` holds additional host settings for the helper container.
     """
     plan: dict[str, Any] = {
         "name": f"sb-{run_id}-helper-{secrets.token_hex(2)}",
@@ -143,9 +144,9 @@ def run_once(
 
 
 def remove(engine: Engine, container: str, volumes: bool = True) -> bool:
-    """Remove a container, running or not, and wait until it is gone; False if there was none. Raises Docker's exceptions.
+    """Remove a container, running or not, and wait until it is gone. Return False if there was none. Docker's exceptions propagate.
 
-    A busy Engine may answer too late, or with a conflict because the container is just ending; so the request is repeated.
+    A busy Engine may time out, or report a conflict because the container is exiting, so the request is retried.
     """
     deadline, existed = Deadline(END_LIMIT_S), False
     while True:

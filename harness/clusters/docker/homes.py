@@ -1,9 +1,11 @@
-"""Restarts containers at their previous addresses.
+"""Restarts containers at their previous addresses, without changing their settings.
 
-Why it exists  at each start, Docker gives a container without a fixed address the lowest free one. Containers that went down together could
-               swap addresses, and a Sentinel or client that remembers one would connect to the wrong container.
-Relies on      this rule of Docker's address manager, which is the same in all versions: a container is started when its old address is the
-               lowest free one, while placeholder containers occupy lower ones. The container's settings are not changed.
+At each start, Docker gives a container without a fixed address the lowest free one; its address manager does so in all versions. Containers
+that went down together could therefore swap addresses, and a Sentinel or client that remembers one would connect to the wrong container.
+
+So containers are started one at a time, each when its old address is the lowest free one. Placeholder containers occupy any free addresses
+below it. For example, if a had .3 and b had .5, and .2 to .5 are now free: a placeholder takes .2, a starts and gets .3, a second
+placeholder takes .4, b starts and gets .5, and the placeholders are removed.
 """
 
 from __future__ import annotations
@@ -24,12 +26,12 @@ from splitbrain.harness.clusters.recipes import cache_root
 from splitbrain.harness.errors import SplitbrainError
 
 MOST_HELD = 32  # placeholders for one start; each takes a few tenths of a second
-HOLDS_S = 120  # a placeholder ends after this time, even if its creator was killed
-TRIES = 3  # other containers may end in the meantime
+HOLDS_S = 120  # a placeholder exits after this time, even if its creator was killed
+TRIES = 3  # other containers may free their addresses in the meantime
 
 
 class Home(NamedTuple):
-    """A container's addresses on one network; `fixed`: those from its settings."""
+    """A container's addresses on one network, given by its id (`network`) and `name`. `fixed` holds those set in its configuration."""
 
     network: str
     name: str
@@ -38,7 +40,7 @@ class Home(NamedTuple):
 
 
 def homes(found: Mapping[str, Any]) -> tuple[Home, ...]:
-    """A container's current addresses, from `inspect`; none if it is down."""
+    """Return a container's current addresses from its `docker inspect` output; a stopped container has none."""
     networks = (found.get("NetworkSettings") or {}).get("Networks") or {}
     made = []
     for name, each in networks.items():
@@ -51,7 +53,7 @@ def homes(found: Mapping[str, Any]) -> tuple[Home, ...]:
 
 
 def moved(before: Sequence[Home], now: Sequence[Home]) -> str:
-    """The changed addresses as text; "" if nothing changed."""
+    """Describe the addresses that changed, or return "" if none did."""
     there = {home.network: home for home in now}
     said = []
     for home in before:
@@ -63,15 +65,15 @@ def moved(before: Sequence[Home], now: Sequence[Home]) -> str:
 
 
 class RestartsInPlace:
-    """Starts containers that were down, one after the other if their addresses depend on it."""
+    """Starts stopped containers in an order that gives each its previous addresses."""
 
     def __init__(self, engine: Engine, labels: Mapping[str, str], image: str) -> None:
         self._engine, self._labels, self._image = engine, dict(labels), image
         self._held: dict[str, tuple[Home, ...]] = {}  # placeholder -> the addresses that it occupies
-        self._kept: set[tuple[str, str]] = set()  # network and address: shown as free by the Engine, but never assigned
+        self._kept: set[tuple[str, str]] = set()  # (network, address) that the Engine shows as free but never assigns
 
     def start(self, wanted: Mapping[str, Sequence[Home]], start: Callable[[str], None]) -> dict[str, Exception]:
-        """Call `start` for each name, at its previous addresses; returns the exceptions."""
+        """Call `start` for each name so that it gets its wanted addresses. Return name -> exception for those that failed."""
         failed: dict[str, Exception] = {}
 
         def attempt(name: str) -> None:
@@ -87,17 +89,18 @@ class RestartsInPlace:
                 with ThreadPoolExecutor(len(turn)) as pool:
                     list(pool.map(attempt, turn))
         for name in list(failed) if len(failed) < len(wanted) else ():
-            attempt(name)  # it may need another running container, for example to share its processes
+            attempt(name)  # it may have needed another container, for example to join its pid namespace
         return failed
 
     def _turns(self, wanted: Mapping[str, Sequence[Home]]) -> Generator[list[str], None, None]:
-        """Groups of names to start together, one group after the other."""
+        """Yield groups of names to start together. The caller must start each group before asking for the next."""
         waiting = {name: own for name, own in wanted.items() if any(_drawn(home) for home in own)}
         try:
             if at_once := [name for name, own in wanted.items() if own and name not in waiting]:
                 yield at_once  # fixed addresses first, so that no other container gets them
             while waiting:
                 networks = {home.network: self._network(home.network) for own in waiting.values() for home in own}
+                # Lowest address first: each started container then fills a gap that would otherwise need a placeholder.
                 name = min(waiting, key=lambda each: sum(_before(home, networks[home.network]) for home in waiting[each]))
                 self._make_way(waiting.pop(name))
                 yield [name]
@@ -107,7 +110,7 @@ class RestartsInPlace:
             self._let_go(list(self._held))
 
     def _make_way(self, own: Sequence[Home]) -> None:
-        """Make its addresses the lowest free ones."""
+        """Add and remove placeholders until these addresses are the lowest free ones."""
         wanted = {(home.network, address) for home in own for address in home.addresses}
         held = {place: {(home.network, address) for home in there for address in home.addresses} for place, there in self._held.items()}
         self._let_go([place for place, there in held.items() if there & wanted])
@@ -123,13 +126,14 @@ class RestartsInPlace:
                     break  # starting is more important than the address
                 got = {address for place in made for there in self._held[place] for address in there.addresses}
                 below = free_below(network, drawn)
+                # An address that no placeholder got is reserved; a placeholder that got no lower address is in the way.
                 self._kept |= {(home.network, address) for address in below if address not in got}
                 self._let_go(
                     [place for place in made if not any(address in below for there in self._held[place] for address in there.addresses)]
                 )
 
     def _network(self, ident: str) -> Mapping[str, Any]:
-        """The network's state from the Engine, plus addresses that turned out to be taken, such as the gateway of Docker's first bridge."""
+        """Inspect a network, adding addresses that turned out to be reserved, such as the gateway of Docker's default bridge."""
         try:
             found: dict[str, Any] = self._engine.api.inspect_network(ident)
         except APIError:  # perhaps removed by its owner; the container's start will report it
@@ -138,7 +142,7 @@ class RestartsInPlace:
         return {**found, "Containers": {**(found.get("Containers") or {}), **kept}}
 
     def _hold(self, network: str) -> str:
-        """Create a placeholder container that takes the lowest free address; "" if that fails."""
+        """Start a placeholder container, which takes the lowest free address. Return its name, or "" on failure."""
         api = self._engine.api
         host = api.create_host_config(network_mode=network, auto_remove=True, cap_drop=["ALL"])
         name = f"sb-holds-{secrets.token_hex(4)}"
@@ -160,7 +164,7 @@ class RestartsInPlace:
 
 
 def free_below(network: Mapping[str, Any], address: str) -> list[str]:
-    """Addresses that Docker would assign before this one; [] also if it uses another rule."""
+    """Return the free addresses that Docker would assign before this one, or [] if the network uses another allocation rule."""
     ipam, wanted = network.get("IPAM") or {}, ip_address(address)
     another = ipam.get("Driver") not in (None, "", "default") or (ipam.get("Options") or {}).get("driver")  # the second one is Podman's
     if another or network.get("Scope", "local") != "local":
@@ -182,17 +186,17 @@ def free_below(network: Mapping[str, Any], address: str) -> list[str]:
 
 
 def _drawn(home: Home) -> bool:
-    """True if Docker chooses at least one of its addresses."""
+    """Return True if Docker assigns at least one of the addresses dynamically."""
     return any(address not in home.fixed for address in home.addresses)
 
 
 def _before(home: Home, network: Mapping[str, Any]) -> int:
-    """How many free addresses of both families would be assigned before its own."""
+    """Count the free IPv4 and IPv6 addresses that would be assigned before the container's own."""
     return sum(len(free_below(network, address)) for address in home.addresses if address not in home.fixed)
 
 
 def _holders(home: Home, network: Mapping[str, Any]) -> int:
-    """How many placeholders it takes until its first dynamic address is next; 0 if they would take one of its fixed addresses."""
+    """Return how many placeholders make the container's first dynamic address next, or 0 if they would take one of its fixed ones."""
     below = {address: len(free_below(network, address)) for address in home.addresses}
     number = next((below[address] for address in home.addresses if address not in home.fixed), 0)
     return 0 if any(below[address] < number for address in home.addresses if address in home.fixed) else number
@@ -200,7 +204,7 @@ def _holders(home: Home, network: Mapping[str, Any]) -> int:
 
 @contextlib.contextmanager
 def one_at_a_time() -> Iterator[None]:
-    """A lock against concurrent starts of containers by other processes: another run, `splitbrain heal`, a helper of a killed run."""
+    """Hold a lock against container starts by other processes: another run, `splitbrain heal`, or a killed run's helper."""
     with contextlib.ExitStack() as stack:
         with contextlib.suppress(OSError):  # no place for the lock file: continue without it
             cache_root().mkdir(parents=True, exist_ok=True)

@@ -1,8 +1,8 @@
-"""The images of a Docker cluster: the base, one for each recipe, and the fault agent's.
+"""Builds the images of a Docker cluster: the base image, one for each recipe, and the fault agent's.
 
-Why it exists  a run must not download or build anything after its start; missing images are built before, with a message.
-Relies on      tags with a hash of the content, so that existing images are not rebuilt. Builds use the network only for apt: wheels come
-               from the controller's cache, because images do not trust the CAs that companies add to their hosts.
+A run must not download or build anything once it has started, so missing images are built beforehand, with a message. Tags contain a hash
+of the content, so existing images are not rebuilt. Builds use the network only for apt. Wheels come from the controller's cache, because
+images do not trust the CAs that companies add to their hosts.
 """
 
 from __future__ import annotations
@@ -44,19 +44,19 @@ PROXIES = ("http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS_PROXY",
 
 
 def parts(image: str) -> tuple[str, str]:
-    """An image's repository, and its tag or digest, as the Engine needs them: "latest" by default; the digest if there are both."""
+    """Split an image name into repository and tag or digest. The default tag is "latest", and a digest wins over a tag."""
     repository, version = parse_repository_tag(image)
     return (parse_repository_tag(repository)[0] if "@" in image else repository), version or "latest"
 
 
 def recipe_tag(target: Target, recipe: Recipe) -> str:
-    """The name of the image for a target's nodes."""
+    """Return the name of the image for a target's nodes."""
     name = re.sub(r"[^a-z0-9_]+", "-", target.name.lower()).strip("-_") or "target"
     return f"splitbrain/{name}:{_digest(recipe_hash(recipe), _recipe_dockerfile(recipe))}"
 
 
 def helper_tag() -> str:
-    """The name of the fault agent's image."""
+    """Return the name of the fault agent's image."""
     contents = [f"{name} {hashlib.sha256(path.read_bytes()).hexdigest()}" for name, path in sorted(_helper_files().items())]
     return f"splitbrain/helper:{_digest(_helper_dockerfile(), *contents)}"
 
@@ -94,7 +94,7 @@ def make_ready(engine: Engine, target: Target | None, offline: bool, say: Say) -
 
 
 def _packages(engine: Engine, tag: str, recipe: Recipe, offline: bool, say: Say) -> dict[str, Path]:
-    """The recipe's Python packages for the Python of its image, which is built without them first, to ask it."""
+    """Fetch the recipe's Python packages for the image's Python version, which is found by building the image without them."""
     _build(engine, tag, _recipe_dockerfile(Recipe(recipe.apt, python=recipe.python, base=recipe.base)), {})
     with engine.asking("asking the image for its version of Python"):
         command = ["python3", "-c", "import sys; print('%d.%d' % sys.version_info[:2])"]
@@ -148,7 +148,7 @@ def _apt(packages: list[str] | tuple[str, ...]) -> str:
 
 
 def _helper_files() -> dict[str, Path]:
-    """The agent's folder (located without importing it) and the forwarder, with their paths in the image."""
+    """Return path in the image -> local file for the forwarder and the agent, which is located without importing it."""
     spec = importlib.util.find_spec("splitbrain.nemeses")
     assert spec is not None and spec.submodule_search_locations
     agent = Path(next(iter(spec.submodule_search_locations))) / "agent"
@@ -188,7 +188,7 @@ def _build(engine: Engine, tag: str, dockerfile: str, files: Mapping[str, Path])
 
 
 def _proxies() -> dict[str, str]:
-    """The host's proxies, for apt in a build; one on loopback cannot be reached from inside."""
+    """Return the host's proxy settings for apt in a build, except loopback proxies, which a container cannot reach."""
     return {name: os.environ[name] for name in PROXIES if os.environ.get(name) and not re.search(r"//(localhost|127\.)", os.environ[name])}
 
 
@@ -199,7 +199,7 @@ def _add(tar: tarfile.TarFile, name: str, content: bytes, mode: int) -> None:
 
 
 def _need_base(engine: Engine, base: str, say: Say) -> None:
-    """The base image: local, else pulled, else (Debian's) built from packages."""
+    """Make sure that the base image exists: pull it if it is missing, or else build a Debian base from packages."""
     if base == "scratch":
         seen = "a recipe's image cannot be based on scratch, which has no shell"
         raise SetupError(seen, "nothing was started", f"a base with /bin/sh, such as {BASE}")
@@ -224,7 +224,7 @@ def _need_base(engine: Engine, base: str, say: Say) -> None:
 
 
 def _pull(engine: Engine, image: str) -> str:
-    """Pull an image; returns "" or the error."""
+    """Pull an image. Return the error message, or "" on success."""
     repository, tag = parts(image)
     try:
         for line in engine.api.pull(repository, tag=tag, stream=True, decode=True):
@@ -260,6 +260,6 @@ def _bootstrap(engine: Engine, image: str, suite: str) -> None:
 
 
 def program(recipe: Recipe | None, name: str) -> str:
-    """A program's path in the image: wheels' in our folder, packages' on PATH."""
+    """Return a program's path in the image if it comes from a wheel; otherwise its bare name, since it is on PATH."""
     wheels = recipe.wheels if recipe is not None else ()
     return f"{PROGRAMS}/{name}" if any(name in wheel.binaries for wheel in wheels) else name

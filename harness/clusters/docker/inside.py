@@ -1,7 +1,7 @@
-"""Runs a command in a container, with its output, until it ends, the time is over, or the harness is gone.
+"""Runs a command in a container and collects its output until it exits, times out, or the harness dies.
 
-Why it exists  the Engine does not end a command whose client is gone, and has no call to end one.
-Relies on      commands.py: the shell around the command kills it when its stdin closes, and Docker closes that with our connection.
+The Engine does not kill a command whose client is gone, and has no call to kill one. So the command is wrapped in a shell that kills it
+when stdin closes (`commands.py`), and Docker closes stdin together with our connection.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.helper import STDERR, Frames
 
 CHUNK = 1 << 16
-QUIET = 10  # looks without output after a command's end
+QUIET = 10  # polls without output after the command has exited
 
 
 def run_inside(
     engine: Engine, container: str, argv: Sequence[str], env: Mapping[str, str], limit_s: float, stop: threading.Event
 ) -> Completed:
-    """Run it and wait for its end; code 124 after the limit, when it is killed. Raises Docker's exceptions."""
+    """Run a command and wait for it. After `limit_s` kill it and report exit code 124. Docker's exceptions propagate."""
     api = engine.api
     ident = api.exec_create(container, held(argv), stdin=True, environment=dict(env))["Id"]
     stream = api.exec_start(ident, socket=True)
@@ -51,7 +51,7 @@ def run_inside(
             if not late and (stop.is_set() or time.monotonic() > end):
                 late, end = True, time.monotonic() + END_S
                 raw.shutdown(socket.SHUT_WR)
-            elif late and time.monotonic() > end:  # a paused node's command ends when it is continued
+            elif late and time.monotonic() > end:  # in a paused node the command dies only when the node resumes
                 break
     out, err = (said[kind].decode(errors="replace") for kind in (1, STDERR))
     if late:
@@ -60,7 +60,7 @@ def run_inside(
 
 
 def _exit_code(api: Any, ident: str) -> int:
-    """The Engine may know it a moment after the output has ended."""
+    """Return the command's exit code, which the Engine may learn a moment after the output ends."""
     deadline = time.monotonic() + END_S
     while (code := api.exec_inspect(ident)["ExitCode"]) is None and time.monotonic() < deadline:
         time.sleep(LOOK_S)

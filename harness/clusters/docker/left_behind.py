@@ -1,8 +1,7 @@
-"""Compares attached containers before and after a run, and describes what stays changed.
+"""Compares attached containers before and after a run, and describes what remains changed.
 
-Why it exists  starting a container again does not always restore it: its service may not come back, and its host ports may change. Its
-               owner must hear that, with a way to repair it.
-Relies on      `inspect`; listening ports as the sign of life for a service that no target checks.
+Restarting a container does not always restore it: its service may not come back, and its host ports may change. The owner must be told,
+with a hint for repairing it. For a service that no target checks, a listening port counts as the sign of life.
 """
 
 from __future__ import annotations
@@ -43,20 +42,20 @@ class Baseline:
             self._listened = read_listening_ports(engine, self._before)
 
     def list_warnings(self) -> list[str]:
-        """What restarts would break or change."""
+        """Describe what restarting the containers would break or change."""
         risks = [assess_restart(self._names[node], shown) for node, shown in self._before.items()]
         return [text for each in risks for text in (each.breaks, *each.changes) if text]
 
     def refuse_deletion(self, nodes: Sequence[str]) -> None:
-        """Unsupported if ending these nodes would delete a container."""
+        """Raise Unsupported if stopping these nodes would make Docker delete a container."""
         if doomed := [self._names[node] for node in nodes if is_auto_removed(self._before[node])]:
             raise Unsupported(f"Docker would delete {', '.join(doomed)}, started with --rm; to test restarts, start it without --rm")
 
     def describe_changes(self, serves: Mapping[str, bool], skipped: Collection[str], logs: Path) -> list[dict[str, str]]:
-        """The fields of a `left-behind` event for everything that stays changed.
+        """Return the fields of a `left-behind` event for each lasting change.
 
-        serves: the target's answer for the nodes that it has checked. Other nodes that were restarted must listen on a port again.
-        skipped: finished jobs, and containers that their owner has stopped.
+        `serves` holds the target's answer for the nodes that it checked; other restarted nodes must listen on a port again. `skipped` holds
+        finished jobs and containers that their owner stopped.
         """
         with self._engine.asking("looking at the containers"):
             deadline = Deadline(LISTEN_S)
@@ -80,7 +79,7 @@ class Baseline:
         return found
 
     def _inspect(self) -> dict[str, Inspected]:
-        """The containers now, without those that their owner has removed."""
+        """Inspect the containers, omitting those that their owner has removed."""
         found = {}
         for node, name in self._names.items():
             with contextlib.suppress(NotFound):
@@ -88,7 +87,7 @@ class Baseline:
         return found
 
     def _find_silent(self, now: Mapping[str, Inspected]) -> dict[str, str]:
-        """Node -> why a container that was restarted does not seem to work."""
+        """Return node -> why a restarted container does not seem to work."""
         restarted = {node: shown for node, shown in now.items() if shown["State"]["StartedAt"] != self._before[node]["State"]["StartedAt"]}
         listening = read_listening_ports(self._engine, restarted)
         found = {}

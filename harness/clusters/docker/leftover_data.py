@@ -1,7 +1,6 @@
 """Lets `splitbrain heal` remove a killed run's data from an attached system.
 
-Why it exists  after a kill -9 only the run's record knows its keys.
-Relies on      the label in the run's record that written.py created: which target removes what.
+After a kill -9, only a label on the run's record volume (see `written.py`) says which target can remove that data.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from splitbrain.harness.words import counted
 
 
 def remove_later(engine: Engine, run_id: str, containers: Sequence[str]) -> tuple[list[str], list[str]]:
-    """Remove a killed run's data according to its record: (removed, left), as text."""
+    """Remove a killed run's data as its record describes. Return messages about what was removed and what is left."""
     records = engine.api.volumes(filters={"label": [f"{RUN}={run_id}", WROTE]})["Volumes"] or ()
     noted = [json.loads(volume["Labels"][WROTE]) for volume in records]
     there = [name for name in containers if _is_there(engine, name)] if noted else []

@@ -1,8 +1,8 @@
-"""Finds and removes leftovers of killed runs on this Engine, and diagnoses what it can do.
+"""Finds and removes what killed runs left on this Engine, and checks the Engine for `splitbrain doctor`.
 
-Why it exists  containers, networks and volumes have no lease: those of a killed run stay until a command removes them.
-Relies on      labels with the owner's pid and start time; the run's record volume for attached containers; the agent's `heal` in a helper
-               container for tables, stopped processes and clocks.
+Containers, networks and volumes have no lease, so those of a killed run stay until a command removes them. Their labels identify the owner
+process, and the run's record volume lists the containers it attached to. The agent's `heal` command, run in a helper container, undoes
+nftables tables, stopped processes and clock changes.
 """
 
 from __future__ import annotations
@@ -31,15 +31,15 @@ from splitbrain.harness.clusters.docker.volumes import any_helper
 from splitbrain.harness.errors import SetupError, SplitbrainError
 from splitbrain.harness.words import counted
 
-HEALING = ("helper", "once", "holds")  # roles of the containers by which a dead run's agent and its pipe process heal
+HEALING = ("helper", "once", "holds")  # roles of the containers in which a dead run heals itself
 HEALING_LIMIT_S, QUIET_S, ROUNDS = 20.0, 1.0, 3
 TABLES = "import json, subprocess; print(subprocess.run(['nft', '-j', 'list', 'tables'], capture_output=True, text=True).stdout)"
 
 
 def heal(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
-    """Remove leftovers of runs whose owner is dead (with `everyone`: of all runs): (removed, failed). SetupError if no Engine answers.
+    """Remove the leftovers of runs whose owner is dead, or with `everyone` of all runs. Return the counts (removed, failed).
 
-    only: the id of the one run to heal.
+    `only` restricts this to one run id. Raise SetupError if no Engine answers.
     """
     engine = Engine()
     try:
@@ -53,9 +53,10 @@ def heal(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
 
 
 def heal_crashed(run_id: str, say: Say) -> tuple[int, int]:
-    """Remove what one run left whose process has just died: (removed, failed).
+    """Remove the leftovers of one run whose process has just died. Return the counts (removed, failed).
 
-    Its agent and pipe process heal by themselves at this moment. They go first: meanwhile their containers make the run look alive.
+    The run's agent and pipe process are healing on their own at this moment. Wait for them first, because their containers make the run
+    look alive.
     """
     removed, failed, said = 0, 0, list[str]()
     with contextlib.closing(Engine()) as engine, engine.asking("looking for leftovers"):
@@ -74,7 +75,7 @@ def heal_crashed(run_id: str, say: Say) -> tuple[int, int]:
 
 
 def _wait_for_healing(engine: Engine, run_id: str) -> None:
-    """Wait, within a limit, until the run has had no running container that heals for a moment."""
+    """Wait, up to a limit, until none of the run's healing containers has been running for a moment."""
     busy_at = time.monotonic()
     limit = busy_at + stretch(HEALING_LIMIT_S)
     while time.monotonic() < min(limit, busy_at + stretch(QUIET_S)):
@@ -84,17 +85,17 @@ def _wait_for_healing(engine: Engine, run_id: str) -> None:
 
 
 def _heal(engine: Engine, everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
-    tables = _tables(engine)  # first, because a starting run has its network before its table, and must not count as dead
+    tables = _tables(engine)  # first: a starting run creates its network before its table, so it cannot look dead
     runs = _runs(engine)
     living = set() if everyone else {run for run, things in runs.items() if any(owner_lives(labels) for labels in things)}
     held = _attached(runs, living)
-    # a kept cluster to which a running run is attached
+    # A kept cluster also counts as alive while a live run is attached to it.
     living |= {run for run in runs if any(name.startswith(f"sb-{run}-") for name in held)}
     removed = failed = 0
     for run in sorted((set(runs) | tables) - living):
         if only and run != only:
             continue
-        attached = sorted(_attached(runs, {run}) - held)  # containers that a running run killed or stopped are its own responsibility
+        attached = sorted(_attached(runs, {run}) - held)  # a live run restores the containers that it is attached to
         started = 0
         gone, left = remove_run(engine, run)  # first the helper, which heals if it is still alive
         if attached or run in tables or any(labels.get(ROLE) == docker_record.RECORD for labels in runs.get(run, ())):
@@ -114,18 +115,18 @@ def _heal(engine: Engine, everyone: bool, say: Say, only: str = "") -> tuple[int
 
 
 def _attached(runs: Mapping[str, Sequence[Mapping[str, str]]], chosen: set[str]) -> set[str]:
-    """Names of the containers to which these runs were attached."""
+    """Return the names of the containers that these runs attached to."""
     return {name for run in chosen for labels in runs.get(run, ()) for name in labels.get(ATTACHED, "").split(",") if name}
 
 
 def held_by_others(engine: Engine, run: str) -> set[str]:
-    """Names of the containers to which other runs with living owners are attached."""
+    """Return the names of the containers that other live runs are attached to."""
     runs = _runs(engine)
     return _attached(runs, {other for other, things in runs.items() if other != run and any(owner_lives(labels) for labels in things)})
 
 
 def _runs(engine: Engine) -> dict[str, list[Mapping[str, str]]]:
-    """Run -> the labels of each object that it created."""
+    """Return run id -> the labels of each object that the run created."""
     api, wanted = engine.api, {"label": [f"{LABEL}=1"]}
     things: list[Mapping[str, str]] = [each["Labels"] for each in api.containers(all=True, filters=wanted)]
     things += [each["Labels"] for each in api.networks(filters=wanted)]
@@ -138,7 +139,7 @@ def _runs(engine: Engine) -> dict[str, list[Mapping[str, str]]]:
 
 
 def _tables(engine: Engine) -> set[str]:
-    """Runs that have a table on the Engine's host; none if there is no helper image (then no agent ever ran here)."""
+    """Return the runs that have an nftables table on the Engine's host. Without a helper image no agent has run here, so there are none."""
     if not (image := any_helper(engine)):
         return set()
     done = run_once(engine, ["python3", "-c", TABLES], own_labels(f"once{os.getpid()}", 0, "once"), image=image)
@@ -152,7 +153,10 @@ def _tables(engine: Engine) -> set[str]:
 
 
 def _undo(engine: Engine, run: str, attached: Sequence[str]) -> tuple[int, list[str], list[str], list[str]]:
-    """The dead run's faults, and attached containers that are down since: (how many are started, done, left, what else there is to say)."""
+    """Undo a dead run's faults and restart its attached containers.
+
+    Return the number of containers started, and messages about what was undone, what is left, and anything else of note.
+    """
     image = any_helper(engine)
     back = docker_record.bring_back(engine, run, attached, image)
     looker, pids, done, left = Inspector(engine), [], list[str](), back.failed
@@ -170,12 +174,13 @@ def _undo(engine: Engine, run: str, attached: Sequence[str]) -> tuple[int, list[
     removed, still = remove_later(engine, run, attached)
     done, left, notes = done + removed, left + still, [*back.notes, *removed]
     if not left:
+        # The record goes last, and only if nothing is left, so that the next heal can try again.
         done += ["its record"] * docker_record.forget(engine, run)
     return len(back.started), done, left, notes
 
 
 def diagnose() -> list[Diagnosis]:
-    """Lines of `splitbrain doctor`; the first says whether this cluster works."""
+    """Return the lines for `splitbrain doctor`. The first says whether this cluster works."""
     try:
         engine = Engine()
     except SetupError as error:

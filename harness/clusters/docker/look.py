@@ -1,7 +1,7 @@
-"""The current state of a container: whether it runs, its pid, its addresses and bridges.
+"""Reads the current state of a container: whether it runs, its pid, its addresses and its bridges.
 
-Why it exists  after each start a container has another pid and namespace, and maybe another address, so this is read again each time.
-Relies on      inspect; networks keeping their driver and bridge while they exist (these are read once).
+Each start gives a container a new pid and namespace, and perhaps a new address, so the state is read afresh every time. A network keeps its
+driver and bridge for as long as it exists, so those are cached.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from docker.errors import APIError
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.homes import Home, homes
 
-ENDED = 409  # the Engine's status code for processes of a container that is not running
+ENDED = 409  # the Engine's HTTP status for `top` on a container that is not running
 
 
 class Seen(NamedTuple):
-    """A container at one moment. `bridges`: network id -> bridge interface in the Engine's network namespace, if any."""
+    """A snapshot of a container. `bridges` maps a network id to its bridge interface in the Engine's network namespace, if it has one."""
 
     container: str
     running: bool
@@ -40,12 +40,12 @@ class Seen(NamedTuple):
 
     @property
     def netns(self) -> str:
-        """Path of its network namespace in the helper; "" if it is down."""
+        """The path of its network namespace as seen from the helper container, or "" if it is down."""
         return f"/proc/{self.pid}/ns/net" if self.running and self.pid else ""
 
     @property
     def root(self) -> str:
-        """Path of its root folder in the helper; "" if it is down."""
+        """The path of its root folder as seen from the helper container, or "" if it is down."""
         return f"/proc/{self.pid}/root" if self.running and self.pid else ""
 
     @property
@@ -64,7 +64,7 @@ class Inspector:
         self._lock = threading.Lock()
 
     def look(self, name: str) -> Seen:
-        """A container by name or id. Raises Docker's exceptions."""
+        """Return a snapshot of a container, given by name or id. Docker's exceptions propagate."""
         found = self._engine.api.inspect_container(name)
         state, networks = found["State"], self._networks_of(found)
         addresses: list[tuple[str, str]] = []
@@ -103,7 +103,7 @@ class Inspector:
         )
 
     def pids(self, seen: Seen) -> list[int]:
-        """All pids of the container on the Engine's host; none if they have ended, which the Engine may not know yet."""
+        """Return the container's pids on the Engine's host, or [] if its processes have exited, which the Engine may not know yet."""
         if not seen.running:
             return []
         try:
@@ -142,18 +142,18 @@ class Inspector:
 
 
 def _writable(mounts: Sequence[Mapping[str, Any]]) -> tuple[str, ...]:
-    """Volumes first: these are on the disk to slow down. folders.py decides which files may be damaged."""
+    """Return the writable mounts, volumes first, since they are on the disk to slow down. `folders.py` decides what may be damaged."""
     found = [(each.get("Type") != "volume", str(each["Destination"])) for each in mounts if each.get("RW")]
     return tuple(where for _, where in sorted(found))
 
 
 def _mode(found: Mapping[str, Any]) -> str:
-    """A container's network mode: "host", "container:ID", or a network's name."""
+    """Return a container's network mode: "host", "container:ID", or a network's name."""
     return str((found.get("HostConfig") or {}).get("NetworkMode") or "")
 
 
 def link_local(mac: str) -> str:
-    """The IPv6 address that the kernel gives an interface from its MAC."""
+    """Return the link-local IPv6 address that Linux derives from a MAC address."""
     raw = [int(part, 16) for part in mac.split(":")]
     raw = [raw[0] ^ 2, *raw[1:3], 0xFF, 0xFE, *raw[3:]]
     return "fe80::" + ":".join(f"{(raw[i] << 8) | raw[i + 1]:x}" for i in range(0, 8, 2))

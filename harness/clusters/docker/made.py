@@ -1,7 +1,7 @@
-"""Creates a run's own network, and for each node a volume and a container with a fixed address.
+"""Creates a run's own network and, for each node, a volume and a container with a fixed address.
 
-Why it exists  partitions need addresses that survive kill and start, and data survives them on a volume.
-Relies on      198.18.0.0/15 (reserved for benchmarks, not routed) for subnets; labels on everything, so that it can be found again.
+Partitions need addresses that survive a kill and restart, and data survives them on the volume. Subnets come from 198.18.0.0/15, which is
+reserved for benchmarks and not routed. Every object is labelled so that it can be found again.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ LOG_OPTIONS = {"type": "json-file", "config": {"max-size": "16m", "max-file": "2
 
 
 class Made:
-    """One run's network and containers."""
+    """The network and containers that one run creates."""
 
     def __init__(self, engine: Engine, run_id: str, owner_pid: int, image: str) -> None:
         self._engine, self._run_id, self._owner_pid, self._image = engine, run_id, owner_pid, image
@@ -42,15 +42,15 @@ class Made:
         self.bridge = f"sb-{hashlib.sha256(run_id.encode()).hexdigest()[:10]}"  # names of interfaces have at most 15 characters
 
     def container(self, node: Node) -> str:
-        """The container's name."""
+        """Return the name of the node's container."""
         return f"sb-{self._run_id}-{node.name}"
 
     def address(self, node: Node) -> str:
-        """The node's fixed address."""
+        """Return the node's fixed address."""
         return f"{self.subnet.rpartition('.')[0]}.{FIRST_HOST + node.index}"
 
     def make_network(self) -> None:
-        """A bridge network on a subnet that is free. SetupError if none is."""
+        """Create a bridge network on a free subnet. Raise SetupError if none is found."""
         dice = random.Random(self._run_id)
         said = ""
         for number in dice.sample(range(SUBNETS), TRIES):
@@ -75,7 +75,7 @@ class Made:
         raise SetupError(f"no subnet of 198.18.0.0/15 is free: {said}", "nothing was started", "splitbrain heal; docker network prune")
 
     def data(self, node: Node) -> str:
-        """The node's data folder inside its container."""
+        """Return the node's data folder inside its container."""
         return f"{DATA}/{FOLDER}" if node.name in self.devices else DATA
 
     def remake_node(self, node: Node, service: Service, image: str) -> None:
@@ -108,7 +108,7 @@ class Made:
         )
 
     def wipe(self, node: Node) -> None:
-        """Remove the data of a node that is down. LostError if that fails."""
+        """Remove the data of a stopped node. Raise LostError if that fails."""
         host, labels = {"binds": [f"{self.container(node)}-data:{DATA}"]}, own_labels(self._run_id, self._owner_pid, "once")
         done = run_once(self._engine, ["find", self.data(node), "-mindepth", "1", "-delete"], labels, host)
         if done.code:
@@ -121,12 +121,12 @@ class Made:
             self._engine.api.put_archive(self.container(node), "/", archive(files))
 
     def describe(self) -> dict[str, Any]:
-        """For events and the report."""
+        """Describe the network for events and the report."""
         return {"name": self.network, "subnet": f"{self.subnet}/24", "bridge": self.bridge}
 
 
 def archive(files: Mapping[str, bytes]) -> bytes:
-    """A tar of files by absolute path, readable for every user."""
+    """Return a tar archive of world-readable files, given by absolute path."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as tar:
         for path, content in files.items():
@@ -137,7 +137,7 @@ def archive(files: Mapping[str, bytes]) -> bytes:
 
 
 def unpack(data: bytes) -> bytes:
-    """The first file of a tar."""
+    """Return the content of the first file in a tar archive."""
     with tarfile.open(fileobj=io.BytesIO(data)) as tar:
         for entry in tar:
             file = tar.extractfile(entry) if entry.isfile() else None
@@ -147,7 +147,7 @@ def unpack(data: bytes) -> bytes:
 
 
 def remove_run(engine: Engine, run_id: str) -> tuple[int, list[str]]:
-    """Remove everything with a run's label, its record last: (number removed, failures as text)."""
+    """Remove everything with a run's label except its record. Return the number removed and a message for each failure."""
     api, wanted = engine.api, {"label": [f"{RUN}={run_id}"]}
     done, left = 0, []
     containers = [

@@ -1,8 +1,7 @@
-"""Operations on a run's containers: inspect, start, kill, execute commands. All calls block; the cluster runs them in threads.
+"""Operations on a run's containers: inspect, start, kill and run commands. All calls block, so the cluster runs them in threads.
 
-Why it exists  created and attached containers are handled in the same way, except for their conf files.
-Relies on      names: a container that its owner recreated is still the same node. Docker's kill command, after which a restart policy does
-               not restart the container.
+Created and attached containers are handled alike, except for configuration files. Containers are identified by name, so one that its owner
+recreates is still the same node. Kills use Docker's kill command, after which a restart policy does not restart the container.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ UnexpectedExit = Callable[[str, int, str], None]  # node, exit code, last output
 
 
 class Nodes:
-    """The containers of `nodes`. `made` is None if the run is attached to them; `service` gives the conf files of created ones."""
+    """The containers of a run's nodes. `made` is None if the run attached to them; `service` supplies the files of created ones."""
 
     def __init__(
         self,
@@ -65,11 +64,11 @@ class Nodes:
         self._exits.start()
 
     def container(self, node: Node) -> str:
-        """The container's name."""
+        """Return the name of the node's container."""
         return self._made.container(node) if self._made is not None else node.label
 
     def look(self, node: Node) -> Seen:
-        """The container's current state. One that its owner removed counts as down, since it may be recreated under the same name."""
+        """Return the container's current state. A removed container counts as down, since it may be recreated under the same name."""
         with self._engine.asking(f"looking at {node.name}"):
             try:
                 seen = self._looker.look(self.container(node))
@@ -83,8 +82,7 @@ class Nodes:
         return seen
 
     def look_closely(self, node: Node) -> tuple[Seen, list[int]]:
-        """The container's current state and processes. The Engine reports it as running for about 0.1 s after its end: then this tries
-        again."""
+        """Return the container's current state and pids. Retry while the Engine still shows an exited one as running (about 0.1 s)."""
         deadline = time.monotonic() + stretch(NOTICED_S)
         while True:
             seen = self.look(node)
@@ -101,7 +99,7 @@ class Nodes:
             self._logs[node.name].follow(seen.container, seen.terminal)
 
     def start(self, node: Node) -> None:
-        """Start it after rewriting its conf files; does nothing if it runs. SetupError says why it does not start."""
+        """Rewrite the node's configuration files and start it, unless it is running. Raise SetupError if it does not start."""
         seen = self.look(node)
         if seen.running and not seen.paused:
             return
@@ -125,7 +123,7 @@ class Nodes:
         self.look(node)
 
     def start_all(self, nodes: Sequence[Node], labels: Mapping[str, str]) -> dict[str, Exception]:
-        """Start these, attached ones at their previous addresses; returns node -> error for those that do not start."""
+        """Start these nodes, attached ones at their previous addresses. Return node -> error for those that do not start."""
         by_name = {node.name: node for node in nodes}
         wanted: dict[str, Sequence[Home]] = dict.fromkeys(by_name, ())  # created ones have fixed addresses, and running ones keep theirs
         if self._made is None:
@@ -134,7 +132,10 @@ class Nodes:
             return RestartsInPlace(self._engine, labels, helper_tag()).start(wanted, lambda name: self.start(by_name[name]))
 
     def bring_back(self, nodes: Sequence[Node], labels: Mapping[str, str]) -> tuple[list[str], dict[str, str]]:
-        """Start those that are down, unless their owner removed or stopped them: errors as text; node -> its changed address."""
+        """Start the nodes that are down, unless their owner removed or stopped them.
+
+        Return the error messages, and node -> a description of its changed address.
+        """
         try:
             there = [node for node in nodes if self.look(node).detail != REMOVED and not self.is_stopped(node)]
             failed = self.start_all(there, labels)
@@ -145,7 +146,7 @@ class Nodes:
         return left, {node.name: words for node in there if (words := self.moved(node))}
 
     def explain_shared_links(self, seen: Seen) -> str:
-        """Why a container's links are shared with others; "" if they are its own."""
+        """Return why a container has no network links of its own, or "" if it has."""
         if seen.on_host:
             return "it uses the network of its host, whose links must not be broken"
         ours = [*(each.container for each in self.seen.values()), *(node.label for node in self._by_name.values())]
@@ -154,17 +155,17 @@ class Nodes:
         return "it has no network" if seen.running and not seen.addresses and not seen.guest_of else ""
 
     def is_stopped(self, node: Node) -> bool:
-        """True if it was stopped from outside, and not started since."""
+        """Return True if the node was stopped from outside the run and has not been started since."""
         return node.name in self._theirs
 
     def moved(self, node: Node) -> str:
-        """The new address of a container as text; "" if it is unchanged."""
+        """Describe a container's new address, or return "" if it is unchanged."""
         seen = self.seen.get(node.name)
         words = moved(seen.came_from, seen.homes) if seen is not None and seen.running else ""
         return f"{self.container(node)} has {words}" if words else ""
 
     def kill(self, node: Node) -> None:
-        """SIGKILL all its processes, and wait until they are gone. Its exit is expected."""
+        """Send SIGKILL to all processes of the container and wait until they are gone. The exit is marked as expected."""
         seen = self.look(node)
         if not seen.running:
             return
@@ -183,7 +184,7 @@ class Nodes:
                     self._engine.api.wait(seen.container, timeout=stretch(GONE_S), condition="not-running")
 
     def stop(self, node: Node, limit_s: float) -> bool:
-        """Send its stop signal, then SIGKILL after a timeout. True if it ended before that. Its exit is expected."""
+        """Send the stop signal, then SIGKILL after `limit_s`. Return True if it exited in time. The exit is marked as expected."""
         seen = self.look(node)
         if not seen.running:
             return True
@@ -224,7 +225,7 @@ class Nodes:
             self._engine.api.put_archive(self.container(node), "/", archive({path: content}))
 
     def get(self, node: Node, path: str) -> bytes:
-        """Read a file. FileNotFoundError if there is none."""
+        """Read a file. Raise FileNotFoundError if it does not exist."""
         with self._engine.asking(f"reading {path} of {node.name}"):
             try:
                 stream, _ = self._engine.api.get_archive(self.container(node), path)

@@ -1,10 +1,10 @@
-"""The controller's process that connects stdin and stdout to the fault agent in its container.
+"""The process on the controller that connects its stdin and stdout to the fault agent in a helper container.
 
-Why it exists  the plane starts an agent as a command; this is that command for Docker, without needing the `docker` program.
-Relies on      Docker closing the container's stdin when this process ends for any reason: the agent then heals and ends, and its container
-               removes itself. Run with -P, because a module in this folder has the SDK's name.
+The fault backend starts an agent as a command. This is that command for Docker, and it does not need the `docker` program. When this
+process exits for any reason, Docker closes the container's stdin; the agent then heals and exits, and its container removes itself. If
+stdin closed because the harness was killed, this process also restarts attached containers that are down.
 
-If its stdin closed because the harness was killed, attached containers that are down are started again.
+It runs with `python -P`, so that no local module named `docker` can shadow the SDK.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ END_LIMIT_S = 10
 
 
 def main(text: str) -> int:
-    """Create the container, and pass bytes both ways until it ends; returns its exit code."""
+    """Create the container and copy bytes both ways until it exits. Return its exit code."""
     plan = json.loads(text)
     for number in (signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
@@ -80,7 +80,7 @@ def _write(fd: int, data: bytes) -> None:
 
 
 def _end(engine: Engine, container: str) -> int:
-    """Wait for the exit code; removes a container that does not end."""
+    """Wait for the container and return its exit code. Remove it if it does not exit in time."""
     try:
         return int(engine.api.wait(container, timeout=stretch(END_LIMIT_S))["StatusCode"])
     except NotFound:
@@ -97,7 +97,7 @@ def _start_again(engine: Engine, names: list[str], run: str) -> None:
 
 
 def _held_down(engine: Engine, run: str) -> set[str]:
-    """Containers that other runs have killed or stopped, and will start again."""
+    """Return the containers that other runs have killed or stopped and will restart themselves."""
     from splitbrain.harness.clusters.docker.leftovers import held_by_others
 
     done = run_once(engine, ["python3", "-I", AGENT, "down", run], own_labels(run, 0, "once"))

@@ -1,7 +1,7 @@
 """Read-only access to a project: facts about its containers, and connections for a target's queries.
 
-Why it exists  `splitbrain look`, and a run that does not know its target yet, must change nothing: no agent, no record, no fault.
-Relies on      attach.py for the choice of nodes, so that a run finds the same ones; endpoints.py to reach them.
+`splitbrain look`, and a run that does not know its target yet, must change nothing: no agent, no record, no fault. Nodes are selected by
+`attach.py`, so a run finds the same ones, and are reached through `endpoints.py`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from splitbrain.harness.target import Node, Target
 
 
 class Project:
-    """The project's content: running `nodes`, other containers in `left_out` with the reason, `seen`: node -> facts."""
+    """A project's running `nodes`, its other containers with the reason for each (`left_out`), and each node's facts (`seen`)."""
 
     def __init__(self, engine: Engine, nodes: Sequence[Node], left_out: Sequence[LeftOut]) -> None:
         self.nodes, self.left_out, self._engine = nodes, left_out, engine
@@ -37,7 +37,7 @@ class Project:
         self._endpoints = Endpoints(engine, secrets.token_hex(3), os.getpid())
 
     async def site(self, instances: Mapping[str, Instance], ports: Mapping[str, int], options: Mapping[str, Any]) -> Reached:
-        """The nodes of these instances, reached like by a run's clients. ports: the target's."""
+        """Return a site on which these instances are reached as a run's clients would reach them. `ports` are the target's."""
         carry = {name: carried(instance, self.seen[name]) for name, instance in instances.items()}
         nodes = [msgspec.structs.replace(node, instance=carry[node.name]) for node in self.nodes if node.name in carry]
         with self._engine.asking("looking at the containers"):
@@ -59,7 +59,7 @@ class Project:
 
 @contextlib.asynccontextmanager
 async def project(attach: Attach, must_run: bool = True) -> AsyncIterator[Project]:
-    """Context manager for the project. must_run = False: its nodes are also those that are down. SetupError, UsageError."""
+    """Open the project for a `with` block. With `must_run=False` its nodes include stopped containers. Raise SetupError or UsageError."""
     engine = await asyncio.to_thread(Engine)
     found: Project | None = None
     try:
@@ -75,7 +75,7 @@ async def project(attach: Attach, must_run: bool = True) -> AsyncIterator[Projec
 
 @contextlib.asynccontextmanager
 async def recognised(attach: Attach, target: Target) -> AsyncIterator[Reached]:
-    """The nodes of one target that recognises its own, and holds data there; also those that are down. UsageError if there are none."""
+    """Yield a site with the containers, running or not, that the target detects as its data nodes. Raise UsageError if there are none."""
     async with project(attach, must_run=False) as there:
         seen = {name: each if each.processes else _as_started(each) for name, each in there.seen.items()}
         instances = {name: each for name, each in instances_of(target, seen).items() if each.serves}
@@ -86,5 +86,5 @@ async def recognised(attach: Attach, target: Target) -> AsyncIterator[Reached]:
 
 
 def _as_started(container: Container) -> Container:
-    """A container that is down, with the process that its command would start."""
+    """Return a stopped container's facts with the process that its command would start."""
     return msgspec.structs.replace(container, processes=(container.command,))

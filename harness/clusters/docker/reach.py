@@ -1,7 +1,6 @@
-"""Read-only access to containers: selected and reached as by an attached run, but never changed.
+"""Read-only access to containers, which are selected and reached as in an attached run but never changed.
 
-Why it exists  `splitbrain diff` makes no faults: it needs no fault agent and no record, but must also report stopped containers.
-Relies on      attach.py for the choice of containers, endpoints.py to reach them.
+`splitbrain diff` injects no faults, so it needs no fault agent and no record, but it must also report stopped containers.
 """
 
 from __future__ import annotations
@@ -24,7 +23,10 @@ from splitbrain.harness.target import Node
 
 @contextlib.asynccontextmanager
 async def containers(attach: Attach, ports: Sequence[int], options: Mapping[str, Any], ours: bool) -> AsyncIterator[Reached]:
-    """Context manager for the nodes. ours: containers that a run created, which have its nodes' names. SetupError, UsageError."""
+    """Yield a site for the selected containers. Raise SetupError or UsageError if they cannot be selected.
+
+    `ours` means that a run created the containers, so they keep the node names of that run.
+    """
     engine = await asyncio.to_thread(Engine)
     endpoints = Endpoints(engine, secrets.token_hex(3), os.getpid())
     try:

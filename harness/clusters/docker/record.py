@@ -1,8 +1,14 @@
-"""Records which containers ran at which addresses when a run attached, and restores them after the run.
+"""The undo record of an attached run: which containers were running, at which addresses and ports, and how to restore that.
 
-Why it exists  containers that a fault ended must be started again, even if the harness and all its helpers were killed. So the record is
-               written before the first fault, into the labels of a volume, which outlive all processes.
-Relies on      Docker's events to recognise containers that their owner stopped, which stay down.
+Containers that a fault stopped must be started again even if the harness and all its helpers were killed. So the record is kept in the
+labels of an empty Docker volume, which outlives every process.
+
+Invariant: the record is written before the first fault and removed only when nothing is left to restore. It describes the original state
+rather than a list of changes, so restoring is idempotent and any process may do it: the run's pipe process, or `splitbrain heal`.
+
+For example, a run records {redis_1: 172.18.0.2, redis_2: 172.18.0.3}, a fault kills redis_2, and the harness gets a kill -9.
+`restore_containers` finds redis_2 down and starts it at 172.18.0.3. Had its owner run `docker stop redis_2`, Docker's event log would show
+that, and it would stay down.
 """
 
 from __future__ import annotations
@@ -31,7 +37,7 @@ class RecordedContainer(NamedTuple):
 
 
 class RestoreResult(NamedTuple):
-    """The result of restoring a run's containers, as text."""
+    """Messages about the containers that were started, those that failed to start, and anything else of note."""
 
     started: list[str]
     failed: list[str]
@@ -39,7 +45,7 @@ class RestoreResult(NamedTuple):
 
 
 def write(engine: Engine, run_id: str, owner_pid: int, names: Sequence[str], more: Mapping[str, str] | None = None) -> None:
-    """Record the current state of these containers. more: other labels of the record. Raises Docker's exceptions."""
+    """Record the current state of these containers, with `more` as additional labels. Docker's exceptions propagate."""
     found, ports = {}, {}
     for name in names:
         shown = engine.api.inspect_container(name)
@@ -51,7 +57,7 @@ def write(engine: Engine, run_id: str, owner_pid: int, names: Sequence[str], mor
 
 
 def read(labels: Mapping[str, str]) -> dict[str, RecordedContainer]:
-    """Name -> recorded state, from a record's labels. Older versions attached only to running containers, and recorded just their names."""
+    """Return name -> recorded state from a record's labels. Records of older versions hold only the names of running containers."""
     if FOUND not in labels:
         return {name: RecordedContainer() for name in labels.get(ATTACHED, "").split(",") if name}
     return {
@@ -63,12 +69,15 @@ def read(labels: Mapping[str, str]) -> dict[str, RecordedContainer]:
 
 
 def is_record(volume: Mapping[str, Any]) -> bool:
-    """True if the volume is a record."""
+    """Return True if the volume is a run's record."""
     return (volume["Labels"] or {}).get(ROLE) == RECORD
 
 
 def bring_back(engine: Engine, run_id: str, names: Collection[str], image: str) -> RestoreResult:
-    """Start a dead run's containers that ran when it attached and are down now, at their previous addresses. `image`: the helper's."""
+    """Restart a dead run's containers that were running when it attached, at their previous addresses.
+
+    `image` is the helper image, which placeholder containers use.
+    """
     back = RestoreResult([], [], [])
     found: dict[str, RecordedContainer] = {}
     ports: dict[str, dict[str, list[str]]] = {}
@@ -86,7 +95,7 @@ def bring_back(engine: Engine, run_id: str, names: Collection[str], image: str) 
 
 
 def forget(engine: Engine, run_id: str) -> int:
-    """Remove the record; returns how many there were."""
+    """Remove the run's record, and return how many record volumes there were."""
     volumes = engine.api.volumes(filters={"label": [f"{RUN}={run_id}", f"{ROLE}={RECORD}"]})["Volumes"] or ()
     for volume in volumes:
         with contextlib.suppress(NotFound):
@@ -108,7 +117,10 @@ def _is_down(engine: Engine, name: str, back: RestoreResult) -> bool:
 
 
 def stopped_by_hand(engine: Engine, name: str, state: Mapping[str, Any]) -> bool:
-    """True if a `docker stop` ended it: runs use signals, which leave no such event. False if the Engine has forgotten the event."""
+    """Return True if `docker stop` stopped the container, and False if not or if the Engine has forgotten the event.
+
+    Runs send signals instead, which leave no `stop` event.
+    """
     with contextlib.suppress(APIError, requests.RequestException, KeyError, ValueError):
         since, now = (datetime.fromisoformat(each).timestamp() for each in (state["FinishedAt"], engine.api.info()["SystemTime"]))
         filters = {"type": "container", "container": name, "event": "stop"}

@@ -1,8 +1,8 @@
-"""Finds out from a container's settings what a restart would break or change.
+"""Works out from a container's settings what a restart would break or change.
 
-Why it exists  many projects are only ever started once. A kill can delete a container, leave it unable to start, or move its host ports;
-               users must know that before the fault.
-Relies on      `docker inspect` alone. A start script in a file is not read, so finding nothing does not prove that a restart works.
+Many projects are only ever started once. A kill can delete a container, leave it unable to start, or move its host ports, and users must
+know that before the fault. Only `docker inspect` is used. Start scripts in files are not read, so finding no risk does not prove that a
+restart works.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ EXITS_ON_ERROR = re.compile(r"\bset\s+-\w*e|\b(ba|da)?sh\s+(-\w+\s+)*-\w*e")
 
 
 class RestartRisks(NamedTuple):
-    """What a restart does to one container, a sentence each.
+    """What a restart does to one container, as sentences.
 
-    breaks   why it would not come back, or only without its data; "" if nothing shows that
-    changes  what is different afterwards
+    `breaks` says why it would not come back, or only without its data, and is "" if nothing suggests that. `changes` lists what would
+    differ afterwards.
     """
 
     breaks: str
@@ -35,7 +35,7 @@ class RestartRisks(NamedTuple):
 
 
 def assess_restart(name: str, shown: Inspected) -> RestartRisks:
-    """The risks of restarting a container, from its `inspect`."""
+    """Return the risks of restarting a container, given its `docker inspect` output."""
     if is_auto_removed(shown):
         breaks = f"{name} was started with --rm, so Docker deletes it when it ends"
     elif folder := _find_volatile_data(shown):
@@ -48,7 +48,7 @@ def assess_restart(name: str, shown: Inspected) -> RestartRisks:
 
 
 def explain_failing_start(name: str, shown: Inspected) -> str:
-    """Why a container's command works only once; "" if nothing shows that."""
+    """Return why a container's command works only once, or "" if nothing suggests that."""
     found = None if _find_volatile_data(shown) else _find_initializer(shown)
     if found is None:
         return ""
@@ -56,24 +56,24 @@ def explain_failing_start(name: str, shown: Inspected) -> str:
 
 
 def _find_volatile_data(shown: Inspected) -> str:
-    """A tmpfs at a place where servers keep their data; "" if there is none."""
+    """Return the path of a tmpfs mounted where servers keep their data, or "" if there is none."""
     mounted = [str(each["Destination"]) for each in shown.get("Mounts") or () if each.get("Type") == "tmpfs"]
     return next((path for path in [*((shown.get("HostConfig") or {}).get("Tmpfs") or ()), *mounted] if DATA_PATH.search(path)), "")
 
 
 def is_auto_removed(shown: Inspected) -> bool:
-    """True if Docker deletes the container, with its anonymous volumes, when it ends."""
+    """Return True if Docker deletes the container and its anonymous volumes when it exits."""
     return bool((shown.get("HostConfig") or {}).get("AutoRemove"))
 
 
 def read_host_ports(shown: Inspected) -> dict[str, list[str]]:
-    """Published port ("5432/tcp") -> its ports on the host; empty for a container that is down."""
+    """Return published port ("5432/tcp") -> its ports on the host. A stopped container has none."""
     ports = (shown.get("NetworkSettings") or {}).get("Ports") or {}
     return {port: sorted({str(each["HostPort"]) for each in bindings}) for port, bindings in ports.items() if bindings}
 
 
 def list_assigned_ports(shown: Inspected) -> str:
-    """The host ports that Docker chose, as text: those without a number in the settings, from a range, or from -P."""
+    """Describe the host ports that Docker chose: those configured without a number, as a range, or by -P."""
     bindings = (shown.get("HostConfig") or {}).get("PortBindings") or {}
     found = []
     for port, hosts in read_host_ports(shown).items():
@@ -83,7 +83,7 @@ def list_assigned_ports(shown: Inspected) -> str:
 
 
 def describe_moved_ports(name: str, before: Mapping[str, list[str]], now: Mapping[str, list[str]]) -> str:
-    """A sentence about host ports that changed, with the hint; "" if none did."""
+    """Return a sentence, with a hint, about the host ports that changed, or "" if none did."""
     moved = [
         f"its port {port.removesuffix('/tcp')} is now published on {' and '.join(now[port])}, not {' and '.join(hosts)}"
         for port, hosts in before.items()
@@ -94,7 +94,7 @@ def describe_moved_ports(name: str, before: Mapping[str, list[str]], now: Mappin
 
 
 def suggest_repair(name: str, shown: Inspected) -> str:
-    """How to get a container that does not come back running again. Data is deleted only where it is a copy of a primary's."""
+    """Return advice for a container that does not come back. It suggests deleting data only if that is a copy of a primary's."""
     found = _find_initializer(shown)
     if found is None:
         return f"read `docker logs --tail 30 {name}`, remove the cause, then `docker restart {name}`"
@@ -113,7 +113,7 @@ def suggest_repair(name: str, shown: Inspected) -> str:
 
 
 def _find_initializer(shown: Inspected) -> re.Match[str] | None:
-    """The step of the start command that needs an empty directory, if nothing guards it and its failure keeps the server from starting."""
+    """Find a step of the start command that needs an empty directory, is unguarded, and stops the server if it fails."""
     script = " ".join([str(shown.get("Path") or ""), *map(str, shown.get("Args") or ())]).replace("\\\n", " ")
     script = re.sub(r"(?m)(^|\s)#.*$", "", script)
     found = INITIALIZER.search(script)

@@ -1,8 +1,8 @@
-"""Connects to a remote Engine: forwards connections from a local socket by TCP, TLS or ssh.
+"""Connects to a remote Engine by forwarding a local unix socket over TCP, TLS or ssh.
 
-Why it exists  the SDK then always uses a unix socket. Its own transports handle the end of streams differently: a half-closed stream tells
-               the fault agent that its harness is gone, and a TLS connection must not be used by two threads.
-Relies on      the program `ssh`, and `docker system dial-stdio` on the other side, like `docker`: so ~/.ssh/config and the ssh agent apply.
+With this tunnel the SDK always uses a unix socket. Its own transports differ in how they end a stream, which matters because a half-closed
+stream tells the fault agent that its harness is gone; and a TLS connection must not be used by two threads. Like `docker`, the tunnel runs
+`ssh` with `docker system dial-stdio` on the other side, so ~/.ssh/config and the ssh agent apply.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ WAITS = (ssl.SSLWantReadError, ssl.SSLWantWriteError, BlockingIOError)
 
 
 class EngineTunnel:
-    """A local unix socket that forwards to the Engine. OSError if its certificates cannot be read, or ssh does not reach it."""
+    """A local unix socket that forwards to the Engine. Creating it raises OSError if certificates are unreadable or ssh fails."""
 
     def __init__(self, to: Endpoint) -> None:
         self._to, self._tls = to, _trust(to.tls) if to.tls is not None else None
@@ -73,7 +73,7 @@ class EngineTunnel:
                 self._troubles.append((time.monotonic(), said))
 
     def trouble(self) -> str:
-        """Why a connection has just failed; "" if unknown."""
+        """Return why a connection has just failed, waiting briefly for the reason, or "" if it is unknown."""
         deadline = time.monotonic() + TOLD_S
         while time.monotonic() < deadline:
             if found := [said for at, said in self._troubles if at > deadline - 2 * TOLD_S]:
@@ -93,12 +93,12 @@ class OnePool(UnixHTTPAdapter):  # type: ignore[misc]
     """One connection pool for all requests: the SDK has a pool for each URL, and a new connection through ssh takes half a second."""
 
     def get_connection(self, url: str, proxies: Any = None) -> Any:
-        """From the one pool."""
+        """Return the shared pool, whatever the URL."""
         return super().get_connection("http+docker://localhost", proxies)
 
 
 class _Login:
-    """One ssh login shared by all connections, because an sshd accepts few at a time. It ends with this process."""
+    """One ssh master connection shared by all streams, because sshd accepts few logins at a time. It exits with this process."""
 
     def __init__(self, url: str, folder: Path) -> None:
         parts, shared = urlsplit(url), folder / "ssh"
@@ -123,7 +123,7 @@ class _Login:
                 time.sleep(LOOK_EVERY_S)
 
     def carry(self, near: socket.socket) -> list[str]:
-        """Serve one connection: ssh reads and writes the socket directly. Returns its error message, if any."""
+        """Serve one connection, letting ssh read and write the socket directly. Return ssh's error message, if any."""
         command = [*self._ssh, *self._host, self._dial]
         done = subprocess.run(
             command, stdin=near.fileno(), stdout=near.fileno(), stderr=subprocess.PIPE, start_new_session=True, check=False
@@ -138,7 +138,7 @@ class _Login:
 
 
 def carry(near: socket.socket, far: socket.socket) -> None:
-    """Pass bytes both ways until both directions have ended. Uses one thread, because a TLS connection has one state for both."""
+    """Copy bytes both ways until both directions have ended. Use one thread, because a TLS connection shares its state between them."""
     other = {near: far, far: near}
     for each in other:
         each.setblocking(False)
@@ -170,7 +170,7 @@ def _send(to: socket.socket, data: bytes) -> None:
 
 
 def _trust(tls: Tls) -> ssl.SSLContext:
-    """The TLS context: trusted CAs and client certificate."""
+    """Return the TLS context with the trusted CAs and the client certificate."""
     context = ssl.create_default_context(cafile=tls.ca or None)
     if tls.cert and tls.key:
         context.load_cert_chain(tls.cert, tls.key)

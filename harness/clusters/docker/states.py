@@ -1,9 +1,8 @@
-"""Decides whether a container is running, a finished job, or a node that is down, and explains it.
+"""Classifies a container as running, a finished job, or a node that is down, and explains why.
 
-Why it exists  restarting a migration that ended with code 0 is useless, restarting a database that ended with code 137 is not; Docker calls
-               both "exited", and neither should prevent a test of the others.
-Relies on      the status text for the exit code, inspect for the restart policy. If the same service or program still runs in another
-               container, it is not a job.
+Restarting a migration that exited with code 0 is useless; restarting a database that exited with code 137 is not. Docker calls both
+"exited", and neither should prevent a test of the other containers. The exit code comes from the status text and the restart policy from
+`docker inspect`. A container is not a job if the same service or program still runs in another one.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ WORDS = {"created": "never started", "removing": "being removed", "dead": "dead:
 
 
 class ContainerState(NamedTuple):
-    """A container's state. finished: probably a completed job; says: why it is not a node now."""
+    """A container's state. `finished` means that it is probably a completed job; `says` is why it cannot be a node now."""
 
     runs: bool
     paused: bool = False
@@ -32,7 +31,7 @@ class ContainerState(NamedTuple):
 
 
 def standing(engine: Engine, container: dict[str, Any], others: Sequence[dict[str, Any]]) -> ContainerState:
-    """The state of a container from Docker's list, given the others. Raises Docker's exceptions."""
+    """Classify a container from Docker's list, given the other containers. Docker's exceptions propagate."""
     state, status = container["State"], str(container.get("Status", ""))
     if state == "paused":
         return ContainerState(False, paused=True, says="paused")
@@ -49,7 +48,7 @@ def standing(engine: Engine, container: dict[str, Any], others: Sequence[dict[st
 
 
 def _falls_again(engine: Engine, container: str) -> bool:
-    """Whether a container that was just restarted ends again; watches it until it has run long enough."""
+    """Return True if a container that was just restarted exits again. Watch it until it has run long enough to count as stable."""
     restarts = engine.api.inspect_container(container)["RestartCount"]
     deadline = time.monotonic() + STEADY_S
     while restarts and time.monotonic() < deadline:
@@ -61,7 +60,7 @@ def _falls_again(engine: Engine, container: str) -> bool:
 
 
 def _goes_on_elsewhere(container: dict[str, Any], others: Sequence[dict[str, Any]]) -> bool:
-    """True if the same service, or the same program, runs in another container."""
+    """Return True if the same service or program runs in another container."""
     service, program = _service(container), _program(container)
     running = [each for each in others if each["State"] == "running"]
     return any((service and _service(each) == service) or (program and _program(each) == program) for each in running)
@@ -72,7 +71,7 @@ def _service(container: dict[str, Any]) -> str:
 
 
 def _program(container: dict[str, Any]) -> str:
-    """The command up to its first option: `redis-server`, `python manage.py migrate`; for a shell the whole script."""
+    """Return the command up to its first option (`redis-server`, `python manage.py migrate`), or the whole script of a shell."""
     words = str(container.get("Command", "")).split()
     if len(words) > 1 and words[1] == "-c":
         return " ".join(words)
@@ -81,6 +80,6 @@ def _program(container: dict[str, Any]) -> str:
 
 
 def _is_restarted(engine: Engine, container: str) -> bool:
-    """True if its restart policy is "always": then it was stopped."""
+    """Return True if the restart policy would have restarted the container, which means that someone stopped it."""
     policy = engine.api.inspect_container(container)["HostConfig"].get("RestartPolicy") or {}
     return policy.get("Name") in ("always", "unless-stopped")

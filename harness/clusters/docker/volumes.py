@@ -1,8 +1,8 @@
-"""Separate volumes for nodes on Docker: loop devices created by a helper, which Docker mounts when a container starts.
+"""Gives each Docker node its own disk: a loop device that a helper creates and Docker mounts when the container starts.
 
-Why it exists  a power cut needs a separate file system for each node; only the node's volume changes, not its image.
-Relies on      the local volume driver mounting a block device (type, device, o), and unmounting it after its container has ended, so that
-               the journal is replayed at the next start. Devices remain if the harness dies, like containers; `splitbrain heal` frees them.
+A simulated power failure needs a separate file system for each node. Only the node's volume changes, not its image. Docker's local volume
+driver mounts the block device and unmounts it after the container exits, so the journal is replayed at the next start. Like containers, the
+devices remain if the harness dies; `splitbrain heal` frees them.
 """
 
 from __future__ import annotations
@@ -29,8 +29,7 @@ ATTACHED = {
 
 
 def make(engine: Engine, run_id: str, owner_pid: int, nodes: Sequence[str]) -> dict[str, Any]:
-    """Create a device with a file system for each node; returns the answer of nemeses/agent/disks/volumes.py. Raises Docker's
-    exceptions."""
+    """Create a device with a file system for each node, and return the fault agent's report. Docker's exceptions propagate."""
     name = f"sb-{run_id}-{ROLE_DISKS}"
     engine.api.create_volume(name, labels=own_labels(run_id, owner_pid, ROLE_DISKS))
     places = {node: {"image": f"{PLACE}/{volumes.image_name(run_id, node)}", "mount": ""} for node in nodes}
@@ -46,7 +45,7 @@ def create(engine: Engine, name: str, device: str, labels: dict[str, str]) -> No
 
 
 def drop(engine: Engine, run_id: str) -> tuple[int, list[str]]:
-    """Free the devices of a run whose containers are gone: (number, failures as text)."""
+    """Free the devices of a run whose containers are gone. Return the number freed and a message for each failure."""
     wanted = {"label": [f"{RUN}={run_id}", f"{LABEL}=1"]}
     if not any(is_disks(each) for each in engine.api.volumes(filters=wanted)["Volumes"] or ()):
         return 0, []
@@ -63,12 +62,12 @@ def drop(engine: Engine, run_id: str) -> tuple[int, list[str]]:
 
 
 def is_disks(volume: Mapping[str, Any]) -> bool:
-    """True if the volume records a run's devices."""
+    """Return True if the volume holds a run's disk images."""
     return (volume["Labels"] or {}).get(ROLE) == ROLE_DISKS
 
 
 def any_helper(engine: Engine) -> str:
-    """The helper's image of this version, or of another version that can heal; "" if there is none."""
+    """Return this version's helper image, else the newest of another version (which can also heal), else ""."""
     if engine.image(helper_tag()):
         return helper_tag()
     name = helper_tag().rpartition(":")[0]

@@ -1,8 +1,7 @@
-"""Watches containers: starts, expected and unexpected exits, and the services' output line by line.
+"""Watches containers for starts and exits, and records their services' output line by line.
 
-Why it exists  an unexpected exit is a finding, and users first read the last output, with the controller's arrival times.
-Relies on      the Engine's events (one thread) and attached output streams (one thread for each node, attached before the start, so that no
-               line is missed).
+An unexpected exit is a finding, and the last output, with the controller's arrival times, is what users read first. One thread reads the
+Engine's events. Each node's output has its own thread, which attaches before the container starts so that no line is missed.
 """
 
 from __future__ import annotations
@@ -29,15 +28,19 @@ from splitbrain.harness.masking import mask
 RETRY_S = 0.5
 CHUNK = 1 << 16
 SECRET, SHORTEST = re.compile(r"PASS|SECRET|TOKEN", re.IGNORECASE), 4
-STOP_TOLD_S = 1.0  # some milliseconds on an idle Engine
+STOP_TOLD_S = 1.0  # how long to wait for a `stop` event; an idle Engine takes a few milliseconds
 TROUBLE = (DockerException, requests.RequestException, urllib3.exceptions.HTTPError, OSError, ValueError)
 
 
 class Exits:
-    """The events thread. `on_start(node)`, `on_exit(node, code, asked)` and `on_stop(node)` are called in it.
+    """A thread that reads the Engine's events and calls these callbacks:
 
-    on_stop(node): a `docker stop` from outside ended it. The Engine reports this only after the exit, so the exit is delayed for a moment.
-    on_signal(node): it gets a signal from outside.
+        on_start(node)                  the container started
+        on_exit(node, code, expected)   it exited
+        on_signal(node)                 it is getting a signal from outside the run
+        on_stop(node)                   `docker stop` from outside the run stopped it
+
+    The Engine reports a stop only after the exit, so an exit that follows an outside signal is held back for a moment.
     """
 
     def __init__(
@@ -65,12 +68,12 @@ class Exits:
         self._thread.start()
 
     def ask(self, node: str, number: int = 1) -> None:
-        """Expect one more exit of the node (-1: one less)."""
+        """Expect `number` more exits of the node; -1 withdraws one."""
         with self._lock:
             self._asked[node] += number
 
     def close(self) -> None:
-        """No more events."""
+        """Stop watching."""
         self._ending.set()
         with contextlib.suppress(*TROUBLE, AttributeError):
             if self._stream is not None:
@@ -119,7 +122,7 @@ class Exits:
 
 
 class ServiceLog:
-    """One node's output, into logs/<node>/service.log."""
+    """Writes one node's output to logs/<node>/service.log, with secrets masked."""
 
     def __init__(self, engine: Engine, path: Path, also_secret: Sequence[str] = ()) -> None:
         self._engine, self._path, self._also_secret = engine, path, also_secret
@@ -132,7 +135,7 @@ class ServiceLog:
         path.touch()
 
     def follow(self, container: str, terminal: bool = False) -> None:
-        """Record the container's output until it ends; call once for each start. Raises Docker's exceptions."""
+        """Record the container's output until it exits; call this once for each start. Docker's exceptions propagate."""
         with self._lock:
             if self._thread is not None and self._thread.is_alive():
                 return
@@ -146,7 +149,7 @@ class ServiceLog:
             self._thread.start()
 
     def ended(self, limit_s: float) -> None:
-        """Wait until the last output of an ended container is written."""
+        """Wait until the last output of an exited container has been written."""
         if self._thread is not None:
             self._thread.join(limit_s)
 
@@ -179,9 +182,9 @@ class ServiceLog:
 
 
 def secrets(env: Sequence[str], also: Sequence[str] = ()) -> list[str]:
-    """The passwords among a container's variables, and others, the longest first: some programs log their environment or command.
+    """Return the passwords among a container's environment variables, plus `also`, longest first, for masking in logs.
 
-    What is also the value of another variable, such as a user's name, is none.
+    A value that a non-secret variable has too, such as a user name, does not count as a secret.
     """
     named = dict(text.partition("=")[::2] for text in env)
     told = {*also, *(value for name, value in named.items() if SECRET.search(name))}
@@ -190,7 +193,10 @@ def secrets(env: Sequence[str], also: Sequence[str] = ()) -> list[str]:
 
 
 def read_last_line(engine: Engine, shown: Mapping[str, Any]) -> str:
-    """A container's last line of output from the Engine, without secrets; "" if its log driver keeps none. shown: its `inspect`."""
+    """Return a container's last line of output with secrets masked, or "" if its log driver keeps none.
+
+    `shown` is its `docker inspect` output.
+    """
     try:
         text: str = engine.api.logs(shown["Id"], tail=5).decode(errors="replace")
     except TROUBLE:
@@ -201,6 +207,6 @@ def read_last_line(engine: Engine, shown: Mapping[str, Any]) -> str:
 
 
 def _stamp() -> str:
-    """The controller's time (UTC), as in the logs of other clusters."""
+    """Return the controller's time (UTC) in the format that the logs of all clusters use."""
     now = time.time()
     return time.strftime("%H:%M:%S", time.gmtime(now)) + f".{int(now * 1e3) % 1000:03d} "

@@ -1,8 +1,7 @@
-"""Tracks the data that a run writes into an attached system: recorded before the first write, removed at the end, or after a kill -9
-(leftover_data.py).
+"""Tracks the data that a run writes into an attached system, which outlives the run and would otherwise keep every key.
 
-Why it exists  an attached system outlives the run, and would keep every key.
-Relies on      the target's `tidy`, which removes everything with a run's prefix; the run's record (record.py), which has this label.
+The target's `tidy` removes everything that has the run's prefix. That happens at the end of the run, or after a kill -9 in
+`leftover_data.py`, which reads a label that was put on the run's record (`record.py`) before the first write.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ USERS = "splitbrain_user_"  # the registry's prefix for modules from users' file
 
 
 def note(target: Target, run_id: str, keep: bool) -> dict[str, str]:
-    """The label with the target's class, which can remove the data; {} if there is nothing to remove."""
+    """Return the record label that names the target class able to remove the run's data, or {} if there is nothing to remove."""
     cls = type(target)
     if keep or cls.tidy is Target.tidy:
         return {}
@@ -34,19 +33,19 @@ def note(target: Target, run_id: str, keep: bool) -> dict[str, str]:
     place = str(Path(file).absolute()) if cls.__module__.startswith(USERS) else cls.__module__
     declared = {name: each for name, each in declared_options(cls).items() if not each.secret}
     options = {name: target.opt[name] for name, each in declared.items() if target.opt.get(name, each.default) != each.default}
-    options |= target.variables  # of a secret only its variable's name
+    options |= target.variables  # for a secret, store only its variable's name
     return {WROTE: json.dumps({"target": f"{place}:{cls.__name__}", "prefix": prefix(run_id), "options": options})}
 
 
 def prefix(run_id: str) -> str:
-    """The prefix of all names that a run's workload creates."""
+    """Return the prefix of all names that a run's workload creates."""
     return f"{run_id}-"
 
 
 async def remove(target: Target, there: Any, run_id: str) -> tuple[int, str]:
-    """How many things were removed, and why some may be left ("" if none are). Retries, because a node may have just restarted.
+    """Remove the run's data, retrying because a node may have just restarted.
 
-    there: the cluster, or a site of the target's own nodes.
+    Return how many items were removed, and why some may be left ("" if none are). `there` is the cluster, or a site of the target's nodes.
     """
     site, deadline = own_site(there), time.monotonic() + stretch(LIMIT_S)
     while True:

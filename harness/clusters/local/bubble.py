@@ -1,12 +1,19 @@
-"""The bubble: namespaces around a local run, so that its nodes, networks and mounts always end with it.
+"""The namespace sandbox around a local run, which makes its nodes, networks and mounts end with it.
 
-Why it exists  a killed run must leave nothing behind; processes in a pid namespace die with its first process, and networks and mounts
-               disappear with their last user. A user namespace allows this without root.
-Relies on      Linux namespaces (network, mount, pid; user if not root). If they are forbidden, the caller gets the reason and uses relay
-               mode.
+The idea: when the first process (init) of a pid namespace dies, Linux kills all other processes in it, and networks and mounts disappear
+with their last user (see pid_namespaces(7)). A run inside new pid, network and mount namespaces therefore leaves none of them behind. A
+user namespace allows this without root. If namespaces are forbidden, the caller gets the reason and falls back to relay mode.
 
-Four processes: the command (which judges afterwards), a parent that keeps the namespaces, their first process (which reaps orphans), and
-the run itself. Each dies with its predecessor. The command's signals are forwarded along this chain, each once.
+A process cannot enter a new pid namespace itself; only its children do. So there is a chain of four processes:
+
+    command           stays outside, waits, and checks the history afterwards
+      supervisor      calls unshare(2)
+        init          pid 1 in the sandbox: mounts /proc and reaps orphans
+          run         calls `main`, and starts the nodes and the fault agent
+
+Invariant: each process gets SIGKILL when its parent dies (PR_SET_PDEATHSIG), and exits with its child's exit code. For example, a kill -9
+of the command kills the supervisor, which kills init, whereupon Linux kills the run and every node. SIGINT and SIGTERM are instead
+forwarded down the chain, so that the run receives each exactly once and can heal.
 """
 
 from __future__ import annotations
@@ -30,32 +37,33 @@ libc = ctypes.CDLL(None, use_errno=True)
 
 
 class Forbidden(Exception):
-    """This machine forbids namespaces; the text says which call failed."""
+    """Raised if this machine forbids namespaces. The message says which call failed."""
 
 
 def call(name: str, *arguments: object) -> None:
-    """A system call by its C name. OSError if it fails."""
+    """Call a libc function by name. Raise OSError if it fails."""
     if getattr(libc, name)(*arguments) != 0:
         number = ctypes.get_errno()
         raise OSError(number, f"{name}: {os.strerror(number)}")
 
 
 def die_with_parent(parent: int) -> None:
-    """Get killed when the parent dies, even if that has already happened."""
+    """Arrange for this process to be killed when its parent dies. Exit at once if that has already happened."""
     call("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     if os.getppid() != parent:
         os._exit(255)
 
 
 def run_in_bubble(main: Callable[[], int]) -> int:
-    """Run `main` in new namespaces; its exit code, or 128 + the signal that ended it. Forbidden if they cannot be made.
+    """Run `main` in new namespaces and return its exit code, or 128 + the signal that killed it.
 
-    Call it before any loop or thread is started in this process.
+    Raise NamespacesForbidden if the namespaces cannot be created. This forks, so call it before starting any event loop or thread.
     """
     sys.stdout.flush()
     sys.stderr.flush()
     told, tell = os.pipe()
     parent = os.getpid()
+    # Each child inherits this mask and unblocks the signals only once it has handlers for them.
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
     keeper = os.fork()
     if keeper == 0:
@@ -66,6 +74,8 @@ def run_in_bubble(main: Callable[[], int]) -> int:
     before = _pass_signals_to(keeper)
     try:
         with os.fdopen(told) as pipe:
+            # The children write a setup error here, or close the pipe on success. So it cannot be confused with an exit code
+            # of `main`.
             refused = pipe.read()
         code = _wait(keeper)
     finally:
@@ -77,7 +87,7 @@ def run_in_bubble(main: Callable[[], int]) -> int:
 
 
 def why_forbidden() -> str:
-    """Why this machine cannot make a bubble; "" if it can."""
+    """Return why this machine cannot create a sandbox, or "" if it can."""
     try:
         run_in_bubble(lambda: 0)
     except Forbidden as error:
@@ -86,11 +96,12 @@ def why_forbidden() -> str:
 
 
 def _keep(main: Callable[[], int], parent: int, tell: int) -> NoReturn:
-    """The process that makes the namespaces and waits for their first process."""
+    """Be the supervisor: create the namespaces, fork their init process, and exit with its exit code."""
     try:
-        os.setpgid(0, 0)  # Ctrl-C only reaches the command, which forwards it once
+        os.setpgid(0, 0)  # so Ctrl-C reaches only the command, which forwards it once
         die_with_parent(parent)
         _unshare()
+        # Inside the pid namespace getppid() is 0, so init learns from this pipe whether its parent is still alive.
         ready, go = os.pipe()
         first = os.fork()
         if first == 0:
@@ -108,18 +119,20 @@ def _keep(main: Callable[[], int], parent: int, tell: int) -> NoReturn:
 
 
 def _unshare() -> None:
+    """Enter new mount and network namespaces, and put future children into a new pid namespace."""
     user, group = os.geteuid(), os.getegid()
     call("unshare", CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWNET | (CLONE_NEWUSER if user else 0))
     if user:
+        # Become root inside the user namespace. An unprivileged process must deny setgroups before it may write gid_map.
         for name, text in (("setgroups", "deny"), ("uid_map", f"0 {user} 1"), ("gid_map", f"0 {group} 1")):
             with open(f"/proc/self/{name}", "w") as file:
                 file.write(text)
-    with contextlib.suppress(OSError):  # a kernel without it
-        call("unshare", CLONE_NEWIPC)  # else shared memory of databases that were killed would stay on the machine
+    with contextlib.suppress(OSError):  # Linux may be built without IPC namespaces
+        call("unshare", CLONE_NEWIPC)  # otherwise the shared memory of killed databases would stay on the machine
 
 
 def _first(main: Callable[[], int], tell: int, ready: int) -> NoReturn:
-    """The first process of the pid namespace: mounts /proc, starts the run, reaps orphans, ends with the run; all others end with it."""
+    """Be the sandbox's init: mount /proc, fork the run, and reap orphans. Exit when the run does, which kills all other processes."""
     try:
         call("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
         if not os.read(ready, 1):  # the parent died before this process could register to die with it
@@ -144,7 +157,7 @@ def _first(main: Callable[[], int], tell: int, ready: int) -> NoReturn:
 
 
 def _let_go_of_disks() -> None:
-    """Unmount the disks of other runs' nodes here: otherwise their power cuts could not remount them."""
+    """Unmount this namespace's copies of other runs' node disks, which would keep those runs from remounting after a power fault."""
     with open("/proc/self/mountinfo") as file:
         rows = [line.split() for line in file]
     for row in reversed(rows):
@@ -152,10 +165,12 @@ def _let_go_of_disks() -> None:
             with contextlib.suppress(OSError):  # no permission: then the unmount outside also applies here
                 image = Path(f"/sys/dev/block/{row[2]}/loop/backing_file").read_text()
                 if image.rpartition("/")[2].startswith(DISKS):
+                    # mountinfo writes spaces and other special bytes in paths as octal escapes.
                     call("umount2", row[4].encode().decode("unicode_escape").encode("latin-1"), MNT_DETACH)
 
 
 def _run(main: Callable[[], int]) -> NoReturn:
+    """Be the run: call `main` and exit with its result, never returning into the caller's code."""
     code = 255
     try:
         for number in SIGNALS:
@@ -171,11 +186,14 @@ def _run(main: Callable[[], int]) -> NoReturn:
 
 
 def _tell(tell: int, error: BaseException) -> None:
+    """Send a setup error to the command through the pipe."""
     with contextlib.suppress(OSError):
         os.write(tell, (str(error) or type(error).__name__).encode())
 
 
 def _pass_signals_to(pid: int) -> dict[int, Any]:
+    """Forward SIGINT and SIGTERM to a process, and return the previous handlers."""
+
     def pass_on(number: int, _frame: object) -> None:
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)

@@ -1,11 +1,10 @@
-"""The local cluster: each node is a process in its own network namespace, all inside one bubble; behind relays if that is forbidden.
+"""The local cluster: each node is a process in its own network namespace, and all are inside one sandbox (`bubble.py`).
 
-Why it exists  the embedded default: real processes, real sockets and real faults on any Linux machine, without root or Docker.
-Relies on      harness/clusters/local/bubble.py for the namespaces (network, mount, pid; user if not root): its nodes, networks and mounts
-               always end with the run. In relay mode nodes are plain processes on loopback addresses that die with the harness,
-               and links are cut by relays (harness/clusters/relay.py).
+This is the default cluster. It gives real processes, sockets and faults on any Linux machine, without root or Docker, and its nodes,
+networks and mounts always end with the run.
 
-SPLITBRAIN_LOCAL=relay forces relay mode.
+Where namespaces are forbidden, or with SPLITBRAIN_LOCAL=relay, it uses relay mode: nodes are plain processes on loopback addresses that die
+with the harness, and TCP relays between them (`RelayLinks`) make the partitions.
 """
 
 from __future__ import annotations
@@ -45,15 +44,15 @@ from splitbrain.harness.target import Node, Recipe, Service, Target
 BRIDGE, NET = "splitbrain0", "splitbrain"
 MODE = "SPLITBRAIN_LOCAL"
 NAMESPACES, RELAY = "namespaces", "relay"
-RELAY_FIRST = 110
+RELAY_FIRST = 110  # last byte of the first relay's loopback address
 
 
 class LocalCluster:
-    """harness.cluster.Cluster and its AgentHost."""
+    """The `Cluster`, `Site` and `AgentHost` of one local run."""
 
     name: ClassVar[str] = "local"
     keeps: ClassVar[bool] = True
-    holds: ClassVar[bool] = True  # the bubble ends with the harness, so --keep must keep the command running
+    holds: ClassVar[bool] = True  # the sandbox ends with the harness, so --keep must keep the command running
     lacks: ClassVar[Mapping[str, str]] = {"dns": "nodes of the local cluster have no name server to break"}
     _why_relay: ClassVar[str] = "not asked yet"
 
@@ -63,7 +62,7 @@ class LocalCluster:
         rng = random.Random(spec.run_id)
         self.loopback = f"127.{rng.randint(64, 250)}.{rng.randint(1, 250)}."
         self.links: Links | None = None
-        self.network = spec.target.network  # of nodes without sockets
+        self.network = spec.target.network  # the message network of nodes without sockets, if any
         self.relays = RelayLinks(spec.run_id) if self.mode == RELAY and self.network is None else None
         self.links = self.network or self.relays
         if self.network is not None:
@@ -74,14 +73,14 @@ class LocalCluster:
         self.becoming = NodeVersions(spec.target)
         self.changing: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)  # lock for starts and kills of a node
         self.root = spec.work.resolve()
-        self.record = str(self.root / "record")  # of original values, for this run only
+        self.record = str(self.root / "record")  # this run's own record of original values
         self.volumes: dict[str, Any] | None = None
         self._devices: dict[str, str] = {}
-        self._held: list[int] = []  # open devices, which are freed when neither a mount nor this process uses them
+        self._held: list[int] = []  # open loop devices; each is freed when it is neither mounted nor open
 
     @classmethod
     def enclose(cls, main: Callable[[], int]) -> int:
-        """Run `main` inside the bubble, or here in relay mode if that is forbidden."""
+        """Run `main` inside the sandbox, or in this process in relay mode if namespaces are forbidden."""
         os.environ[OWNER_MARK] = owner_mark(os.getpid())
         LocalCluster._why_relay = ""
         if os.environ.get(MODE) == RELAY:
@@ -95,7 +94,7 @@ class LocalCluster:
 
     @classmethod
     def diagnose(cls) -> Sequence[Diagnosis]:
-        """What the local cluster can do on this machine."""
+        """Report what the local cluster can do on this machine."""
         return diagnose(bubble.why_forbidden())
 
     @classmethod
@@ -107,12 +106,12 @@ class LocalCluster:
 
     @classmethod
     def heal_leftovers(cls, everyone: bool, say: Say) -> tuple[int, int]:
-        """End nodes of dead runs (relay mode; a bubble leaves none)."""
+        """Kill the nodes of dead runs. Only relay mode can leave any."""
         return end_leftovers(everyone, say)
 
     @classmethod
     def heal_run(cls, run_id: str, say: Say) -> tuple[int, int]:
-        """End the nodes of one run whose process has died."""
+        """Kill the nodes of one run whose process has died."""
         return end_leftovers(False, say, only=run_id)
 
     async def up(self) -> None:
@@ -137,7 +136,7 @@ class LocalCluster:
         await self.plane.open()
 
     async def _make_volumes(self) -> None:
-        """Create a file system for each node, which ends with the bubble; if that fails, the disk faults that need it are skipped."""
+        """Create a file system for each node, which ends with the sandbox. On failure, the faults that need one are skipped."""
         if self.mode == RELAY:
             mend = "run as root where namespaces are allowed"
             self.volumes = {"works": False, "why": "relay mode has no separate file systems for nodes", "mend": mend}
@@ -164,7 +163,7 @@ class LocalCluster:
             )
 
     async def probe(self) -> Mapping[str, Mechanism]:
-        """The possible faults: found like in `up`, with nodes that run nothing (harness.by_hand.probing)."""
+        """Return the available fault mechanisms, by bringing the cluster up with nodes that run nothing."""
         await self.up()
         return await self.plane.mechanisms()
 
@@ -214,16 +213,16 @@ class LocalCluster:
         return target.service(node, other_site(self, lambda name: str(programs[name]), lambda name: str(recipe.files[name])))
 
     def _packages(self, node: str) -> dict[str, str]:
-        """Where a node's Python finds the packages of its recipe."""
+        """Return the environment that lets a node's Python find the packages of its recipe."""
         recipe = self.runs(node).recipe()
         return python_packages(recipe, True, self.spec.say) if recipe is not None else {}
 
     def runs(self, node: str) -> Target:
-        """What a node runs now, or after its next start."""
+        """Return the target version that the node runs now, or will run after its next start."""
         return self.becoming.of(node)
 
     async def become(self, node: str, target: Target, wiped: bool = False) -> None:
-        """Use another version, or rejoin as a new member, from the next start on."""
+        """Make the node run `target` from its next start on. With `wiped`, also delete its data."""
         async with self.changing[node]:
             self.becoming.set(node, target)
             if wiped:
@@ -231,7 +230,7 @@ class LocalCluster:
                 await asyncio.to_thread(_empty, Path(self.data(found)))
 
     def offers(self) -> Sequence[Mechanism]:
-        """The possible changes of version and membership."""
+        """Return the available version and membership changes."""
 
         def ready(target: Target) -> bool:
             recipe = target.recipe()
@@ -252,7 +251,7 @@ class LocalCluster:
                 await self.running[name].kill()
 
     async def stop(self, nodes: Sequence[str], limit_s: float) -> list[str]:
-        """Send SIGTERM to the services; returns those that had to be killed."""
+        """Send SIGTERM to the services, and return the nodes that had to be killed."""
         ended = await asyncio.gather(*(self._stop(name, limit_s) for name in nodes))
         return [name for name, graceful in zip(nodes, ended, strict=True) if not graceful]
 
@@ -261,7 +260,7 @@ class LocalCluster:
             return name not in self.running or await self.running[name].stop(limit_s)
 
     async def status(self, node: str) -> Status:
-        """State of a node's service."""
+        """Return the state of a node's service."""
         process = self.running.get(node)
         if process is None:
             return Status(False, detail="never started")
@@ -269,7 +268,7 @@ class LocalCluster:
         return Status(code is None, [process.pid] if code is None else [], code)
 
     async def place(self, node: str) -> Place:
-        """A node's current processes and addresses."""
+        """Return a node's current processes, namespace and addresses."""
         status = await self.status(node)
         found = next(each for each in self.nodes if each.name == node)
         bridges = {NET: BRIDGE} if self.relays is None else {}
@@ -278,7 +277,7 @@ class LocalCluster:
         return Place(status.pids, self._netns(node), [(NET, self.address(found))], bridges, "", self.data(found), disk, device)
 
     async def exec(self, node: str, argv: Sequence[str], timeout_s: float = 30.0, env: Mapping[str, str] = NOTHING) -> Completed:
-        """Run a command in the node's namespaces; code 124 when it took too long. It is killed then, and if this is cancelled."""
+        """Run a command in the node's namespaces. It is killed on cancellation, and on a timeout, which gives exit code 124."""
         netns = self._netns(node)
         marks = {**self._packages(node), RUN_MARK: self.run_id, NODE_MARK: node}
         into = (lambda: enter(netns)) if netns else None
@@ -294,15 +293,15 @@ class LocalCluster:
         return Path(path).read_bytes()
 
     def address(self, node: Node) -> str:
-        """The address for peers: the node's own, or its relay's."""
+        """Return the address that peers use: the node's own, or its relay's."""
         return address_of(node.index) if self.relays is None else f"{self.loopback}{RELAY_FIRST + node.index}"
 
     def listen(self, node: Node) -> str:
-        """The address that the node's service binds."""
+        """Return the address that the node's service binds."""
         return address_of(node.index) if self.relays is None else f"{self.loopback}{node.index + 11}"
 
     def endpoint(self, node: Node, port: int) -> tuple[str, int]:
-        """Clients connect to the node directly, since partitions do not affect them."""
+        """Return the node's own address and port: clients bypass the relays between nodes."""
         return self.listen(node), port
 
     def data(self, node: Node) -> str:
@@ -320,11 +319,11 @@ class LocalCluster:
         return str(recipe.files[name])
 
     def agent_argv(self) -> Sequence[str]:
-        """The command of the fault agent, a child process."""
+        """Return the command that runs the fault agent as a child process."""
         return [*_agent_program(), "of", self.run_id]
 
     def describe(self) -> Mapping[str, Any]:
-        """What was created, for events and report."""
+        """Describe what was created, for events and the report."""
         says = "each node in a network namespace" if self.relays is None else f"nodes on loopback behind relays: {self._why_relay}"
         if self.network is not None:
             says = f"each node is a process; their network is {self.network.mechanism}"
@@ -340,7 +339,7 @@ class LocalCluster:
         }
 
     async def down(self, keep: bool = False) -> None:
-        """End all nodes and the agent, remove their data. A second call does nothing."""
+        """Kill all nodes and the agent, and remove their data. A second call does nothing."""
         await self.plane.close()
         with contextlib.suppress(TimeoutError):
             await self.kill(list(self.running))
@@ -364,7 +363,7 @@ class LocalCluster:
         shutil.rmtree(self.root, ignore_errors=True)
 
     def _disk(self, node: Node) -> str:
-        """Where a node's own file system is mounted."""
+        """Return the mount point of a node's own file system."""
         return str(self.root / node.name / "disk")
 
     def _netns(self, node: str) -> str:

@@ -1,8 +1,7 @@
-"""Enters the network namespace of a running local run, because its nodes cannot be reached from outside.
+"""Enters the network namespace of a local run in progress, so that `splitbrain diff` can reach its nodes from outside.
 
-Why it exists  `splitbrain diff` reads the nodes of a run that another command controls.
-Relies on      the marks in the environment of each node's processes, whose parent is the run itself, in the network that all nodes are on;
-               the user namespace, if any, belonging to the user who started the run. In relay mode there is nothing to enter.
+The nodes' processes are found by their environment variables. Their parent is the run, whose namespace reaches all nodes. The user
+namespace, if there is one, must belong to the calling user. In relay mode there is nothing to enter.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from splitbrain.harness.clusters.local.bubble import CLONE_NEWNET, CLONE_NEWUSER
 
 
 def join(run_id: str) -> str:
-    """Enter the network of a run; returns "" or the reason for a failure. Must be called before any thread or event loop is started."""
+    """Enter a run's network. Return "" on success, or else the reason. Call this before starting any thread or event loop."""
     found = _conductor(run_id)
     if not found:
         return "none of its nodes is running: nodes of the local cluster end with their run"
@@ -30,7 +29,7 @@ def join(run_id: str) -> str:
 
 
 def _conductor(run_id: str) -> int:
-    """The process that started the run's nodes, 0 if none is there."""
+    """Return the pid of the process that started the run's nodes, or 0 if there is none."""
     mark = f"{RUN_MARK}={run_id}".encode()
     for name in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError):

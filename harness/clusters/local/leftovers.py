@@ -1,9 +1,7 @@
-"""Finds leftovers of local runs, and diagnoses what this machine allows.
+"""Removes the leftovers of local runs for `splitbrain heal`, and checks this machine for `splitbrain doctor`.
 
-Why it exists  `splitbrain heal` and `splitbrain doctor` need this from each cluster.
-Relies on      marks in the environment of each node's processes: the run, and its owner by pid and start time. Only nodes in relay mode can
-               outlive a harness. A bubble ends with everything in it, but may leave empty control groups, because agent and watchdog are
-               killed with everything else.
+Environment variables of each node process name its run and its owner (by pid and start time). Only nodes in relay mode can outlive the
+harness. A sandbox ends with everything in it, but that includes the agent and its watchdog, so it may leave empty control groups.
 """
 
 from __future__ import annotations
@@ -19,11 +17,11 @@ from splitbrain.harness.cluster import Diagnosis, Say
 from splitbrain.harness.clusters.callers import NODE_MARK, RUN_MARK
 
 OWNER_MARK = "SPLITBRAIN_OWNER"
-AGENTS = (b"nemeses/agent", b"splitbrain/agent")  # an agent's program: the folder here, and the archive in helpers
+AGENTS = (b"nemeses/agent", b"splitbrain/agent")  # in an agent's command line: when run locally, and in a helper container
 
 
 def owner_mark(pid: int) -> str:
-    """Identifies a process: pid and start time."""
+    """Return "pid:start time", which identifies a process, or "" if it does not exist."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             return f"{pid}:{file.read().rpartition(b')')[2].split()[19].decode()}"
@@ -32,7 +30,10 @@ def owner_mark(pid: int) -> str:
 
 
 def end_leftovers(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
-    """SIGKILL node processes whose owner is dead (or all): (ended, failed). only: those of this run alone."""
+    """Kill the node processes whose owner is dead, or with `everyone` all of them, and remove empty control groups.
+
+    Return the counts (removed, failed). `only` restricts this to one run id.
+    """
     ended = failed = 0
     for pid, marks in _marked():
         owner = marks.get(OWNER_MARK, "")
@@ -54,7 +55,7 @@ def end_leftovers(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
 
 
 def remove_groups(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
-    """Remove empty control groups of agents, unless their agent may still be alive: (removed, failed)."""
+    """Remove agents' empty control groups, unless their agent may still be alive. Return the counts (removed, failed)."""
     removed = failed = 0
     agents = [] if everyone else list(_agents())
     for folder in _groups():
@@ -76,19 +77,19 @@ def remove_groups(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
 
 
 def _groups() -> list[str]:
-    """Folders of groups with agents' names: splitbrain_<run>_<node>."""
+    """Return the folders of control groups that are named as agents name them: splitbrain_<run>_<node>."""
     with open("/proc/self/mountinfo") as file:
         mounts = [row.split(" - ")[0].split()[4] for row in file if " - cgroup" in row]
     return [where for mount in mounts for where, _, _ in os.walk(mount, topdown=False) if os.path.basename(where).startswith("splitbrain_")]
 
 
 def _may_have_made(folder: str, since: float, run: str) -> bool:
-    """Whether an agent is older than the group, and belongs to the group's run or to an unknown one."""
+    """Return True if the agent is older than the group, and belongs to the group's run or to an unknown one."""
     return os.path.basename(folder).startswith(f"splitbrain_{run}_" if run else "splitbrain_") and since <= os.stat(folder).st_mtime + 1
 
 
 def _agents() -> Iterator[tuple[float, str]]:
-    """Each fault agent of this machine: when it started, in seconds since 1970; its run, "" if unknown."""
+    """Yield (start time in seconds since 1970, run id or "") for each fault agent on this machine."""
     with open("/proc/stat") as file:
         booted = next(float(line.split()[1]) for line in file if line.startswith("btime"))
     for name in filter(str.isdigit, os.listdir("/proc")):
@@ -104,7 +105,7 @@ def _agents() -> Iterator[tuple[float, str]]:
 
 
 def _marked() -> Iterator[tuple[int, dict[str, str]]]:
-    """Processes of nodes in our pid namespace; pids from others (a bubble, a container) would name other processes here."""
+    """Yield the node processes in our pid namespace. Pids from a sandbox or container would mean other processes here."""
     ours = os.readlink("/proc/self/ns/pid")
     for name in os.listdir("/proc"):
         if not name.isdigit() or int(name) == os.getpid():
@@ -120,7 +121,7 @@ def _marked() -> Iterator[tuple[int, dict[str, str]]]:
 
 
 def diagnose(why_forbidden: str) -> Sequence[Diagnosis]:
-    """Lines of `splitbrain doctor`; the cluster works everywhere, in one of its modes."""
+    """Return the lines for `splitbrain doctor`. On Linux the cluster always works in one of its modes."""
     mend = "allow user namespaces (sysctl kernel.unprivileged_userns_clone=1), run as root, or leave the container's seccomp profile"
     return [
         Diagnosis("local nodes", sys.platform == "linux", "Linux" if sys.platform == "linux" else sys.platform, "use --cluster docker"),

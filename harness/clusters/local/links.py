@@ -1,7 +1,7 @@
-"""Links in relay mode: controls the relays' process over a pipe.
+"""Controls the links between nodes in relay mode, by sending commands to the relay process over a pipe.
 
-Why it exists  relays must not share the clients' event loop, because every message between nodes passes through them.
-Relies on      harness/clusters/relay.py; it ends when its stdin closes.
+Every message between nodes passes through the relays, so they must not share the clients' event loop. The process exits when its stdin
+closes.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ ANSWER_LIMIT_S = 10.0
 
 
 class RelayLinks:
-    """harness.cluster.Links by relays."""
+    """The `Links` protocol, implemented by TCP relays."""
 
     mechanism = "relays on loopback (TCP alone)"
 
@@ -31,7 +31,7 @@ class RelayLinks:
         self._serial = 0
 
     async def open(self, nodes: Mapping[str, Mapping[str, Any]]) -> None:
-        """Start the relays. SetupError if a port is taken."""
+        """Start the relays. Raise SetupError if a port is taken."""
         pipe = asyncio.subprocess.PIPE
         argv = [sys.executable, "-I", "-m", "splitbrain.harness.clusters.relay", self.run_id]
         self._process = await asyncio.create_subprocess_exec(*argv, stdin=pipe, stdout=pipe, start_new_session=True)
@@ -41,7 +41,7 @@ class RelayLinks:
             raise SetupError(f"the relays did not start: {error}", "nothing was run", "free that port, or run again") from error
 
     async def _ask(self, do: str, **fields: Any) -> Any:
-        """Send one command at a time. OSError if it fails, LostError if the relays are gone."""
+        """Send one command and return its result. Raise OSError if it fails, and LostError if the relay process is gone."""
         async with self._lock:
             assert self._process is not None and self._process.stdin is not None and self._process.stdout is not None
             self._serial += 1
@@ -57,36 +57,36 @@ class RelayLinks:
         return answer["ok"]
 
     async def set_cut(self, pairs: Sequence[tuple[str, str]]) -> None:
-        """Set all ordered pairs that are cut from now on."""
+        """Replace the set of blocked (source, destination) pairs."""
         await self._ask("cut", pairs=[list(pair) for pair in pairs])
 
     async def dropped(self) -> Mapping[tuple[str, str], int]:
-        """Ordered pair -> bytes and connections held back so far."""
+        """Return (source, destination) -> the bytes and connections held back so far."""
         return {(source, destination): count for source, destination, count in await self._ask("dropped")}
 
     async def probe(self, src: str, dst: str) -> bool:
-        """True if a message from src reaches dst."""
+        """Return True if a message from `src` reaches `dst`."""
         return await self.measure(src, dst, 0, PROBE_S) is not None
 
     async def measure(self, src: str, dst: str, size: int, limit_s: float) -> float | None:
-        """How many seconds a message of this size takes from src to dst; None if it does not arrive within limit_s."""
+        """Return the seconds that a message of this size takes from `src` to `dst`, or None if it does not arrive within `limit_s`."""
         found: float | None = await self._ask("probe", src=src, dst=dst, size=size, limit_s=limit_s)
         return found
 
     async def worsen(self, pairs: Mapping[tuple[str, str], Mapping[str, float]]) -> None:
-        """Set all slowed pairs (delay_ms, jitter_ms, rate_kbit) from now on."""
+        """Replace the set of degraded pairs, each with its delay_ms, jitter_ms and rate_kbit."""
         await self._ask("worsen", pairs=[[source, destination, dict(bad)] for (source, destination), bad in pairs.items()])
 
     async def worsened(self) -> Mapping[tuple[str, str], int]:
-        """Ordered pair -> bytes that were delayed or slowed so far."""
+        """Return (source, destination) -> the bytes that were delayed or throttled so far."""
         return {(source, destination): count for source, destination, count in await self._ask("worsened")}
 
     async def reset(self, pairs: Sequence[tuple[str, str]]) -> int:
-        """Reset all open connections between these nodes; returns how many."""
+        """Reset all open connections between these nodes, and return how many there were."""
         return int(await self._ask("reset", pairs=[list(pair) for pair in pairs]))
 
     async def close(self) -> None:
-        """End the relays."""
+        """Stop the relay process."""
         if self._process is not None and self._process.stdin is not None:
             self._process.stdin.close()
             with contextlib.suppress(TimeoutError):

@@ -1,10 +1,11 @@
-"""A network for local nodes: a bridge, and for each node a network namespace with one address on it.
+"""Creates the network of a local run: a bridge, and for each node a network namespace with one address on it.
 
-Why it exists  each node has its own address, as on a separate machine, and links between them can be cut like real ones.
-Relies on      pyroute2 (netlink without the program `ip`); running as a separate program inside the bubble, since it switches between
-               network namespaces.
+Each node has its own address, as on a separate machine, so its links can be blocked like real ones. The code uses pyroute2 and does not
+need the `ip` program. It switches between network namespaces, so it runs as a separate process inside the sandbox:
 
-`python -I -m harness.clusters.local.net FOLDER BRIDGE NETWORK NODE..` creates FOLDER/NODE for each node, a file for its namespace.
+    python -I -m splitbrain.harness.clusters.local.net FOLDER BRIDGE NETWORK NODE...
+
+This creates the file FOLDER/NODE for each node's namespace.
 """
 
 from __future__ import annotations
@@ -17,17 +18,17 @@ from pathlib import Path
 from splitbrain.harness.clusters.local.bubble import CLONE_NEWNET, call
 
 MS_BIND = 4096
-NETWORK = "198.18.0.0/24"  # reserved for network tests (RFC 2544), and invisible outside the bubble
+NETWORK = "198.18.0.0/24"  # reserved for network tests (RFC 2544), and invisible outside the sandbox
 FIRST = 10  # n1 has .11
 
 
 def address_of(index: int, network: str = NETWORK) -> str:
-    """The address of the node with this index."""
+    """Return the address of the node with this index."""
     return str(ipaddress.ip_network(network)[FIRST + 1 + index])
 
 
 def make_network(folder: Path, bridge: str, network: str, nodes: list[str]) -> None:
-    """Create the network in the caller's network namespace. OSError if the kernel refuses."""
+    """Create the network in the caller's network namespace. Raise OSError if Linux refuses."""
     from pyroute2 import IPRoute
 
     home = os.open("/proc/self/ns/net", os.O_RDONLY)
@@ -42,6 +43,7 @@ def make_network(folder: Path, bridge: str, network: str, nodes: list[str]) -> N
         for number, node in enumerate(nodes):
             place = folder / node
             place.touch()
+            # Create a namespace, keep it alive by bind-mounting it on a file, and go back.
             call("unshare", CLONE_NEWNET)
             call("mount", b"/proc/self/ns/net", os.fsencode(place), None, MS_BIND, None)
             call("setns", home, CLONE_NEWNET)
@@ -50,7 +52,7 @@ def make_network(folder: Path, bridge: str, network: str, nodes: list[str]) -> N
             port = here.link_lookup(ifname=f"sb-{node}")[0]
             here.link("set", index=port, master=bridge_index, state="up")
             call("setns", inside, CLONE_NEWNET)
-            Path("/proc/sys/net/ipv6/conf/all/disable_ipv6").write_text("1")  # only the address that is assigned and cut here
+            Path("/proc/sys/net/ipv6/conf/all/disable_ipv6").write_text("1")  # leave only the address that partitions block
             with IPRoute() as there:
                 there.link("set", index=1, state="up")
                 eth0 = there.link_lookup(ifname="eth0")[0]

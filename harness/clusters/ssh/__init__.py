@@ -1,1 +1,1 @@
-"""The ssh cluster: the user's own machines."""
+"""The ssh cluster, whose nodes run on the user's own machines."""

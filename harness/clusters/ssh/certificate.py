@@ -1,7 +1,7 @@
-"""Checks host certificates: a host's key signed by an authority from known_hosts (`@cert-authority`).
+"""Checks host certificates: host keys signed by an authority from known_hosts (`@cert-authority`).
 
-Why it exists  paramiko only uses the key in a certificate, and does not check the certificate.
-Relies on      OpenSSH's PROTOCOL.certkeys for the layout; paramiko's keys for the authority's signature.
+paramiko uses only the key inside a certificate and does not check the certificate itself. The layout is that of OpenSSH's
+PROTOCOL.certkeys.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from typing import Any, NamedTuple
 import paramiko
 
 MARK = "-cert-v01@openssh.com"
-HOST = 2  # a certificate's type; 1 is a user's
-_NUMBERS = {"ssh-ed25519": 1, "ssh-rsa": 2}  # fields of the public key; all others are elliptic curves, with two
+HOST = 2  # certificate type; 1 is a user certificate
+_NUMBERS = {"ssh-ed25519": 1, "ssh-rsa": 2}  # fields in the public key; elliptic curve keys have two
 
 
 class Certificate(NamedTuple):
@@ -26,13 +26,13 @@ class Certificate(NamedTuple):
     valid_after: int
     valid_before: int
     critical: bytes
-    authority: bytes  # the key that signed it, as known_hosts has it
+    authority: bytes  # the signing key, as stored in known_hosts
     signed: bytes
     signature: bytes
 
 
 def read(blob: bytes) -> Certificate:
-    """Parse a certificate. ValueError for a damaged one."""
+    """Parse a certificate. Raise ValueError if it is malformed."""
     try:
         message = paramiko.Message(blob)
         name = message.get_text().removesuffix(MARK)
@@ -54,7 +54,7 @@ def read(blob: bytes) -> Certificate:
 
 
 def fault(certificate: Certificate, name: str, algorithms: Sequence[str]) -> str:
-    """Why it does not prove that a host is `name`, as text; "" if it does, provided that its authority is trusted."""
+    """Return why the certificate does not identify the host as `name`, or "" if it does. The caller checks its authority."""
     kind = paramiko.Message(certificate.signature).get_text()
     if kind not in algorithms:
         return f"it is signed by {kind}, which CASignatureAlgorithms leaves out"
@@ -77,7 +77,7 @@ def fault(certificate: Certificate, name: str, algorithms: Sequence[str]) -> str
 
 
 def matches(name: str, pattern: str) -> bool:
-    """Match ssh's patterns, where only `*` and `?` are special."""
+    """Return True if the name matches an ssh pattern, in which only `*` and `?` are special."""
     if "*" not in pattern and "?" not in pattern:
         return name == pattern
     return re.fullmatch("".join({"*": ".*", "?": "."}.get(letter, re.escape(letter)) for letter in pattern), name, re.DOTALL) is not None

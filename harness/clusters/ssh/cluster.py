@@ -1,11 +1,11 @@
-"""The ssh cluster: a node on each host, with a fault agent that runs as root; nothing is installed or left behind.
+"""The ssh cluster: one node on each host, in the order given, with a fault agent that runs as root. Nothing is installed or left behind.
 
-Why it exists  many systems run on machines and VMs, with real kernels, disks and networks.
-Relies on      host.py for a machine, keeper.py for its service, planes/fleet.py for the agents. The hosts are the nodes, in the order
-               given.
+This tests systems on machines and VMs with their own kernels, disks and networks. `host.py` controls one machine, a supervisor process
+there (`keeper.py`) runs its service, and `fleet.py` drives the agents.
 
-A run ends with its connections: if the harness is killed or the network fails, each host ends its service, heals its faults and removes the
-run's directory automatically. So no cluster is kept after a run.
+Cleanup does not depend on the controller. Everything that a run starts on a host is tied to an ssh connection: if the harness is killed or
+the network fails, each host kills its service, heals its faults and removes the run's directory on its own. For the same reason a cluster
+cannot be kept after a run.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ NODE_MARK, RUN_MARK = "SPLITBRAIN_NODE", "SPLITBRAIN_RUN"
 
 
 class SshCluster:
-    """Cluster, Site and AgentHost of one run on hosts reached by ssh."""
+    """The `Cluster`, `Site` and `AgentHost` of one run on hosts reached by ssh."""
 
     name: ClassVar[str] = "ssh"
     keeps: ClassVar[bool] = False
@@ -72,7 +72,7 @@ class SshCluster:
         self._pool = ThreadPoolExecutor(THREADS, "ssh")
         self._forwards: dict[tuple[str, int], Forward] = {}
         self._kits = Kits(directory_of(spec.run_id), spec.say)
-        self._there: set[str] = set()  # folders of the kits that are on the hosts
+        self._there: set[str] = set()  # folders of the bundles already copied to the hosts
         self._copying = asyncio.Lock()
         self._becoming = NodeVersions(spec.target)
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -81,28 +81,28 @@ class SshCluster:
 
     @classmethod
     def enclose(cls, main: Callable[[], int]) -> int:
-        """Needs nothing on this machine."""
+        """Call `main` directly: nothing needs to be set up on this machine."""
         return main()
 
     @classmethod
     def diagnose(cls) -> Sequence[Diagnosis]:
-        """Without hosts there is nothing to check."""
+        """Report that there is nothing to check without hosts."""
         return [Diagnosis("hosts", False, "none was named", "splitbrain doctor --ssh-hosts user@h1,h2,h3")]
 
     @classmethod
     def prepare(cls, target: Target, offline: bool, say: Say, attach: bool = False) -> None:
-        """Fetch the programs into the cache here; a run copies them to the hosts."""
+        """Fetch the programs into the local cache; a run copies them to the hosts."""
         recipe = target.recipe()
         if recipe is not None:
             local_programs(copied(recipe), offline, say, here=False)
 
     @classmethod
     def heal_leftovers(cls, everyone: bool, say: Say) -> tuple[int, int]:
-        """Does nothing: `splitbrain heal --ssh-hosts` heals the named hosts."""
+        """Do nothing: `splitbrain heal --ssh-hosts` heals the hosts that it is given."""
         return 0, 0
 
     async def up(self) -> None:
-        """Reach all hosts at once, copy, start keepers and agents."""
+        """Connect to all hosts concurrently, copy the files, and start the supervisors and fault agents."""
         self._loop = asyncio.get_running_loop()
         first, machine = self._kits.of(self.spec.target), platform.machine()
         await self._all(lambda host: host.open(first, machine), self._hosts)
@@ -121,7 +121,7 @@ class SshCluster:
         if self.spec.needs & OWN_VOLUME:
             made = await asyncio.gather(*(self._do(HostDisk, host, self.run_id, name) for name, host in self._hosts.items()))
             self._disks = dict(zip(self._hosts, made, strict=True))
-        # copied now, so that a later start need not wait for it
+        # Copy other versions now, so that a later start need not wait for them.
         for version in self.spec.target.versions if "version" in self.spec.needs else ():
             if self._kits.prepared(other := self.spec.target.at(version)):
                 await self._copy(other)
@@ -133,7 +133,7 @@ class SshCluster:
         return {name: disk.volume for name, disk in self._disks.items()} or None
 
     async def start(self, nodes: Sequence[str]) -> None:
-        """Start services that are down. Before the run a failure is an error; later it is an event for the plane."""
+        """Start the services that are down. A failure raises on the first start; later it emits a `start-failed` event."""
         found = await asyncio.gather(*(self._do(self._start, self._node(name)) for name in nodes), return_exceptions=True)
         for name, result in zip(nodes, found, strict=True):
             if isinstance(result, SetupError) and self._started:
@@ -148,33 +148,36 @@ class SshCluster:
         await self._all(lambda host: host.ask("kill"), nodes)
 
     async def stop(self, nodes: Sequence[str], limit_s: float) -> Sequence[str]:
-        """Send SIGTERM to the services; returns the names of those that had to be killed after limit_s."""
+        """Send SIGTERM to the services, and return the nodes that had to be killed after `limit_s`."""
         within = limit_s + ANSWER_S
         asked = (self._do(partial(self._hosts[name].ask, "stop", within, limit_s=limit_s)) for name in nodes)
         answers = await asyncio.gather(*asked)
         return [name for name, answer in zip(nodes, answers, strict=True) if answer["late"]]
 
     async def status(self, node: str) -> Status:
-        """State of a node's service."""
+        """Return the state of a node's service."""
         found = await self._do(self._hosts[node].ask, "status")
         return Status(found["running"], found["pids"], found["code"])
 
     async def place(self, node: str) -> Place:
-        """Its current processes, and its host's addresses that no other host has."""
+        """Return the node's current processes, and those addresses of its host that no other host has."""
         found = await self._do(self._hosts[node].ask, "status")
         place = Place(found["pids"], "", self.addresses(node), data=self._data(node))
         disk = self._disks.get(node)
         return place if disk is None or not disk.device else place._replace(disk=disk.mount, device=disk.device)
 
     def addresses(self, node: str) -> list[tuple[str, str]]:
-        """(network, address): the one for peers, and others that only this host has (each may have the same local bridge)."""
+        """Return (network, address) for the node's peer address, and for other addresses that only its host has.
+
+        Several hosts may have the same address on a local bridge; such addresses are left out.
+        """
         others = {address for name, host in self._hosts.items() if name != node for address in host.addresses}
         host = self._hosts[node]
         own = [(node, address) for address in host.addresses if address != host.address and address not in others]
         return [(SHARED, host.address), *own]
 
     async def exec(self, node: str, argv: Sequence[str], timeout_s: float = 30.0, env: Mapping[str, str] = NOTHING) -> Completed:
-        """Run a command on the node's host as the ssh user; code 124 when it took too long. It is killed then, and if this is cancelled."""
+        """Run a command on the node's host as the ssh user. It is killed on cancellation, and on a timeout, which gives code 124."""
         host, name = self._hosts[node], secrets.token_hex(4)
         marked = {**self._kits.of(self.runs(node)).env, **env, RUN_MARK: self.run_id, NODE_MARK: node}
         asked = {"name": name, "argv": held(argv), "env": marked, "cwd": self._data(node), "timeout_s": timeout_s}
@@ -190,19 +193,19 @@ class SshCluster:
         await self._files(node, lambda: self._hosts[node].put(path, content, ""))
 
     async def get(self, node: str, path: str) -> bytes:
-        """Read a file. FileNotFoundError if there is none."""
+        """Read a file. Raise FileNotFoundError if it does not exist."""
         return await self._files(node, lambda: self._hosts[node].get(path))
 
     def address(self, node: Node) -> str:
-        """The address for its peers."""
+        """Return the address that the node's peers use."""
         return self._hosts[node.name].address
 
     def listen(self, node: Node) -> str:
-        """The address that its service binds: the same one."""
+        """Return the address that the node's service binds, which is the one that its peers use."""
         return self.address(node)
 
     def endpoint(self, node: Node, port: int) -> tuple[str, int]:
-        """Its address, or the forward through ssh."""
+        """Return where clients reach this port: at the host's address, or at a local port forwarded through ssh."""
         forward = self._forwards.get((node.name, port))
         return forward.listens if forward is not None else (self.address(node), port)
 
@@ -219,11 +222,11 @@ class SshCluster:
         return self._kits.of(self.spec.target).file(name)
 
     def runs(self, node: str) -> Target:
-        """What a node runs now, or after its next start."""
+        """Return the target version that the node runs now, or will run after its next start."""
         return self._becoming.of(node)
 
     async def become(self, node: str, target: Target, wiped: bool = False) -> None:
-        """Use another version, or rejoin as a new member, from the next start on."""
+        """Make the node run `target` from its next start on. With `wiped`, also delete its data."""
         await self._copy(target)
         self._becoming.set(node, target)
         if wiped:
@@ -238,21 +241,21 @@ class SshCluster:
                 self._there.add(kit.folder)
 
     def offers(self) -> Sequence[Mechanism]:
-        """The possible changes of version and membership."""
+        """Return the available version and membership changes."""
         return offers(self.spec.target, False, "another program on the same data", self._kits.prepared)
 
     def agent_argv(self) -> Sequence[str]:
-        """Not used: the fleet has a command for each host."""
+        """Return no command: `agent_link` has one for each host."""
         return []
 
     def describe(self) -> Mapping[str, Any]:
-        """What was created and how it is reached."""
+        """Describe the hosts and how they are reached."""
         hosts = {name: {"host": str(host.host), "address": host.address, "kernel": host.facts.kernel} for name, host in self._hosts.items()}
         ways = {node.name: self._way(node) for node in self.nodes}
         return {"cluster": self.name, "mode": "hosts", "says": "a node on each host", "endpoints": ways, "networks": [], "hosts": hosts}
 
     async def down(self, keep: bool = False) -> None:
-        """Heal, end all services, remove the run's directories, disconnect. A second call does nothing."""
+        """Heal, stop all services, remove the run's directories and disconnect. A second call does nothing."""
         if self._ended:
             return
         self._ended = True
@@ -268,14 +271,14 @@ class SshCluster:
             )
 
     def agent_link(self) -> AgentFleet:
-        """The agents, one for each host, each with its own connection."""
+        """Return the fault agents: one for each host, each with its own ssh connection."""
         hosts = self._hosts
         inside = {name for name, disk in self._disks.items() if disk.device}
         argv = {name: ssh_pipe.argv(host.host, self.spec.ssh, host.agent_command(name in inside)) for name, host in hosts.items()}
         return AgentFleet(list(hosts), argv.__getitem__, lambda name: hosts[name].facts.connection)
 
     def _news(self, name: str) -> tuple[Callable[[int, bool, str], None], Callable[[str], None]]:
-        """Called by a host's reader, in its thread."""
+        """Return a host's `on_exit` and `on_lost` callbacks, which are called in its reader thread."""
 
         def on_exit(code: int, asked: bool, last: str) -> None:
             if not asked:
@@ -313,7 +316,7 @@ class SshCluster:
                 raise SetupError(seen, "the other nodes are ended", f"check whether {service.argv[0]} runs there by hand") from error
 
     async def _first_start(self) -> None:
-        """After the first start of the services: choose how to reach each; later failures count as part of the run."""
+        """Choose a route to each node after the services first start. From here on, failures count as part of the run."""
         ports = sorted(set(self.spec.target.ports.values()))
         closed = await asyncio.gather(*(self._closed(node, port) for node in self.nodes for port in ports))
         for (node, port), is_closed in zip([(node, port) for node in self.nodes for port in ports], closed, strict=True):
@@ -328,7 +331,7 @@ class SshCluster:
             host.lost_is = LostError
 
     async def _closed(self, node: Node, port: int) -> bool:
-        """True if the port does not answer from here. A refused connection counts as reachable: the service is still starting."""
+        """Return True if the port does not answer from here. A refusal counts as reachable: the service is still starting."""
         return await reach(self.address(node), port) == "silent"
 
     def _way(self, node: Node) -> str:
@@ -346,7 +349,7 @@ class SshCluster:
             raise (FileNotFoundError if error.missing else OSError)(f"{node}: {error}") from error
 
     async def _all(self, step: Callable[[NodeHost], Any], names: Sequence[str] | Mapping[str, Any]) -> None:
-        """Run a blocking step on several hosts at once; raises the first error after all are done."""
+        """Run a blocking step on several hosts concurrently. When all are done, raise the first error."""
         results = await asyncio.gather(*(self._do(step, self._hosts[name]) for name in names), return_exceptions=True)
         for result in results:
             if isinstance(result, BaseException):

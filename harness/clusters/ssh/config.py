@@ -1,8 +1,8 @@
-"""The user's ssh settings for a host: address, jump hosts, keys, and trusted host keys.
+"""Reads the user's ssh settings for a host: its address, jump hosts, keys and trusted host keys.
 
-Why it exists  if `ssh HOST` works, `--ssh-hosts HOST` must work in the same way; and only ssh understands all of its configuration.
-Relies on      `ssh -G HOST`, which prints the settings without connecting. Without the program: paramiko's parser, which supports neither
-               Include nor `Match exec`; error messages then name what it could not read.
+If `ssh HOST` works, `--ssh-hosts HOST` must work in the same way, and only ssh understands all of its configuration. So the settings come
+from `ssh -G HOST`, which prints them without connecting. Without that program, paramiko's parser is used. It supports neither Include nor
+`Match exec`, so error messages then name what it could not read.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ CA_ALGORITHMS = "ssh-ed25519,ecdsa-sha2-nistp256,ecdsa-sha2-nistp384,ecdsa-sha2-
 _TOKEN = re.compile(r"%([%A-Za-z])|\$\{(\w+)\}")
 _UNREAD = re.compile(r"\s*(include\b|match\b.*\b(?:exec|tagged|command|version|localnetwork|sessiontype)\b)", re.IGNORECASE)
 
-_USER = re.compile(r"""(?!-)[^\s\\'"`;&<>|(){}]+(?:\\[^\s\\'"`;&<>|(){}]+)?""")  # like ssh, because it may be used in a ProxyCommand
+_USER = re.compile(r"""(?!-)[^\s\\'"`;&<>|(){}]+(?:\\[^\s\\'"`;&<>|(){}]+)?""")  # as strict as ssh: the name may end up in a ProxyCommand
 
 Found = dict[str, list[str]]  # by the option's name in lower case, like `ssh -G`
 
@@ -56,7 +56,7 @@ class Settings(NamedTuple):
     connect_s: float  # 0: not set in the user's config
     alias: str  # HostKeyAlias
     record: Path | None  # the known_hosts file for new keys
-    known: Sequence[Path]  # all of them
+    known: Sequence[Path]  # all known_hosts files
     known_command: str
     revoked: Sequence[Path]
     strict: str  # yes, ask, accept-new, no
@@ -65,14 +65,14 @@ class Settings(NamedTuple):
     ca_algorithms: Sequence[str]
     keys: Sequence[Path]
     certificates: Sequence[Path]
-    keys_only: bool  # use only these keys of the agent
-    agent: str  # its socket; "" for none
+    keys_only: bool  # of the ssh agent's keys, use only those listed in `keys`
+    agent: str  # the ssh agent's socket; "" for none
     methods: Sequence[str]
-    unread: str  # the part of the config that only the ssh program can read, if that is missing
+    unread: str  # a remark on config that was skipped because the ssh program is missing
 
 
 def settings(host: Host, ssh: Ssh, jumps: int = 0) -> Settings:
-    """ssh's settings, overridden by the options `--ssh-…`. UsageError for a configuration that ssh refuses."""
+    """Return ssh's settings for a host, overridden by the `--ssh-…` options. Raise UsageError for a configuration that ssh rejects."""
     user = host.user or ssh.user
     if user and not _USER.fullmatch(user):
         raise UsageError(f"{user!r} is not a user name", way_out="give a user of the hosts")
@@ -83,7 +83,7 @@ def settings(host: Host, ssh: Ssh, jumps: int = 0) -> Settings:
 
 
 def home() -> Path:
-    """The folder of the user's `.ssh`: HOME, or ssh's default if HOME is not set."""
+    """Return the folder that holds the user's `.ssh`: HOME, or the home in the passwd file if only that has one."""
     asked, passwd = Path(os.path.expanduser("~")), _passwd_home()
     return passwd if passwd and not os.path.isdir(asked / ".ssh") and os.path.isdir(passwd / ".ssh") else asked
 
@@ -91,12 +91,12 @@ def home() -> Path:
 def _own_name() -> str:
     try:
         return getpass.getuser()
-    except (KeyError, OSError):  # the second from Python 3.13 on
+    except (KeyError, OSError):  # OSError from Python 3.13 on
         raise UsageError(f"the user {os.getuid()} has no name here", way_out="export USER=NAME") from None
 
 
 def own_config() -> str:
-    """The argument for `ssh -F` if HOME differs from the home that ssh uses; "" if none is needed."""
+    """Return the argument for `ssh -F` if HOME differs from the home that ssh uses, or else ""."""
     file = home() / ".ssh" / "config"
     return str(file) if home() != _passwd_home() and os.path.exists(file) else ""
 
@@ -109,7 +109,7 @@ def _passwd_home() -> Path | None:
 
 
 def _asked(host: Host, user: str) -> Found | None:
-    """The output of `ssh -G`; None if there is no such program, or it does not work."""
+    """Return the parsed output of `ssh -G`, or None if the program is missing or does not work."""
     program = shutil.which("ssh")
     if program is None:
         return None
@@ -148,7 +148,7 @@ def _run(argv: Sequence[str]) -> subprocess.CompletedProcess[str]:
 
 
 def _config_text(place: Path) -> str:
-    """The user's config, then the system's, in ssh's order: the first value counts."""
+    """Return the user's config followed by the system's. As in ssh, the first value of an option wins."""
     try:
         own = (place / ".ssh" / "config").read_text(errors="surrogateescape")
     except OSError:
@@ -159,7 +159,7 @@ def _config_text(place: Path) -> str:
 
 
 def _read(host: Host, user: str) -> Found:
-    """The user's config, parsed by paramiko."""
+    """Parse the user's config with paramiko."""
     path = home() / ".ssh" / "config"
     _own_name()  # paramiko needs it too
     try:
@@ -175,7 +175,7 @@ def _read(host: Host, user: str) -> Found:
 
 
 def _unread() -> str:
-    """A remark about the first line of the config that paramiko ignores; "" if there is none."""
+    """Return a remark about the first config line that paramiko ignores, or "" if there is none."""
     path = home() / ".ssh" / "config"
     try:
         lines = path.read_text(errors="replace").splitlines()
@@ -188,7 +188,7 @@ def _unread() -> str:
 
 
 class _Reader:
-    """Builds the settings from the found options."""
+    """Builds `Settings` from the raw option values."""
 
     def __init__(self, host: Host, found: Found) -> None:
         self._found, self._home, self._passwd = found, home(), _passwd_home()
@@ -214,7 +214,7 @@ class _Reader:
         self._tokens["C"] = hashlib.sha1(whole.encode(), usedforsecurity=False).hexdigest()
 
     def settings(self, ssh: Ssh, jumps: int, unread: str) -> Settings:
-        """All settings. A key given as an option replaces the configured ones; for a jump host it is added to them."""
+        """Return all settings. A key given by --ssh-key replaces the configured ones, except for a jump host, where it is added."""
         named = self._found.get("identityfile") or [f"~/.ssh/{name}" for name in DEFAULT_KEYS]
         keys = [self._path(value) for value in named if value != "none"]
         if ssh.key:
@@ -300,8 +300,10 @@ class _Reader:
         return path if os.path.exists(path) and not os.path.exists(moved) else moved
 
     def _paths(self, name: str, default: str = "") -> list[Path]:
-        """Split a line of paths that may contain unquoted spaces: words belong together if such a file exists, or if the next word does not
-        begin a path."""
+        """Split an option into paths, which may contain unquoted spaces.
+
+        Words belong together if such a file exists, or if the next word does not begin a path.
+        """
         words = self._found.get(name, [default])[0].split()
         made: list[Path] = []
         while words:

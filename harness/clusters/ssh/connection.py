@@ -1,8 +1,7 @@
 """One ssh connection: connects to a host, logs in, and turns errors into messages.
 
-Why it exists  the cluster, the agent's pipe, `doctor` and `heal` must reach hosts in the same way, with the same error messages.
-Relies on      config.py for the user's ssh settings, known.py for host keys, login.py for authentication. Commands are lists of arguments,
-               which are quoted only here.
+The cluster, the agent's pipe, `doctor` and `heal` all reach hosts through this module, so they behave alike. `config.py` supplies the
+user's ssh settings, `known.py` checks host keys, and `login.py` authenticates. Commands are argument lists, which are quoted here.
 """
 
 from __future__ import annotations
@@ -37,7 +36,10 @@ logging.getLogger("paramiko").setLevel(logging.CRITICAL)  # our message has the 
 
 
 class Connection:
-    """A live connection to one host. Calls block; each channel may be used by a different thread."""
+    """A live connection to one host. Calls block; each channel may be used by a different thread.
+
+    `accepted` is a note for the user about host keys that were newly accepted, or "".
+    """
 
     def __init__(self, host: Host, ssh: Ssh, jumps: int = 0) -> None:
         self.host, self.accepted = host, ""
@@ -64,7 +66,7 @@ class Connection:
         self.accepted = "; ".join(note for note in (self._jump.accepted if self._jump else "", keys.note) if note)
 
     def _way_in(self) -> Any:
-        """A socket to its sshd: direct, through a jump host, or through the configured ProxyCommand."""
+        """Return a socket to the host's sshd: direct, through a jump host, or through the configured ProxyCommand."""
         if (jump := self._settings.jump) and not self._is(jump):
             if self._jumps >= MAX_JUMPS:
                 raise SetupError(f"{self.host} is behind more than {MAX_JUMPS} jump hosts", NOTHING, "is there a loop in ~/.ssh/config?")
@@ -81,7 +83,7 @@ class Connection:
             raise self._failed(f"the ProxyCommand of {self.host} does not work: {_words(error)}") from error
 
     def _is(self, jump: str) -> bool:
-        """True if the host is the jump host itself, which needs no jump."""
+        """Return True if this host is the jump host itself, and so needs no jump."""
         via = _parsed(jump.rpartition(",")[2])
         return via.name == self.host.name and (via.port or self.port) == self.port
 
@@ -90,7 +92,7 @@ class Connection:
         via = _parsed(last)
         own = self._ssh
         refused: SplitbrainError | None = None
-        for user in [via.user] if via.user else dict.fromkeys(["", own.user]):  # like ssh, then with the user for the hosts
+        for user in [via.user] if via.user else dict.fromkeys(["", own.user]):  # first as ssh would, then as --ssh-user
             try:
                 asked = Ssh(own.hosts, "", own.key, first, own.password, own.accept_new)
                 self._jump = Connection(via._replace(user=user), asked, self._jumps + 1)
@@ -106,7 +108,7 @@ class Connection:
             raise self._failed(f"the jump host {via} does not reach {self.hostname} port {self.port}: {_words(error)}") from error
 
     def _shake_hands(self, keys: ssh_known.HostKeys, password: str | None) -> None:
-        """Check the host's key, then log in. Nothing is sent before that."""
+        """Check the host's key, then log in. No credentials are sent before the key is checked."""
         try:
             self.transport = Transport(self._way, keys.algorithms())
             self.transport.banner_timeout = self._settings.connect_s or CONNECT_S
@@ -126,7 +128,7 @@ class Connection:
             raise self._failed(f"no ssh connection to {self.host}: {_words(error)}{says}") from error
 
     def _is_local(self) -> bool:
-        """Whether the host is this machine; unknown for a host behind another one."""
+        """Return True if the host is known to be this machine. Behind a proxy or jump host that is unknown."""
         if self._settings.command or not isinstance(self._way, socket.socket):
             return False
         return ipaddress.ip_address(self._way.getpeername()[0].partition("%")[0]).is_loopback
@@ -153,7 +155,7 @@ class Connection:
         return SetupError(seen, NOTHING, f"see whether this works: {self.by_hand()}")
 
     def by_hand(self) -> str:
-        """The equivalent ssh command for the user."""
+        """Return the equivalent ssh command, for the user to try."""
         options = {"-F": own_config(), "-i": self._ssh.key, "-J": self._ssh.jump, "-p": str(self.port)}
         words = [word for option, value in options.items() if value for word in (option, value)]
         return shlex.join(["ssh", *words, f"{self.user}@{self.host.name}", "true"])
@@ -164,13 +166,13 @@ class Connection:
         return bool(self.transport.is_active())
 
     def channel(self, argv: Sequence[str]) -> Any:
-        """Start a command; returns its channel. Raises paramiko's and OS errors."""
+        """Start a command and return its channel. paramiko's exceptions and OSError propagate."""
         made = self.transport.open_session(timeout=CONNECT_S)
         made.exec_command(shlex.join(argv))
         return made
 
     def run(self, argv: Sequence[str], stdin: bytes = b"", timeout_s: float = 30.0) -> Completed:
-        """Run a command and wait for it; code 124 after the timeout. SetupError if the connection breaks."""
+        """Run a command and wait for it; a timeout gives exit code 124. Raise SetupError if the connection breaks."""
         try:
             with contextlib.closing(self.channel(argv)) as channel:
                 return _finish(channel, stdin, timeout_s)
@@ -216,7 +218,7 @@ def _finish(channel: Any, stdin: bytes, timeout_s: float) -> Completed:
 
 
 class _Refused(SetupError):
-    """The host is reachable, but refuses the login."""
+    """Raised if the host is reachable but refuses the login."""
 
 
 def _parsed(jump: str) -> Host:
@@ -231,5 +233,5 @@ def _words(error: BaseException) -> str:
 
 
 def reason(error: BaseException) -> str:
-    """The reason for an error as text."""
+    """Return the reason for an error as text."""
     return error.seen if isinstance(error, SplitbrainError) else _words(error)

@@ -1,7 +1,7 @@
-"""Connects to a host's sshd: by TCP, or by the ProxyCommand of the user's ssh configuration.
+"""Opens the socket to a host's sshd: by TCP, or through the ProxyCommand of the user's ssh configuration.
 
-Why it exists  paramiko's ProxyCommand does not use a shell, blocks if the program writes to stderr, and does not notice its end.
-Relies on      /bin/sh, or the user's SHELL, like ssh.
+paramiko's own ProxyCommand does not use a shell, blocks if the program writes to stderr, and does not notice its exit. Like ssh, this one
+runs the command with the user's SHELL, or else /bin/sh.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ END_S = 2.0
 
 
 def dial(settings: Settings) -> socket.socket:
-    """Connect to the host directly. The SetupError has no way out, because the caller knows the command to suggest."""
+    """Connect to the host directly. A failed connection raises SetupError without a hint, because the caller knows what to suggest."""
     place, limit = (settings.hostname, settings.port), settings.connect_s or CONNECT_S
     try:
         found = socket.getaddrinfo(*place, settings.family, socket.SOCK_STREAM)
@@ -74,7 +74,7 @@ class Program:
 
     @property
     def said(self) -> str:
-        """Its error output, after it has ended."""
+        """The command's last error output. Reading this waits briefly for the command to exit."""
         with contextlib.suppress(subprocess.TimeoutExpired):
             self._process.wait(END_S)
             self._listener.join(END_S)
@@ -89,13 +89,13 @@ class Program:
         return os.write(self._to, data)
 
     def recv(self, size: int) -> bytes:
-        """The next bytes; empty after its end."""
+        """Return the next bytes, or b"" at EOF."""
         if not self._heard.poll(None if self._limit is None else self._limit * 1e3):
             raise TimeoutError
         return os.read(self._from, size)
 
     def close(self) -> None:
-        """End it. A second call does nothing."""
+        """Terminate the command. A second call does nothing."""
         if self._process.poll() is None:
             self._process.terminate()
             with contextlib.suppress(subprocess.TimeoutExpired):
@@ -109,7 +109,7 @@ class Program:
 
 
 def passed_socket(command: str) -> socket.socket:
-    """The connection that a program opens and passes to us (ProxyUseFdpass)."""
+    """Run the command and return the connection that it opens and passes back (ProxyUseFdpass)."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)
     shell = os.environ.get("SHELL") or "/bin/sh"
     with ours, theirs:

@@ -1,9 +1,7 @@
-"""Separate file systems for nodes on ssh hosts: created by each host's keeper, and visible only to its children and the agent.
+"""Gives each node on an ssh host its own file system, which power-loss, full-disk and dead-disk faults need.
 
-Why it exists  power loss, full and dead disks need a separate file system, and the host must be left unchanged even if processes are
-               killed.
-Relies on      the agent's program on the host (nemeses/agent/disks). If a host cannot have one, the faults that need it are skipped, with
-               the reason.
+The host's supervisor creates it with the fault agent's code. It is visible only to the supervisor's children and the agent, so the host is
+left unchanged even if they are killed. If a host cannot provide one, the faults that need it are skipped, with the reason.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Checks what a run needs on a host: Python, root by sudo, its view of our connection, and whether it is a container.
+"""Checks what a run needs on a host: Python, root through sudo, and the host's view of our connection. Also detects containers.
 
-Why it exists  a missing Python or a sudo that asks for a password must be reported at the start, not when a fault fails.
-Relies on      one shell script without any user input in it.
+A missing Python, or a sudo that asks for a password, must be reported at the start and not when a fault fails. The checks are one shell
+script, which contains no user input.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import NamedTuple
 from splitbrain.harness.clusters.ssh.connection import Connection
 from splitbrain.harness.errors import SetupError
 
-MARK = "splitbrain-fact"  # before each line: a login shell may print a greeting
+MARK = "splitbrain-fact"  # prefixes each line, because a login shell may print a greeting
 OLDEST = (3, 9)
 LOOK = f"""
 say() {{ printf '{MARK} %s\\n' "$*"; }}
@@ -31,7 +31,10 @@ exit 0
 
 
 class Facts(NamedTuple):
-    """What was found. `connection`: (client's address, port, server's address, port) as the host sees them."""
+    """What the script found on a host.
+
+    `connection` is (client address, port, server address, port) as the host sees them, and `has` lists the optional tools that it has.
+    """
 
     connection: Sequence[str]
     machine: str
@@ -46,7 +49,7 @@ class Facts(NamedTuple):
 
 
 def look(connection: Connection) -> Facts:
-    """Run the script on the host. SetupError if that fails."""
+    """Run the script on the host and return its findings. Raise SetupError if it does not run."""
     done = connection.run(["sh", "-c", LOOK])
     said: dict[str, list[str]] = {}
     for line in done.stdout.splitlines():
@@ -75,7 +78,7 @@ def look(connection: Connection) -> Facts:
 
 
 def need(connection: Connection, facts: Facts) -> None:
-    """SetupError for the first thing without which no run is possible."""
+    """Raise SetupError for the first requirement of a run that the host does not meet."""
     host = connection.host
     if not facts.python:
         raise SetupError(f"{host} has no python3", "nothing was started", "install it there; its standard library is enough")
@@ -90,12 +93,12 @@ def need(connection: Connection, facts: Facts) -> None:
 
 
 def sudo_way_out(facts: Facts) -> str:
-    """How to get root without a password prompt."""
+    """Return the hint on how to get root without a password prompt."""
     return f"add `{facts.user} ALL=(ALL) NOPASSWD: ALL` to its /etc/sudoers.d/splitbrain, or give --ssh-user root"
 
 
 def peer_address(connection: Connection, facts: Facts, own: Sequence[str]) -> str:
-    """This host's address for its peers: the given one, else the one of our connection. SetupError if peers cannot use that."""
+    """Return the host's address for its peers: the given one, or else that of our connection. Raise SetupError if it is unusable."""
     host = connection.host
     if host.address:
         if host.address not in own:
@@ -110,7 +113,7 @@ def peer_address(connection: Connection, facts: Facts, own: Sequence[str]) -> st
 
 
 def plain(addresses: Sequence[str]) -> list[str]:
-    """Normalize an address."""
+    """Return the addresses in their canonical form."""
     return [str(ipaddress.ip_address(address)) for address in addresses]
 
 
@@ -120,7 +123,7 @@ def _version(said: Mapping[str, Sequence[str]]) -> tuple[int, ...]:
 
 
 def _no_sudo(connection: Connection) -> str:
-    """Why `sudo -n` does not give root; "" if it does."""
+    """Return why `sudo -n` does not give root, or "" if it does."""
     done = connection.run(["sudo", "-n", "--", "id", "-u"])
     if done.code == 0 and done.stdout.split()[-1:] == ["0"]:
         return ""

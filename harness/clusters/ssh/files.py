@@ -1,7 +1,7 @@
-"""Creates a run's directory on an ssh host, and copies files into it.
+"""Creates a run's directory on an ssh host, and copies files into it by sftp.
 
-Why it exists  the agent, the keeper, a target's files and its programs are copied into one directory; nothing is installed.
-Relies on      sftp. The directory is always new: an existing one belongs to another run.
+The fault agent, the supervisor, and a target's files and programs all go into this one directory; nothing is installed. The directory must
+be new, because an existing one belongs to another run.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ _RUN = re.compile(r"[a-z0-9]+")
 
 
 def directory_of(run_id: str) -> str:
-    """The run's directory on a host."""
+    """Return the run's directory on a host."""
     assert _RUN.fullmatch(run_id), run_id
     return f"{PLACE}{run_id}"
 
 
 def agent_archive() -> bytes:
-    """The fault agent as one file that Python can run; located without importing it."""
+    """Return the fault agent as a zip file that Python can run. The agent is located without importing it."""
     spec = importlib.util.find_spec("splitbrain.nemeses")
     assert spec is not None and spec.submodule_search_locations
     folder = Path(next(iter(spec.submodule_search_locations))) / "agent"
@@ -40,7 +40,7 @@ def agent_archive() -> bytes:
 
 
 def archive(files: Mapping[str, bytes]) -> bytes:
-    """A zip of these files; the same files give the same bytes."""
+    """Return a zip of these files. The same files always give the same bytes."""
     made = io.BytesIO()
     with zipfile.ZipFile(made, "w", zipfile.ZIP_DEFLATED) as packed:
         for name, content in files.items():
@@ -49,7 +49,7 @@ def archive(files: Mapping[str, bytes]) -> bytes:
 
 
 def there(module: str) -> bytes:
-    """The source of one of our modules that runs on hosts without the package."""
+    """Return the source of a module of this package, to be run on a host where Splitbrain is not installed."""
     return Path(__file__).with_name(f"{module}.py").read_bytes()
 
 
@@ -73,7 +73,7 @@ class Uploads:
             raise SetupError(seen, "nothing was started", "check the free disk space and the permissions of /var/tmp") from error
 
     def make_directory(self, path: str) -> None:
-        """Create a directory. SetupError if it exists."""
+        """Create a directory. Raise SetupError if it exists."""
         with self._speaking(f"making {path}"):
             try:
                 self._sftp.mkdir(path, 0o755)

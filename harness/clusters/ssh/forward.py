@@ -1,9 +1,8 @@
-"""Forwards nodes' ports through their ssh connections, if the controller cannot reach them directly.
+"""Forwards nodes' ports through their ssh connections when the controller cannot reach them directly.
 
-Why it exists  behind a jump host or a firewall only sshd can be reached. Partitions do not affect these connections, because sshd connects
-               from the node's host.
-Relies on      sshd allowing forwarding (AllowTcpForwarding, the default); a thread for each connection, which costs less than a
-               millisecond.
+Behind a jump host or firewall, only sshd may be reachable. Partitions do not affect these connections, because sshd connects from the
+node's own host. sshd must allow forwarding (AllowTcpForwarding, the default). Each connection gets a thread, which costs less than a
+millisecond.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ class Forward:
             threading.Thread(target=self._serve, args=(client,), daemon=True).start()
 
     def _serve(self, client: socket.socket) -> None:
-        """If the node refuses the connection, the client's connection is reset before anything is sent."""
+        """Forward one connection. If the node refuses it, reset the client's connection before anything is sent."""
         self._open.add(client)
         with client, contextlib.suppress(*TROUBLE):
             client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

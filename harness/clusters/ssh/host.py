@@ -1,8 +1,7 @@
-"""One host of a run: its connection, its directory, and its keeper.
+"""Controls one host of a run: its ssh connection, its directory and its supervisor (`keeper.py`).
 
-Why it exists  the cluster handles nodes; this controls a node's machine, over one connection for the whole run.
-Relies on      keeper.py on the host; one thread here that reads its output. When the connection ends, the keeper ends the service: so a
-               lost connection means a lost node, and is reported at once.
+One connection lasts for the whole run, and a thread reads the supervisor's output. The supervisor kills the service when the connection
+ends, so a lost connection means a lost node and is reported at once.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ CHUNK = 1 << 16
 
 
 class NodeHost:
-    """The machine of one node. Calls block; `on_exit(code, asked, last line)` and `on_lost(why)` are called in the reader's thread."""
+    """The machine of one node. Calls block. `on_exit(code, expected, last line)` and `on_lost(why)` are called in the reader thread."""
 
     def __init__(
         self, host: Host, ssh: Ssh, run_id: str, log: Path, on_exit: Callable[[int, bool, str], None], on_lost: Callable[[str], None]
@@ -58,7 +57,7 @@ class NodeHost:
         self._log = log.open("ab", buffering=0)
 
     def open(self, kit: Kit, machine: str) -> None:
-        """Connect, check the host, copy files, start the keeper. SetupError says what is missing."""
+        """Connect, check the host, copy the files and start the supervisor. Raise SetupError if something is missing."""
         self.connection = Connection(self.host, self._ssh)
         self.facts = facts_of.look(self.connection)
         facts_of.need(self.connection, self.facts)
@@ -79,7 +78,7 @@ class NodeHost:
         self.address = facts_of.peer_address(self.connection, self.facts, self.addresses)
 
     def copy(self, kit: Kit) -> None:
-        """Copy a target's programs, files and Python packages to the host. SetupError if one cannot run there."""
+        """Copy a target's programs, files and Python packages to the host. Raise SetupError if they cannot run there."""
         here, there = (".".join(map(str, version)) for version in (sys.version_info[:2], self.facts.version))
         if kit.packages and here != there:
             seen = f"{self.host} has Python {there}, and the target's Python packages here are for {here}"
@@ -102,13 +101,13 @@ class NodeHost:
                 raise SetupError(seen, "nothing was started", "install them there")
 
     def as_root(self, argv: Sequence[str]) -> list[str]:
-        """The same command as root."""
+        """Return the command wrapped so that it runs as root."""
         return list(argv) if self.facts.root else ["sudo", "-n", "--", *argv]
 
     def agent_command(self, inside: bool = False) -> str:
-        """The fault agent's command line on the host, with the addresses of its own connection, which it must not cut.
+        """Return the fault agent's command line. It passes on the addresses of its ssh connection, which it must never block.
 
-        inside: it runs in the keeper's mount namespace, with the node's disk.
+        With `inside`, the agent runs in the supervisor's mount namespace, where the node's disk is mounted.
         """
         place = ["inside", str(self.keeper)] if inside else []
         start = shlex.join([self.facts.python, "-I", "-u", f"{self.directory}/agent.zip", *place])
@@ -127,8 +126,10 @@ class NodeHost:
         self.keeper = int(self._await(self._ready, "start its keeper", ANSWER_S)["ready"])
 
     def ask(self, do: str, within_s: float = ANSWER_S, **fields: Any) -> dict[str, Any]:
-        """Send a command to the keeper. Raises LostError (SetupError before the run) if the host is gone, KeeperRefused if the command
-        fails."""
+        """Send a command to the supervisor and return its result.
+
+        Raise SupervisorError if the command fails, and LostError (SetupError before the run) if the host is gone.
+        """
         if self.lost:
             raise self._gone()
         number = next(self._numbers)
@@ -161,7 +162,7 @@ class NodeHost:
         return self.lost_is(seen, left, f"splitbrain heal --ssh-hosts {shlex.quote(str(self.host))} shows whether anything is left there")
 
     def get(self, path: str) -> bytes:
-        """A file's bytes."""
+        """Return the content of a file on the host."""
         return base64.b64decode(self.ask("get", path=path)["content"])
 
     def put(self, path: str, content: bytes, user: str) -> None:
@@ -169,16 +170,16 @@ class NodeHost:
         self.ask("put", path=path, content=base64.b64encode(content).decode(), user=user)
 
     def close(self) -> str:
-        """End the service, remove the directory, disconnect; returns failures as text. A second call does nothing."""
+        """Stop the service, remove the directory and disconnect. Return what failed, or "". A second call does nothing."""
         if self._ending:
             return ""
         self._ending = True
         left = ""
         if hasattr(self, "_channel"):
             with contextlib.suppress(*TROUBLE):
-                self._channel.shutdown_write()  # the keeper ends when its stdin closes
+                self._channel.shutdown_write()  # the supervisor exits when its stdin closes
             left = self._await_end()
-        if self._made and self.connection.alive:  # a keeper that failed or never started has not removed anything
+        if self._made and self.connection.alive:  # a supervisor that failed or never started has removed nothing
             with contextlib.suppress(SplitbrainError):
                 self.connection.run(self.as_root(["rm", "-rf", "--", self.directory]))
         if hasattr(self, "connection"):
@@ -242,7 +243,7 @@ class NodeHost:
 
 
 class KeeperRefused(Exception):
-    """A command of the keeper failed; the text is the reason."""
+    """Raised if a command of the supervisor fails. `missing` is True if the cause is a missing file."""
 
     def __init__(self, why: str, missing: bool) -> None:
         super().__init__(why)

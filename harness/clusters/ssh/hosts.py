@@ -1,7 +1,6 @@
-"""Parses the hosts of an ssh cluster: `user@h1:2222=10.0.0.1,h2,[fd00::3]`, or a file with one per line.
+"""Parses the hosts of an ssh cluster: `user@h1:2222=10.0.0.1,h2,[fd00::3]`, or a file with one host per line.
 
-Why it exists  invalid hosts are refused before any connection, with the wrong part.
-Relies on      nothing: names are resolved later.
+Invalid hosts are rejected before any connection is made, with a message that names the wrong part. Names are resolved later.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ _HOST = re.compile(
 
 
 class Host(NamedTuple):
-    """One host: its ssh address, and its address for peers ("": the one of our connection)."""
+    """One host: where to reach it by ssh, and its `address` for peers ("" means the address of our connection)."""
 
     name: str
     user: str = ""
@@ -36,7 +35,7 @@ class Host(NamedTuple):
 
 
 def parse_host(text: str) -> Host:
-    """One host. UsageError says what is wrong with it."""
+    """Parse one host. Raise UsageError if it is malformed."""
     user, at, rest = text.rpartition("@")
     bare = _plain_six(rest)
     found = _HOST.fullmatch(f"{user}{at}[{bare}]" if bare else text)
@@ -55,7 +54,7 @@ def parse_host(text: str) -> Host:
 
 
 def parse_hosts(texts: Sequence[str]) -> list[Host]:
-    """Hosts from options and files. UsageError for an invalid or repeated host, or an unreadable file."""
+    """Parse hosts from options and files. Raise UsageError for an invalid or repeated host, or an unreadable file."""
     hosts = [parse_host(word) for text in texts for word in _words(text)]
     if not hosts:
         raise UsageError("no ssh host is named", way_out="--ssh-hosts user@h1,h2,h3 or --ssh-hosts @FILE, one host a line")
@@ -68,8 +67,10 @@ def parse_hosts(texts: Sequence[str]) -> list[Host]:
 
 
 def secret(text: str) -> str | None:
-    """Read a password given as env:NAME. UsageError if the variable is not set, or if the option has the password itself, which would be
-    stored with the run."""
+    """Return the password that `env:NAME` refers to, or None if there is no text.
+
+    Raise UsageError if the variable is not set, or if the text is the password itself, which would be stored with the run.
+    """
     if not text:
         return None
     name = text.removeprefix("env:")
@@ -96,7 +97,7 @@ def _words(text: str) -> list[str]:
 
 
 def _plain_six(text: str) -> str:
-    """A bare IPv6 address, which needs no brackets if nothing follows it; "" for anything else."""
+    """Return the text if it is a bare IPv6 address, which needs no brackets when nothing follows it, or else ""."""
     try:
         return text if ":" in text and ipaddress.IPv6Address(text) else ""
     except ValueError:

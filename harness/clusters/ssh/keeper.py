@@ -1,13 +1,17 @@
-"""The keeper: the process on an ssh host that starts the node's service, watches it, forwards its output, and ends it with the run.
+"""The supervisor: the process on an ssh host that starts the node's service, forwards its output, and kills it when the run ends.
 
-Why it exists  a host has no container or namespace that ends a run's processes: the keeper ends them as soon as the connection to the
-               harness is lost for any reason. It also removes the run's directory, so that nothing is left on the host.
-Relies on      the standard library alone (Python 3.9); root, to end all processes and to run the service as the right user; adopting
-               orphans (PR_SET_CHILD_SUBREAPER), so that it finds all processes of the service.
+A host has no container or namespace that would clean up after a run, so the supervisor does. Its stdin is the ssh connection. When that
+closes for any reason, it kills every process of the service, unmounts the node's disk and removes the run's directory.
 
-Lines on stdin: {"id", "do": "start" | "kill" | "stop" | "status" | "exec" | "end_exec" | "put" | "get" | "empty" | "addresses" |
-"disk", ...}; on stdout: {"id", "ok" | "error"}, and without a request {"ready": pid}, {"log": [line, ...]} and {"exit": code, "asked":
-bool}. If the keeper is killed, the kernel kills its service, and the node's disk, which only they can see, is unmounted.
+Invariant: every process of the service is a descendant of the supervisor, even one that daemonizes, because the supervisor adopts orphans
+(PR_SET_CHILD_SUBREAPER). If the supervisor itself is killed, Linux kills the service (PR_SET_PDEATHSIG), and the disk, which only they can
+see, is unmounted. `sweep.py` removes whatever remains then.
+
+This file is copied to the host as a script. It needs only the standard library of Python 3.9, and root, so that it can kill all processes
+and run the service as the right user. It speaks JSON lines:
+
+    stdin    {"id", "do": "start"|"kill"|"stop"|"status"|"exec"|"end_exec"|"put"|"get"|"empty"|"addresses"|"disk", ...}
+    stdout   {"id", "ok"|"error"}, and unprompted: {"ready": pid}, {"log": [line, ...]}, {"exit": code, "asked": bool}
 """
 
 from __future__ import annotations
@@ -36,25 +40,25 @@ DISK_LIMIT_S = 25.0
 PIPE_BYTES, SET_PIPE_SIZE = 1 << 20, 1031
 LOOK_S = 0.05
 KILL_LIMIT_S = 10.0
-MOST_WAITING = 50_000  # lines of output buffered for a slow harness; further ones are dropped, with a note
-MOST_OUTPUT = 1 << 20  # bytes of a command's output that are kept, the last ones
+MOST_WAITING = 50_000  # batches of output queued for a slow harness; further ones are dropped
+MOST_OUTPUT = 1 << 20  # only the last bytes of a command's output are kept
 DIRECTORY = re.compile(r"/var/tmp/splitbrain-[a-z0-9]+")
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class Keeper:
-    """One node's keeper."""
+    """Supervises one node's service. A command `X` is handled by the method `do_X`."""
 
     def __init__(self, root: str, user: str) -> None:
         self.root, self.user = root, user
         self.service: subprocess.Popen[bytes] | None = None
         self.code: int | None = None
         self.expected = False
-        self.commands: dict[str, subprocess.Popen[bytes]] = {}  # of `exec`, which are not the service's
+        self.commands: dict[str, subprocess.Popen[bytes]] = {}  # started by `exec`; not part of the service
         self.forking = threading.Lock()
         self.disk = ""  # mount point of the node's file system
-        self.held: list[int] = []  # open devices, which are freed when neither a mount nor this process uses them
+        self.held: list[int] = []  # open loop devices; each is freed when it is neither mounted nor open
         self.rest = b""
         self.out: queue.Queue[dict[str, Any]] = queue.Queue()
         threading.Thread(target=self._write, daemon=True).start()
@@ -81,7 +85,7 @@ class Keeper:
                     self._answer(json.loads(line))
 
     def _pipe(self) -> IO[bytes] | None:
-        """Read the service's output until the pipe closes."""
+        """Return the service's output pipe, or None if it is closed."""
         pipe = self.service.stdout if self.service is not None else None
         return None if pipe is None or pipe.closed else pipe
 
@@ -130,7 +134,7 @@ class Keeper:
         return {"started": True}
 
     def do_kill(self, ask: Ask) -> dict[str, Any]:
-        """SIGKILL all processes of the node until none is left. An earlier exit of the service is still reported as unexpected."""
+        """Send SIGKILL to the node's processes until none is left. An earlier exit of the service is still reported as unexpected."""
         self._look()
         if self.service is not None and self.code is None:
             self.expected = True
@@ -138,7 +142,7 @@ class Keeper:
         return {}
 
     def do_stop(self, ask: Ask) -> dict[str, Any]:
-        """Send SIGTERM to the service, and kill what is left after limit_s: {"late": bool}."""
+        """Send SIGTERM to the service and kill what is left after limit_s. Return {"late": whether the service had to be killed}."""
         self._look()
         if self.service is None or self.code is not None:
             return {"late": False}
@@ -155,7 +159,7 @@ class Keeper:
         return {"late": late}
 
     def do_status(self, ask: Ask) -> dict[str, Any]:
-        """Whether it runs, every process of the node, and its exit code."""
+        """Return whether the service runs, the pids of all the node's processes, and the exit code."""
         return {"running": self.service is not None and self.code is None, "pids": self._members(), "code": self.code}
 
     def do_put(self, ask: Ask) -> dict[str, Any]:
@@ -184,13 +188,13 @@ class Keeper:
         return {}
 
     def do_addresses(self, ask: Ask) -> dict[str, Any]:
-        """Every address of this host, except loopback."""
+        """Return every address of this host except loopback."""
         return {"addresses": addresses()}
 
     def do_disk(self, ask: Ask) -> dict[str, Any]:
-        """Create a file system for the node with the agent's program: its {"code", "out", "err"}.
+        """Create a file system for the node by running the fault agent's program, and return its {"code", "out", "err"}.
 
-        It is mounted in a mount namespace of the keeper and its children, so that it ends with them.
+        It is mounted in a mount namespace that only the supervisor and its children share, so it disappears with them.
         """
         if _libc.unshare(NEW_MOUNTS) != 0 or _libc.mount(b"none", b"/", None, RECURSIVE | SLAVE, None) != 0:
             return {"code": 1, "out": "", "err": f"cannot create a mount namespace: {os.strerror(ctypes.get_errno())}"}
@@ -219,12 +223,12 @@ class Keeper:
         owner, name = pwd.getpwnam(self.user), ask.get("name") or str(ask["id"])
         home = {"PATH": PATH, "HOME": owner.pw_dir, "USER": owner.pw_name, "LOGNAME": owner.pw_name}
         try:
-            with self.forking:  # otherwise a kill would count it as the service's
+            with self.forking:  # until it is registered, a kill would take it for part of the service
                 done = subprocess.Popen(
                     ask["argv"],
                     env={**home, **ask.get("env", {})},
                     cwd=ask["cwd"] if os.path.isdir(ask["cwd"]) else "/",
-                    stdin=subprocess.PIPE,  # which closes if the keeper is killed; the command's shell then ends it
+                    stdin=subprocess.PIPE,  # closes if the supervisor is killed; the wrapping shell then kills the command
                     stdout=subprocess.PIPE,
                     stderr=subprocess.PIPE,
                     start_new_session=True,
@@ -256,7 +260,7 @@ class Keeper:
             self.say({"log": [line.decode(errors="replace") for line in lines]})
 
     def _look(self) -> None:
-        """Check whether the service has ended."""
+        """Report the service's exit, after its last output, if it has just exited."""
         if self.service is None or self.code is not None or self.service.poll() is None:
             return
         self.code = self.service.returncode
@@ -265,11 +269,12 @@ class Keeper:
         self.say({"exit": self.code, "asked": self.expected})
 
     def _members(self) -> list[int]:
-        """Live processes of the node: all descendants of the keeper, except commands of `exec`."""
+        """Return the node's live processes: all descendants of the supervisor, except commands started by `exec`."""
         with self.forking:
             return self._below()
 
     def _below(self) -> list[int]:
+        """Walk /proc for the live descendants, reaping adopted zombies on the way."""
         children: dict[int, list[int]] = {}
         states: dict[int, bytes] = {}
         for name in os.listdir("/proc"):
@@ -295,7 +300,7 @@ class Keeper:
 
     def _end_members(self) -> None:
         deadline = time.monotonic() + KILL_LIMIT_S
-        while pids := self._members() or self._members():  # checked twice, because one check can miss a child whose parent is just ending
+        while pids := self._members() or self._members():  # one scan can miss a child whose parent is just exiting
             for pid in pids:
                 try:
                     os.kill(pid, signal.SIGKILL)
@@ -309,7 +314,7 @@ class Keeper:
             self._look()
 
     def say(self, line: dict[str, Any]) -> None:
-        """Send a line to the harness in the writer's thread, so that a harness that does not read cannot block the keeper."""
+        """Queue a line for the harness. A separate thread writes it, so a harness that does not read cannot block the supervisor."""
         self.out.put(line)
 
     def _write(self) -> None:
@@ -324,7 +329,7 @@ class Keeper:
                     return  # the harness is gone, which closes stdin too
 
     def end(self) -> None:
-        """At the end of the run or its connection: end all processes, remove the directory."""
+        """Kill all processes, release the disk and remove the run's directory."""
         for command in list(self.commands.values()):
             _end_group(command)
         try:
@@ -355,7 +360,7 @@ def _end_group(command: subprocess.Popen[bytes]) -> None:
 
 
 def _watched(command: subprocess.Popen[bytes], limit_s: float) -> tuple[bool, bytes, bytes]:
-    """Wait for a command, and end it after the limit: whether it was late, the end of its output and of its errors."""
+    """Wait for a command, killing it after `limit_s`. Return whether it timed out, and the tails of its stdout and stderr."""
     assert command.stdout is not None and command.stderr is not None
     said = {command.stdout.fileno(): b"", command.stderr.fileno(): b""}
     waiting, deadline, late = list(said), time.monotonic() + limit_s, False
@@ -367,7 +372,7 @@ def _watched(command: subprocess.Popen[bytes], limit_s: float) -> tuple[bool, by
             said[pipe] = (said[pipe] + data)[-MOST_OUTPUT:]
             if not data:
                 waiting.remove(pipe)
-        if over and not ready:  # what it left in the background may keep its output open
+        if over and not ready:  # do not wait for EOF: a background process may keep the pipes open
             break
         if not over and time.monotonic() > deadline:
             late = True
@@ -384,7 +389,7 @@ def _die_with_keeper() -> None:
 
 
 def addresses() -> list[str]:
-    """v4 from the kernel's routing trie, v6 from its list of interfaces; without loopback."""
+    """Return the host's addresses except loopback: IPv4 from Linux's routing trie, IPv6 from its list of interfaces."""
     found: list[str] = []
     last = ""
     try:
@@ -409,7 +414,7 @@ def addresses() -> list[str]:
 
 
 class _Terminated(BaseException):
-    """SIGTERM."""
+    """Raised in the main thread on SIGTERM."""
 
 
 def _told(*_: object) -> None:
@@ -425,7 +430,7 @@ def main(root: str, user: str) -> int:
     with open("/proc/self/stat", "rb") as file:
         started = file.read().rpartition(b")")[2].split()[19].decode()
     with open(os.path.join(root, "keeper"), "w") as file:
-        file.write(f"{os.getpid()} {started}\n")  # `heal` skips runs whose keeper is alive
+        file.write(f"{os.getpid()} {started}\n")  # tells `heal` that the run is past its start-up
     keeper = Keeper(root, user)
     keeper.say({"ready": os.getpid()})
     try:

@@ -1,9 +1,8 @@
-"""Selects the keys for a login, and their order.
+"""Selects the keys to offer at login, and their order.
 
-Why it exists  a host allows about six attempts, so the right key must be among the first, as with ssh. The private key may be only in the
-               agent, with just the public key on disk.
-Relies on      the order of OpenSSH (pubkey_prepare): configured certificates, configured keys that the agent has, the agent's other keys,
-               then files.
+A host allows about six attempts, so the right key must be among the first. The order is that of OpenSSH (pubkey_prepare): configured
+certificates, configured keys that the ssh agent has, the agent's other keys, then files. A private key may exist only in the agent, with
+just its public key on disk.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ MAGIC = b"openssh-key-v1\0"
 
 
 class Locked(Exception):
-    """A key that needs a passphrase, or that only the agent can use; the text says so."""
+    """Raised for a key that cannot be used, for example because it needs a passphrase. The message says why."""
 
 
 class PublicKey(NamedTuple):
@@ -48,22 +47,22 @@ class PublicKey(NamedTuple):
 
 
 class Offer:
-    """A key for a login, with the interface that paramiko needs. `sign` may raise Locked."""
+    """A key to offer at login, with the interface that paramiko needs. Signing may raise UnusableKey."""
 
     def __init__(self, label: str, public: PublicKey, signer: Callable[[], Any]) -> None:
         self.label, self.public_blob, self._signer = label, public, signer
 
     def get_name(self) -> str:
-        """Its type."""
+        """Return the key's type."""
         return self.public_blob.key_type
 
     def sign_ssh_data(self, data: bytes, algorithm: str | None = None) -> Any:
-        """The proof."""
+        """Sign the data with the private key."""
         return self._signer().sign_ssh_data(data, algorithm)
 
 
 class Agent(AgentSSH):  # type: ignore[misc]
-    """The user's ssh agent; without keys if there is none, or it is dead."""
+    """The user's ssh agent. It has no keys if there is no agent or it does not answer."""
 
     def __init__(self, path: str) -> None:
         super().__init__()
@@ -78,7 +77,7 @@ class Agent(AgentSSH):  # type: ignore[misc]
             talk.close()
 
     def close(self) -> None:
-        """Hang up."""
+        """Close the connection to the agent."""
         self._close()
 
 
@@ -93,7 +92,7 @@ class _File:
         self.public = self._public()
 
     def _public(self) -> PublicKey | None:
-        """Its public key: from the .pub file, or from the private key if no passphrase hides it. None if unknown."""
+        """Return the public key from the .pub file, or from the private key if no passphrase hides it; None if it is unknown."""
         for path in (self.path, self.path.with_name(f"{self.path.name}.pub")):
             if (found := read_public(path)) is not None:
                 return found
@@ -107,7 +106,7 @@ class _File:
         return PublicKey(key.get_name(), key.asbytes())
 
     def private(self) -> Any:
-        """The private key. Locked if it cannot be read."""
+        """Return the private key. Raise UnusableKey if it cannot be read."""
         if self._key is None:
             if self.public is not None and self.public.key_type.startswith("sk-"):
                 raise Locked(f"{self.path} belongs to a security key, which only the ssh agent can use")
@@ -123,12 +122,12 @@ class _File:
 
 
 def offers(settings: Settings, agent: Agent, passphrase: str | None, locked: list[str]) -> Iterator[Offer]:
-    """The keys in ssh's order. `locked` gets the reasons for unusable ones."""
+    """Yield the keys in ssh's order, and append the reasons for unusable ones to `locked`."""
     files = [_File(path, passphrase) for path in dict.fromkeys(settings.keys)]
     held = {PublicKey(key.name, key.blob): key for key in agent.get_keys()}
 
     def signer(public: PublicKey) -> Callable[[], Any]:
-        """The source of the private key: the agent or a file."""
+        """Return a function that gets the private key from the agent or a file."""
         if public in held:
             return lambda: held[public]
         return next((file.private for file in files if file.public == public), _nobody)
@@ -155,7 +154,7 @@ def _nobody() -> Any:
 
 
 def certified_key(certificate: PublicKey) -> PublicKey:
-    """The plain key in a certificate."""
+    """Return the plain key inside a certificate."""
     message = paramiko.Message(certificate.key_blob)
     plain = message.get_text().removesuffix(MARK)
     made = paramiko.Message()
@@ -167,7 +166,7 @@ def certified_key(certificate: PublicKey) -> PublicKey:
 
 
 def read_public(path: Path) -> PublicKey | None:
-    """A public key or certificate in a file, or the public key, which is readable in OpenSSH's private key format."""
+    """Read a public key or certificate from a file. OpenSSH's private key format also holds the public key, unencrypted."""
     try:
         text = path.read_bytes()
     except OSError:
@@ -193,7 +192,7 @@ def read_public(path: Path) -> PublicKey | None:
 
 
 def load(text: bytes, passphrase: str | None) -> Any:
-    """Load a private key in any of ssh's formats as paramiko's. Locked says why it cannot be used."""
+    """Load a private key in any of ssh's formats as a paramiko key. Raise UnusableKey if that fails."""
     reader = load_ssh_private_key if b"BEGIN OPENSSH" in text else load_pem_private_key
     key: Any = None
     for secret in dict.fromkeys([None, passphrase.encode() if passphrase else None]):

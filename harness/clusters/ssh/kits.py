@@ -1,7 +1,7 @@
-"""Programs and files that each version of a target needs on ssh hosts, in a separate folder of the run's directory.
+"""The programs and files that each version of a target needs on ssh hosts, bundled in one folder of the run's directory.
 
-Why it exists  nothing is installed on a host, so the programs of all versions that a node may run are copied.
-Relies on      recipes fetched into the cache here before the run (`prepare`); each host's own python3.
+Nothing is installed on a host, so the programs of all versions that a node may run are copied there. They come from the local cache, which
+`prepare` fills before the run. Python is the host's own python3.
 """
 
 from __future__ import annotations
@@ -28,32 +28,32 @@ class Kit(NamedTuple):
     packages: Mapping[str, Path] = NOTHING  # path below their folder -> file
 
     def program(self, name: str) -> str:
-        """A copied program; python3 is the host's own."""
+        """Return the remote path of a program; python3 is the host's own."""
         return f"{self.folder}/bin/{name}" if name in self.programs else "python3"
 
     def file(self, name: str) -> str:
-        """A copied file."""
+        """Return the remote path of a file."""
         return f"{self.folder}/files/{name}"
 
     @property
     def env(self) -> dict[str, str]:
-        """Where Python finds the copied packages."""
+        """The environment that lets Python find the copied packages."""
         return {"PYTHONPATH": self.library("")} if self.packages else {}
 
     def library(self, name: str) -> str:
-        """A copied file of a Python package."""
+        """Return the remote path of a Python package's file."""
         return f"{self.folder}/packages/{name}"
 
 
 class Kits:
-    """The kits of one run. The first one requested is the one that nodes run first."""
+    """The bundles of one run. The first one requested is the one that the nodes start with."""
 
     def __init__(self, directory: str, say: Say) -> None:
         self._directory, self._say = directory, say
         self._known: list[tuple[Recipe, Kit]] = []
 
     def of(self, target: Target) -> Kit:
-        """The kit for this instance of the target. SetupError if it was not prepared."""
+        """Return the bundle for this instance of the target. Raise SetupError if it was not prepared."""
         recipe = recipe_of(target)
         for known, kit in self._known:
             if known == recipe:
@@ -66,7 +66,7 @@ class Kits:
         return kit
 
     def prepared(self, target: Target) -> bool:
-        """True if it could be copied now."""
+        """Return True if the target's bundle is in the cache and could be copied now."""
         try:
             self.of(target)
         except SetupError:
@@ -75,12 +75,12 @@ class Kits:
 
 
 def recipe_of(target: Target) -> Recipe:
-    """The target's recipe; `run` refuses targets without one."""
+    """Return the target's recipe; a run rejects targets without one."""
     recipe = target.recipe()
     assert recipe is not None, "checked before the run"
     return recipe
 
 
 def copied(recipe: Recipe) -> Recipe:
-    """The programs of a recipe that are copied to the hosts: all except Python."""
+    """Return the recipe without Python, which is not copied to the hosts."""
     return recipe._replace(python=False, binaries=tuple(name for name in recipe.binaries if name != "python3" or not recipe.python))

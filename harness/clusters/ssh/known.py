@@ -1,8 +1,8 @@
 """Checks host keys against known_hosts.
 
-Why it exists  faults run as root, so they must never hit a machine that merely answers at the right address.
-Relies on      known_hosts files as OpenSSH reads them: lines that it ignores are ignored. Nothing is added to them unless the user asks for
-               it (`--ssh-accept-new`, or `StrictHostKeyChecking` accept-new or no).
+Faults run as root, so they must never hit a machine that merely answers at the right address. The files are read as OpenSSH reads them,
+ignoring the same lines. Nothing is added to them unless the user asks for it (`--ssh-accept-new`, or `StrictHostKeyChecking` set to
+accept-new or no).
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ COMMAND_S = 20.0
 
 
 class Known(NamedTuple):
-    """A known_hosts line about the host."""
+    """A known_hosts line about the host. `mark` is its marker (@cert-authority or @revoked), or ""."""
 
     mark: str
     kind: str
@@ -42,7 +42,7 @@ class Known(NamedTuple):
 
 
 class Seen(NamedTuple):
-    """The key of a host, and its certificate."""
+    """The key that a host presented, and its certificate if it has one."""
 
     kind: str
     key: bytes
@@ -50,7 +50,7 @@ class Seen(NamedTuple):
 
 
 def seen(key: Any) -> Seen:
-    """From paramiko's key, which is the same with or without a certificate."""
+    """Convert paramiko's host key, which has the same type with or without a certificate."""
     blob = getattr(key, "public_blob", None)
     certificate = certificates.read(blob.key_blob) if blob is not None and blob.key_type.endswith(MARK) else None
     return Seen(key.get_name(), key.asbytes(), certificate)
@@ -69,7 +69,7 @@ class HostKeys:
         self.note = ""  # a remark for the user about the decision
 
     def algorithms(self) -> list[str]:
-        """The order of host key algorithms: first those of known keys."""
+        """Return the host key algorithms in order of preference: those of known keys first."""
         wanted = self._settings.host_algorithms
         all_kinds = [f"{algorithm}{mark}" for mark in (MARK, "") for algorithm in ALGORITHMS]
         offered = [kind for kind in all_kinds if not wanted or kind in wanted]
@@ -86,8 +86,10 @@ class HostKeys:
         return sorted(offered or ALGORITHMS, key=unknown)
 
     def check(self, seen: Seen, local: bool) -> bool:
-        """Accept the host's key, or raise an error. False: it is accepted only because of `StrictHostKeyChecking no`, and must not get a
-        password."""
+        """Accept the host's key, or raise SetupError.
+
+        Return False if the key is accepted only because of `StrictHostKeyChecking no`; the host must then not be sent a password.
+        """
         if local and self._settings.localhost_trusted and not self._settings.alias:
             return True
         if why := self._revoked(seen):
@@ -106,7 +108,7 @@ class HostKeys:
         return True
 
     def _certificate_fault(self, seen: Seen, lines: Sequence[Known]) -> str | None:
-        """Why its certificate is invalid, "" if it is valid; None if it has none from an authority in these lines."""
+        """Return why the host's certificate is invalid, "" if it is valid, or None if no authority in these lines signed it."""
         found = seen.certificate
         if found is None or not any(line.mark == AUTHORITY and line.key == found.authority for line in lines):
             return None
@@ -145,7 +147,7 @@ class HostKeys:
         )
 
     def _learn(self, seen: Seen) -> str:
-        """The command that records the key. ssh-keyscan supports neither jump hosts nor aliases."""
+        """Return the command that would record the key. ssh-keyscan supports neither jump hosts nor aliases."""
         settings = self._settings
         if settings.record is None or settings.record == Path(os.devnull):
             return "set UserKnownHostsFile in your ssh configuration, and try again"
@@ -172,7 +174,7 @@ class HostKeys:
             self.note = f"{self.name} was not known, and its key {fingerprint(seen.key)} cannot be recorded: {error}"
 
     def _lines(self, name: str) -> Iterator[Known]:
-        """Lines about a name, from all files and from KnownHostsCommand."""
+        """Yield the entries for a name, from all files and from KnownHostsCommand."""
         for path in self._settings.known:
             try:
                 text = path.read_text(errors="replace")
@@ -192,11 +194,11 @@ class HostKeys:
 
 
 def read(text: str, name: str, file: str) -> Iterator[Known]:
-    """Lines of known_hosts about a name. Like ssh, ignores comments and damaged lines."""
+    """Yield the known_hosts entries for a name. Like ssh, skip comments and malformed lines."""
     for number, line in enumerate(text.split("\n"), 1):
         names = line.lstrip().partition(" ")[0]
         if names[:1] not in ("@", "|") and name not in line.lower() and "*" not in line and "?" not in line:
-            continue  # most lines of a long file
+            continue  # a fast path for most lines of a long file
         if names.startswith("|") and "\t" not in names and not _hashed(names, name):
             continue
         words = line.split()
@@ -212,7 +214,7 @@ def read(text: str, name: str, file: str) -> Iterator[Known]:
 
 
 def speaks_of(names: str, name: str) -> bool:
-    """Whether the first word of a line matches a host: a hashed name, or patterns, where `!` excludes."""
+    """Return True if a line's first field matches the host. It is a hashed name, or a list of patterns in which `!` excludes."""
     if names.startswith("|"):
         return _hashed(names, name)
     patterns = names.lower().split(",")
@@ -232,7 +234,7 @@ def _hashed(names: str, name: str) -> bool:
 
 
 def _in_revoked_file(path: Path, keys: Sequence[bytes]) -> str:
-    """Why a key is revoked by RevokedHostKeys, or ""; an unreadable file revokes all keys, as in ssh."""
+    """Return why RevokedHostKeys revokes one of the keys, or "". As in ssh, an unreadable file revokes all keys."""
     try:
         content = path.read_bytes()
     except OSError as error:
@@ -253,5 +255,5 @@ def _in_revoked_file(path: Path, keys: Sequence[bytes]) -> str:
 
 
 def fingerprint(key: Any) -> str:
-    """As OpenSSH prints it: SHA256:…"""
+    """Return the key's fingerprint as OpenSSH prints it: SHA256:…"""
     return "SHA256:" + base64.b64encode(hashlib.sha256(key).digest()).decode().rstrip("=")

@@ -1,7 +1,6 @@
-"""`splitbrain heal` and `splitbrain doctor` on ssh hosts: finds leftovers, and checks what each host allows.
+"""Implements `splitbrain heal` and `splitbrain doctor` for the ssh hosts that the user names.
 
-Why it exists  both commands only contact hosts that the user names.
-Relies on      sweep.py there for leftovers, the fault agent's probes for what works. Both are copied into a temporary directory.
+`sweep.py` removes leftovers, and the fault agent's probes show what works on a host. Both are copied into a temporary directory there.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ AT_ONCE = 16
 
 
 def heal_hosts(ssh: Ssh, everyone: bool, say: Say) -> tuple[int, int]:
-    """Remove leftovers of dead runs on these hosts (with `everyone`: of all runs): (removed, failed)."""
+    """Remove the leftovers of dead runs on these hosts, or with `everyone` of all runs. Return the counts (removed, failed)."""
     removed = failed = 0
     hosts = parse_hosts(ssh.hosts)
     with ThreadPoolExecutor(AT_ONCE) as pool:
@@ -51,7 +50,7 @@ def _heal(host: Host, ssh: Ssh, everyone: bool) -> tuple[list[str], list[str]]:
 
 
 def diagnose_hosts(ssh: Ssh) -> Sequence[Diagnosis]:
-    """Lines of `splitbrain doctor` for these hosts; the first says whether a run would work on all of them."""
+    """Return the lines of `splitbrain doctor` for these hosts. The first says whether a run would work on all of them."""
     hosts = parse_hosts(ssh.hosts)
     with ThreadPoolExecutor(AT_ONCE) as pool:
         found = list(pool.map(lambda host: _diagnose(host, ssh), hosts))
@@ -92,7 +91,7 @@ def _diagnose(host: Host, ssh: Ssh) -> list[Diagnosis]:
 
 
 class _Visit:
-    """A temporary directory with our programs on a host."""
+    """A connection to a host, with our programs in a temporary directory there."""
 
     def __init__(self, host: Host, ssh: Ssh) -> None:
         self.connection = Connection(host, ssh)

@@ -1,9 +1,8 @@
-"""Logs in to a host: checks its key first, then tries ours in the same order as the user's ssh.
+"""Logs in to a host whose key has been checked, trying the user's keys in the same order as ssh.
 
-Why it exists  paramiko's client supports only one host key of each type, offers our keys in another order than ssh, and lets the agent sign
-               even if the host does not accept that key.
-Relies on      paramiko's transport and its authentication messages (AuthOnlyHandler), which sign in our thread, so that a failing key can
-               be skipped.
+paramiko's client supports only one host key of each type, offers keys in a different order than ssh, and lets the agent sign even if the
+host would not accept the key. So this module uses paramiko's transport and AuthOnlyHandler directly. They sign in the calling thread, so a
+key that fails can be skipped.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ _CURVE = "curve25519-sha256@libssh.org"
 
 
 class Transport(paramiko.Transport):  # type: ignore[misc]
-    """A transport that requests host keys in our order."""
+    """A transport that requests host key types in a given order."""
 
     _kex_info: ClassVar[dict[str, Any]] = dict(paramiko.Transport._kex_info)
     _preferred_kex = paramiko.Transport._preferred_kex
@@ -48,7 +47,7 @@ class _Handler(AuthOnlyHandler):  # type: ignore[misc]
     taken = False
 
     def send_auth_request(self, username: str, method: str, finish_message: Any = None) -> Any:
-        """Like paramiko's, but ready for the answer before the request is sent."""
+        """Send a request as paramiko does, but get ready for the reply before sending it."""
         self.auth_method, self.username = method, username
         request = paramiko.Message()
         request.add_byte(cMSG_USERAUTH_REQUEST)
@@ -61,7 +60,7 @@ class _Handler(AuthOnlyHandler):  # type: ignore[misc]
         return self.wait_for_response(event)
 
     def takes(self, user: str, offer: Offer) -> bool:
-        """Whether the host would accept this key."""
+        """Return True if the host would accept this key."""
         kind, blob = offer.public_blob
         algorithm = self._finalize_pubkey_algorithm(kind)
 
@@ -87,7 +86,11 @@ class _Handler(AuthOnlyHandler):  # type: ignore[misc]
 
 
 class NotLetIn(Exception):
-    """The host refused the login; `tried` and `locked` name the keys, `takes` the methods that it accepts."""
+    """Raised if the host refuses the login.
+
+    `tried` names the keys that were offered, `locked` explains the unusable ones, `takes` lists the methods that the host accepts, and
+    `cut_off` is True if it disconnected.
+    """
 
     def __init__(self, tried: Sequence[str], locked: Sequence[str], takes: Sequence[str], cut_off: bool) -> None:
         super().__init__()
@@ -105,7 +108,7 @@ class Login:
         self._offers = offers(settings, self._agent, passphrase, self._locked)
 
     def run(self) -> None:
-        """Raises NotLetIn, and paramiko's errors."""
+        """Log in. Raise LoginFailed if the host refuses; paramiko's exceptions propagate."""
         try:
             allowed = self._transport.auth_none(self._settings.user)
         except paramiko.BadAuthenticationType as error:
@@ -119,7 +122,7 @@ class Login:
             self._agent.close()
 
     def _next(self, allowed: Sequence[str]) -> Sequence[str]:
-        """Take the next step; returns the methods that the host still requires, none after the login."""
+        """Complete one authentication step. Return the methods that the host still requires, which are none once logged in."""
         try:
             for method in dict.fromkeys([*self._settings.methods, *PASSWORDS]):  # a given password must be used
                 done = None
@@ -165,7 +168,7 @@ class Login:
 
 
 def shown(tried: Sequence[str]) -> str:
-    """Keys as text: files by name, the agent's by their number."""
+    """Describe the keys that were tried: files by name, and the agent's keys by their number."""
     number = tried.count(AGENTS)
     files = [label for label in dict.fromkeys(tried) if label != AGENTS]
     return ", ".join([*files, *([f"{number} of {AGENTS}"] if number else [])]) or "none was found, neither in the ssh agent nor as a file"

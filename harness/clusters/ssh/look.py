@@ -1,8 +1,8 @@
 """Read-only access to ssh hosts: facts about the services that run there, and connections for a target's queries.
 
-Why it exists  `splitbrain look` must show what runs on somebody's machines as it does for containers, and change nothing there.
-Relies on      one script without any input, run as root if `sudo -n` allows that: others cannot see whose port it is. Questions go through
-               the ssh connection, so that a service which listens on its host alone is reached, too.
+`splitbrain look` must show what runs on machines as it does for containers, and change nothing. One script, which takes no input, lists the
+listening processes. It runs as root if `sudo -n` allows, because other users cannot see who owns a port. Queries go through the ssh
+connection, so services that listen only locally are reached too.
 """
 
 from __future__ import annotations
@@ -62,14 +62,14 @@ OF_THE_HOST = ("sshd", "systemd", "systemd-resolve", "rpcbind", "dockerd", "cont
 
 
 class Listening(NamedTuple):
-    """A service: its facts, as of a container, and port -> the address on its host at which it listens."""
+    """A service: its facts, in the form used for containers, and port -> the address on which it listens."""
 
     facts: Container
     listens: Mapping[int, str]
 
 
 class Hosts:
-    """What listens on the hosts. `nodes`: the services, `seen`: node -> facts; `left_out`: none, since what does not listen is not seen."""
+    """The services that listen on the hosts, as `nodes`, with each one's facts in `seen`. `left_out` is always empty."""
 
     def __init__(self, ssh: Ssh) -> None:
         self.left_out: Sequence[LeftOut] = ()
@@ -88,14 +88,14 @@ class Hosts:
         self._there = {node.name: each for node, each in zip(self.nodes, told, strict=True)}
 
     def _connect(self, opening: Sequence[Future[Connection]]) -> None:
-        """Keep all that open, so that they can be closed; then raise the first error."""
+        """Keep every connection that opened, so that it can be closed, and then raise the first error."""
         errors = [error for each in opening if (error := each.exception()) is not None]
         self._connections += [each.result() for each in opening if each.exception() is None]
         if errors:
             raise errors[0]
 
     async def site(self, instances: Mapping[str, Instance], ports: Mapping[str, int], options: Mapping[str, Any]) -> Reached:
-        """The nodes of these instances, reached through ssh."""
+        """Return a site on which these instances are reached through ssh."""
         carry = {name: carried(instance, self.seen[name]) for name, instance in instances.items()}
         nodes = [msgspec.structs.replace(node, instance=carry[node.name]) for node in self.nodes if node.name in carry]
         return Reached(nodes, options, self._way)
@@ -116,7 +116,7 @@ class Hosts:
 
 @contextlib.contextmanager
 def hosts(ssh: Ssh) -> Iterator[Hosts]:
-    """Context manager for the hosts. SetupError, UsageError."""
+    """Open the hosts for a `with` block. Raise SetupError or UsageError if that fails."""
     found = Hosts(ssh)
     try:
         yield found
@@ -125,7 +125,7 @@ def hosts(ssh: Ssh) -> Iterator[Hosts]:
 
 
 def services(connection: Connection) -> list[Listening]:
-    """Those that listen on the host, but for what every host has. SetupError if the host cannot say."""
+    """Return the services that listen on the host, except standard system daemons. Raise SetupError if the script fails."""
     done = connection.run(["sh", "-c", AS_ROOT], READ.encode())
     lines = [line.removeprefix(MARK) for line in done.stdout.splitlines() if line.startswith(MARK)]
     if not lines:
@@ -136,7 +136,7 @@ def services(connection: Connection) -> list[Listening]:
 
 
 def _service(host: str, said: Mapping[str, Any]) -> Listening:
-    argv = tuple(said["argv"] if len(said["argv"]) > 1 else said["argv"][0].split())  # some write a title of their own
+    argv = tuple(said["argv"] if len(said["argv"]) > 1 else said["argv"][0].split())  # some processes overwrite their argv with a title
     listens = {int(port): str(address) for port, address in said["ports"].items()}
     env = dict(text.partition("=")[::2] for text in said["env"] if "=" in text)
     return Listening(

@@ -1,8 +1,7 @@
-"""The controller's process that connects stdin and stdout to the fault agent on an ssh host.
+"""The process on the controller that connects its stdin and stdout to the fault agent on an ssh host.
 
-Why it exists  the plane starts an agent as a command; this is that command for ssh. It has its own connection, so that the agent notices
-               the end of its stdin and heals, even if the harness hangs or is killed.
-Relies on      sshd closing the agent's stdin when this process ends for any reason.
+The fault backend starts an agent as a command; this is that command for ssh. It has its own connection, so sshd closes the agent's stdin
+when this process exits for any reason. The agent then heals, even if the harness hangs or is killed.
 """
 
 from __future__ import annotations
@@ -27,13 +26,13 @@ CHUNK = 1 << 16
 
 
 def argv(host: Host, ssh: Ssh, command: str) -> list[str]:
-    """This process's command line; a password stays in the environment."""
+    """Return the command line for this process. A password stays in the environment."""
     plan = {"host": list(host), "ssh": msgspec.to_builtins(ssh), "command": command}
     return [sys.executable, "-P", "-u", "-m", "splitbrain.harness.clusters.ssh.pipe", json.dumps(plan)]
 
 
 def main(text: str) -> int:
-    """Connect, start the agent, and pass bytes both ways until it ends; returns its exit code."""
+    """Connect, start the agent, and copy bytes both ways until it exits. Return its exit code."""
     plan = json.loads(text)
     for number in (signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)

@@ -1,10 +1,13 @@
-"""Finds and removes leftovers of dead runs; `splitbrain heal` runs it on an ssh host as root.
+"""Finds and removes the leftovers of dead runs. `splitbrain heal` runs this script on an ssh host as root.
 
-Why it exists  keepers and agents clean up when their connections end, but not if both were killed.
-Relies on      the standard library alone (Python 3.9); the run's name in its directory, its nft table and its processes' environment. A run
-               whose keeper or agent is alive is skipped, except with `all`.
+Supervisors and agents clean up when their connections end, but not if they were killed. There is no separate undo log for that case.
+Instead, everything that a run leaves carries its id: its directory (/var/tmp/splitbrain-ID), its nftables table (splitbrain_ID), and the
+environment of its processes (SPLITBRAIN_RUN=ID). For each id found, the script kills the service, has the fault agent undo the faults, and
+removes the directory. A run whose supervisor or agent is alive is skipped, except with `all`.
 
-`sweep.py AGENT_ARCHIVE [all]` prints {"removed": [words], "left": [words], "living": [runs]}.
+It needs only the standard library of Python 3.9.
+
+    sweep.py AGENT_ARCHIVE [all]   prints {"removed": [messages], "left": [messages], "living": [run ids]}
 """
 
 from __future__ import annotations
@@ -20,12 +23,12 @@ import time
 
 PLACE, NAME = "/var/tmp", re.compile(r"splitbrain-([a-z0-9]+)")
 MARK = b"SPLITBRAIN_RUN="
-YOUNG_S = 60.0  # a new directory without a keeper may belong to a run that is just starting
+YOUNG_S = 60.0  # a newer directory without a supervisor may belong to a run that is starting
 END_S = 5.0
 
 
 def processes() -> dict[str, dict[str, list[int]]]:
-    """Run -> {"services": pids with its mark in their environment, "agents": its agents' and keepers' pids}."""
+    """Return run id -> {"services": pids with that id in their environment, "agents": pids of its agents and supervisors}."""
     found: dict[str, dict[str, list[int]]] = {}
     for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
         if pid == os.getpid():
@@ -52,18 +55,18 @@ def _whose(pid: int) -> list[tuple[str, str]]:
 
 
 def runs() -> set[str]:
-    """Runs that left a directory or a table."""
+    """Return the ids of the runs that left a directory or an nftables table."""
     found = {match[1] for name in os.listdir(PLACE) if (match := NAME.fullmatch(name)) and not os.path.islink(f"{PLACE}/{name}")}
     nft = shutil.which("nft", path=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin")
     if nft is not None:
         listed = subprocess.run([nft, "list", "tables"], capture_output=True, text=True, timeout=10).stdout
-        # without bridge tables, which belong to runs on this host's Docker Engine, whose agents are not here
+        # Skip bridge tables: they belong to runs on this host's Docker Engine, whose agents this script does not see.
         found |= set(re.findall(r"^table (?:inet|netdev) splitbrain_([a-z0-9]+)(?:_[a-z]+)?$", listed, re.MULTILINE))
     return found
 
 
 def young(run: str) -> bool:
-    """True for a run that has a directory, but no keeper yet, and may be starting."""
+    """Return True if the run has a new directory but no supervisor yet, and so may be starting."""
     try:
         return (
             not os.path.exists(f"{PLACE}/splitbrain-{run}/keeper") and time.time() - os.stat(f"{PLACE}/splitbrain-{run}").st_mtime < YOUNG_S
@@ -85,10 +88,10 @@ def end(pids: list[int], number: int) -> None:
 
 
 def sweep(run: str, found: dict[str, list[int]], archive: str) -> tuple[list[str], list[str]]:
-    """Remove the leftovers of one run: (removed, left), as text."""
+    """Remove the leftovers of one run. Return messages about what was removed and what is left."""
     removed: list[str] = []
     left: list[str] = []
-    end(found["agents"], signal.SIGTERM)  # running ones, with `all`: they heal before they end
+    end(found["agents"], signal.SIGTERM)  # alive only with `all`; they heal before they exit
     if found["services"]:
         end(found["services"], signal.SIGKILL)
         still = [pid for pid in found["services"] if _whose(pid)]
