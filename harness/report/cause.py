@@ -1,7 +1,7 @@
-"""The cause in a few lines: the last moment at which all was right, the first at which it was wrong, and what happened in between.
+"""Describes when a run went wrong: the last time all was correct, the first time it was not, and what happened in between.
 
-Why it exists  whoever decides whether to ship asks what did it, and whether it needs a fault.
-Relies on      Results alone (harness/judge/happened.py). It names what happened at that time; a reader decides whether that was the cause.
+Someone deciding whether to ship wants to know what caused an anomaly and whether it needs a fault. This module uses only `Results` (see
+`happened.py`). It reports what coincided with the anomaly, and the reader decides whether that was the cause.
 """
 
 from __future__ import annotations
@@ -15,23 +15,23 @@ from splitbrain.harness.store.results import Results
 from splitbrain.harness.verdict import AtEnd, Example, Happened, Loss, Primaries
 from splitbrain.harness.words import counted
 
-WROTE, QUOTES = "logged", 2  # the label of the nodes' own lines, in which nothing is renamed, and how many are quoted
-MOST = 0.6  # the share of losses that one moment must explain to be named as theirs; likewise of old reads, one node
+WROTE, QUOTES = "logged", 2  # label for quoted log lines, in which node names are not replaced; maximum number of quotes
+MOST = 0.6  # a moment (or node) is singled out if it accounts for this share of the losses (or stale reads)
 KEY = 40  # characters of a key
-SHOWN = 2  # changes of the primary
-LOCK = "held-twice"  # how the kinds of violations of locks begin
-NONE = "no fault"  # so the checker of staleness calls it
+SHOWN = 2  # changes of primary, periods or drops that are listed
+LOCK = "held-twice"  # prefix of the lock anomaly types
+NONE = "no fault"  # the staleness checker's label for reads outside any fault
 
 
 def cause(results: Results) -> Iterator[tuple[str, str]]:
-    """(label, text) pairs: when it went wrong, what happened meanwhile, and what the nodes' own logs say."""
+    """Yield (label, text) pairs that say when it went wrong, what happened meanwhile, and what the nodes logged."""
     for at_end in results.at_end:
-        if at_end.lost and at_end.lost[0].between_s[1]:  # not of a file without times
+        if at_end.lost and at_end.lost[0].between_s[1]:  # false for a history without timestamps
             loss = at_end.lost[0]
             if loss.count >= MOST * at_end.on_no_node:
                 yield "when", _disappeared(at_end, loss)
                 yield "shrank", _shrank(loss)
-                if results.coverage:  # a file has no faults
+                if results.coverage:  # only runs have faults; history files do not
                     told = loss.during[:1] or loss.since[:1]
                     yield "meanwhile", _happened(loss.happened, told=told, held=not loss.shrank)
                 yield WROTE, _wrote(loss.happened, results)
@@ -46,7 +46,7 @@ def cause(results: Results) -> Iterator[tuple[str, str]]:
         yield "meanwhile", "no fault was in place, and none is needed for this"
     else:
         several = example.of > 1 or any(at_end.lost for at_end in results.at_end)
-        if not str(example.kind).startswith(LOCK):  # its example has the times
+        if not str(example.kind).startswith(LOCK):  # a lock violation's description already has the times
             yield "for example" if several else "when", _turned(example)
         yield "meanwhile", _happened(example.happened, moves=not example.happened.faults) + ("" if _stale(results) else _usually(example))
         yield "in all", _stale(results)
@@ -54,12 +54,12 @@ def cause(results: Results) -> Iterator[tuple[str, str]]:
 
 
 def needs_none(example: Example) -> bool:
-    """Whether all reported violations arose before the first fault, or without any."""
+    """Return whether all reported violations occurred before the first fault, or without any."""
     return example.before == example.of and not example.happened
 
 
 def _common(moments: Sequence[Happened]) -> str:
-    """What all these moments have in common; else, how many of them had no fault in place."""
+    """Describe the faults that were active at all these moments, or else at how many of them none was."""
     always = sorted(set.intersection(*({*happened.kinds} for happened in moments)))
     if always:
         return f", a {' and a '.join(always)} fault in place at each"
@@ -68,6 +68,7 @@ def _common(moments: Sequence[Happened]) -> str:
 
 
 def _disappeared(at_end: AtEnd, loss: Loss) -> str:
+    """Describe when the lost items were acknowledged and when they went missing."""
     there, missing = loss.between_s
     first, last = loss.acknowledged_s
     who = "all of them" if loss.count == at_end.on_no_node > 1 else "it" if loss.count == at_end.on_no_node else f"{loss.count:,} of them"
@@ -80,7 +81,7 @@ def _disappeared(at_end: AtEnd, loss: Loss) -> str:
 
 
 def _shrank(loss: Loss) -> str:
-    """`n1 from 1,264 to 0 entries between 11.0 s and 12.8 s, n2 and n3 too; n1 from 490 to 7 between 13.8 s and 15.8 s`."""
+    """Describe drops in the nodes' entry counts, as in `n1 from 1,264 to 0 entries between 11.0 s and 12.8 s, n2 and n3 too`."""
     said = []
     for moment in loss.shrank[:SHOWN]:
         worst = min(moment.nodes, key=lambda node: moment.nodes[node][1] - moment.nodes[node][0])
@@ -101,7 +102,10 @@ def _turned(example: Example) -> str:
 
 
 def _happened(happened: Happened, *, told: Sequence[str] = (), moves: bool = True, held: bool = True) -> str:
-    """told: faults that are named already; moves: with changes of the primary; held: with how much data the nodes had then."""
+    """Describe the faults and changes of primary around a violation.
+
+    `mentioned` lists faults to leave out, `moves` includes changes of primary, and `held` includes how many entries the nodes had then.
+    """
     faults = [fault for fault in happened.faults if fault not in told]
     moved = [move for at, move in enumerate(happened.primaries) if moves and not _goes_on(move, happened.primaries[at + 1 :])]
     said = [down.text() for down in happened.all_down]
@@ -115,7 +119,7 @@ def _happened(happened: Happened, *, told: Sequence[str] = (), moves: bool = Tru
 
 
 def _lacked(move: dict[str, Any]) -> str:
-    """What the new primary lacked, or the one that went on: by how many entries the nodes held then."""
+    """Describe how many entries each node held at a change of primary, if the counts differed."""
     held = move.get("held") or {}
     if len(set(held.values())) < 2:
         return ""
@@ -124,18 +128,18 @@ def _lacked(move: dict[str, Any]) -> str:
 
 
 def _goes_on(move: dict[str, Any], later: Sequence[dict[str, Any]]) -> bool:
-    """Whether the next change says this one, too: that there were several primaries, and since when."""
+    """Return whether the next change's description covers this one, by saying since when there were several primaries."""
     return bool(later) and set(later[0]["now"]) < set(later[0]["before"]) == set(move["now"])
 
 
 def _wrote(happened: Happened, results: Results) -> str:
-    """What the nodes' own logs say about it, the most telling first."""
+    """Quote the most relevant lines of the nodes' logs."""
     lines = happened.wrote[:QUOTES]
     return "; ".join(f'{results.nodes.get(line.node, line.node)} at {line.at_s:.1f} s: "{line.text}"' for line in lines)
 
 
 def _moved(move: dict[str, Any]) -> str:
-    """How the nodes that called themselves the primary changed."""
+    """Describe a change in the set of nodes that claim to be primary."""
     before, now = move["before"], move["now"]
     if set(now) < set(before):
         both = f"{_and(before)} had {'both' if len(before) == 2 else 'all'} been primaries since {move.get('since_s', 0):g} s"
@@ -146,7 +150,7 @@ def _moved(move: dict[str, Any]) -> str:
 
 
 def several_primaries(periods: Sequence[Primaries]) -> str:
-    """`n1 and n3 both claimed to be primary from 20.0 s to 35.0 s`: the longest periods, and how many more there were."""
+    """Describe the longest periods with several primaries, as in `n1 and n3 both claimed to be primary from 20.0 s to 35.0 s`."""
     longest = sorted(periods, key=lambda period: period.from_s - (inf if period.to_s is None else period.to_s))[:SHOWN]
     said = []
     for period in sorted(longest, key=lambda period: period.from_s):
@@ -162,7 +166,7 @@ def _and(nodes: Sequence[str]) -> str:
 
 
 def _usually(example: Example) -> str:
-    """Whether the other reported violations had the same fault in place, or none."""
+    """Describe whether the reported violations had a fault in common, or occurred without one."""
     without = example.during.get("", 0)
     if example.of < 2 or example.of == without:
         return ""
@@ -175,7 +179,7 @@ def _usually(example: Example) -> str:
 
 
 def _stale(results: Results) -> str:
-    """Of reads that were out of date: on which node most were, and how many came while a fault was in place."""
+    """Describe which node served most stale reads, and how many occurred during each kind of fault."""
     facts = (results.checkers.get("staleness") or {}).get("facts") or {}
     count, during = facts.get("behind", 0), {name: each["behind"] for name, each in (facts.get("faults") or {}).items() if each["behind"]}
     if not count or not any(at_end.late_reads for at_end in results.at_end) or not during:

@@ -1,7 +1,6 @@
-"""A chart of lines over time as an SVG.
+"""Draws a line chart as SVG text, which opens in any browser without extra software.
 
-Why it exists  a report's picture must open in any browser without extra software; it only needs lines and two axes.
-Relies on      plain text. The colours suit colour-blind readers (Okabe, Ito 2008); each line has a label.
+The colours suit colour-blind readers (Okabe, Ito 2008), and each line has a label.
 """
 
 from __future__ import annotations
@@ -13,13 +12,13 @@ from typing import NamedTuple
 
 WIDTH, HEIGHT = 860, 320
 LEFT, RIGHT, TOP, BOTTOM = 70, 110, 40, 40
-NAME = 15  # characters that fit beside the plot; containers of one project differ at their end
+NAME = 15  # longer labels keep their end, where container names of one project differ
 COLOURS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#000000")
 Points = Sequence[tuple[float, float]]
 
 
 class Band(NamedTuple):
-    """A part of the x axis with a name."""
+    """A named, shaded range of the x axis."""
 
     name: str
     start: float
@@ -39,7 +38,7 @@ class Scale(NamedTuple):
 
 
 def line_chart(title: str, x_unit: str, y_unit: str, lines: Mapping[str, Points], bands: Sequence[Band] = ()) -> str:
-    """The picture; without points it says so."""
+    """Return the chart as SVG. Without points it shows a notice instead."""
     points = [point for line in lines.values() for point in line]
     if not points:
         return _svg(title, [_text(WIDTH / 2, HEIGHT / 2, "nothing was measured", "middle")])
@@ -62,7 +61,7 @@ def line_chart(title: str, x_unit: str, y_unit: str, lines: Mapping[str, Points]
 
 
 def ticks(low: float, high: float, most: int = 6) -> list[float]:
-    """Round numbers between two values: steps of 1, 2 or 5 times a power of ten."""
+    """Return round numbers between two values, in steps of 1, 2 or 5 times a power of ten."""
     rough = (high - low) / most
     power = 10.0 ** math.floor(math.log10(rough))
     step = next(power * times for times in (1, 2, 5, 10) if power * times >= rough * 0.999)

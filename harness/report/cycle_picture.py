@@ -1,7 +1,7 @@
-"""Draws a cycle: a node for each transaction with a row for each micro-op, and edges between the micro-ops that prove them.
+"""Draws a dependency cycle for Graphviz, as `splitbrain explain --dot FILE` writes it.
 
-Why it exists  a cycle of four transactions is easier to understand as a picture; `splitbrain explain --dot FILE` writes it for Graphviz.
-Relies on      the witness alone (an Anomaly from results.json will do); networkx for the graph, imported only here.
+Each transaction is a node with a row per micro-operation, and each edge connects the micro-operations that cause the dependency. Only the
+witness is needed, so an anomaly from results.json is enough. networkx is imported on use.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Drawing(NamedTuple):
 
 
 def drawings(anomaly: Anomaly) -> list[Drawing]:
-    """The cycles of an anomaly: one, or one for each possible order, named in its title; none if it is not a cycle of transactions."""
+    """Return an anomaly's cycles: one, or one for each possible write order. Return [] if it is not a cycle of transactions."""
     witness = anomaly.witness
     if not witness.get("txns"):
         return []
@@ -42,7 +42,11 @@ def drawings(anomaly: Anomaly) -> list[Drawing]:
 
 
 def cycle_graph(anomaly: Anomaly, drawing: Drawing) -> networkx.MultiDiGraph:
-    """Nodes: names with process, ops, outcome, value. Edges: kind, why, and `ports`, the positions of the micro-ops (None: the whole)."""
+    """Build the graph of one cycle.
+
+    Nodes have process, ops, outcome and value. Edges have kind, why, assumed and `ports`: the indices of the micro-operations at both ends,
+    or None for the whole transaction.
+    """
     import networkx
 
     graph = networkx.MultiDiGraph(title=drawing.title)
@@ -59,7 +63,7 @@ def cycle_graph(anomaly: Anomaly, drawing: Drawing) -> networkx.MultiDiGraph:
 
 
 def _port(value: list[list[Any]], edge: dict[str, Any], reads: bool) -> int | None:
-    """The micro-op that an edge is attached to: a read of its key, or the write to it; of several writes the one of its element."""
+    """Return the index of the micro-operation that an edge attaches to: the read or write of its key, preferring the one with its value."""
     if edge["kind"] not in ("ww", "wr", "rw"):
         return None
     of_key = [at for at, (f, key, _) in enumerate(value) if _same(key, edge["key"]) and (f == "r") == reads]
@@ -74,7 +78,7 @@ def _same(a: Any, b: Any) -> bool:
 
 
 def dot(anomalies: Sequence[Anomaly]) -> str:
-    """All cycles of these anomalies in Graphviz's language, one graph for each; "" if there is none."""
+    """Return all cycles of these anomalies in Graphviz's DOT language, one graph each, or "" if there are none."""
     return "\n".join(_digraph(cycle_graph(anomaly, drawing)) for anomaly in anomalies for drawing in drawings(anomaly))
 
 

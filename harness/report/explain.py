@@ -1,7 +1,6 @@
-"""Explains an anomaly in full: the message, its operations on a time line and as a list, each edge or state with its proof.
+"""Explains an anomaly in full: its message, its operations as a timeline and a list, and the reason for each edge or state.
 
-Why it exists  `check` says what is wrong; to verify it or to fix the system, users need the details.
-Relies on      the verdict and the history alone; nothing is decided here.
+`check` says what is wrong. Users need these details to verify it or to fix the system. Nothing is decided here.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ IN_TIME = "In time (to the right; … is an unknown end):"
 
 
 class Bar(NamedTuple):
-    """An operation in the picture: the positions of its ops among all drawn ones; `end` is None if its end is unknown."""
+    """An operation on the timeline. `begin` and `end` are its events' ranks among all drawn events; `end` is None if it is unknown."""
 
     invoke: Op
     done: Op | None
@@ -35,7 +34,7 @@ class Bar(NamedTuple):
 
 
 def explain(anomaly: Anomaly, history: History) -> str:
-    """Everything that is known about an anomaly, as text."""
+    """Return everything that is known about an anomaly, as text."""
     name = f"{anomaly.type} ({anomaly.kind})" if anomaly.kind else anomaly.type
     lines = [name + (f", key {_key(anomaly.key)}" if anomaly.key is not None else ""), ""]
     lines += textwrap.wrap(printable(anomaly.message), WIDTH, initial_indent="  ", subsequent_indent="  ")
@@ -66,12 +65,12 @@ def explain(anomaly: Anomaly, history: History) -> str:
 
 
 def logged(anomaly: Anomaly) -> list[str]:
-    """The quoted lines of the nodes' logs, by time."""
+    """Return the node log lines that the anomaly quotes, in time order."""
     return [f"{line.node} at {line.at_s:.1f} s{LOGGED}{line.text}" for line in sorted(anomaly.wrote, key=lambda line: line.at_s)]
 
 
 def operations(anomaly: Anomaly, history: History) -> list[Bar]:
-    """The client operations that an anomaly quotes, in order of invocation."""
+    """Return the client operations that an anomaly cites, in invocation order."""
     return bars_of(_ops(history, _quoted(anomaly)))
 
 
@@ -80,12 +79,12 @@ def _quoted(anomaly: Anomaly) -> list[int]:
 
 
 def label(bar: Bar) -> str:
-    """`process 3 on n1  write 7`."""
+    """Return a label such as `process 3 on n1  write 7`."""
     return f"{_who(bar.invoke)}  {_what(bar)}"
 
 
 def _ops(history: History, indices: Sequence[int]) -> list[Op]:
-    """The quoted ops, and the completions of quoted invocations."""
+    """Return the operations at these indices, plus the completions of invocations that are cited without one."""
     quoted = [history.ops[index : index + 1][0] for index in indices if 0 <= index < len(history)]
     seen = {op.index for op in quoted}
     last: dict[int | str, int] = {}
@@ -100,7 +99,7 @@ def _ops(history: History, indices: Sequence[int]) -> list[Op]:
 
 
 def _completions(history: History, alone: set[int]) -> list[Op]:
-    """The completions of these invocations, if any. Cost: one pass, up to the last one's end."""
+    """Return the completions of these invocations, where they exist. This scans the history once, up to the last of them."""
     open_: dict[int | str, int] = {}
     found: list[Op] = []
     at = min(alone, default=len(history))
@@ -117,7 +116,7 @@ def _completions(history: History, alone: set[int]) -> list[Op]:
 
 
 def bars_of(ops: Sequence[Op]) -> list[Bar]:
-    """The client operations of these ops, in order of invocation."""
+    """Pair invocations with their completions, and return the bars in invocation order."""
     place = {index: at for at, index in enumerate(sorted(op.index for op in ops))}
     open_: dict[int | str, Op] = {}
     bars: list[Bar] = []
@@ -131,7 +130,7 @@ def bars_of(ops: Sequence[Op]) -> list[Bar]:
 
 
 def picture(bars: Sequence[Bar]) -> Iterable[str]:
-    """One line for each operation: process, op, and its interval relative to the others."""
+    """Yield a line for each operation, with its label and its interval relative to the others."""
     last = max([bar.begin for bar in bars] + [bar.end for bar in bars if bar.end is not None])
     step = min(6.0, (BARS - 4) / max(1, last))
     labels = [label(bar) for bar in bars]
@@ -144,7 +143,7 @@ def picture(bars: Sequence[Bar]) -> Iterable[str]:
 
 
 def listed(ops: Iterable[Op]) -> Iterable[str]:
-    """One line for each op: its number, time, process, and content."""
+    """Yield a line for each history entry, with its index, time, process and content."""
     ops = sorted(ops, key=lambda op: op.index)
     timed = any(op.time for op in ops)
     for op in ops:
@@ -191,7 +190,7 @@ def _edges(witness: dict[str, Any]) -> list[str]:
 
 
 def _states(witness: dict[str, Any]) -> list[str]:
-    """The possible states before the window, and for each possible next operation why it does not fit, or where it leads."""
+    """Describe the possible states before the failing window, and why each candidate operation can or cannot come next."""
     lines: list[str] = []
     if starts := witness.get("starts"):
         lines += ["", "  What was possible before these operations:"]

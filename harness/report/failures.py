@@ -1,7 +1,6 @@
-"""Runs one part of a report so that its failure costs only that part.
+"""Isolates the parts of a report, so that a failing panel, plot or write cannot affect the verdict, its exit code or other parts.
 
-Why it exists  a panel, a plot or a full disk must not cost the verdict, its exit code or the other reports.
-Relies on      stderr, where each failure is said once; callers put the same sentence into the report in place of the part.
+Each failure is printed once to stderr. Callers put the same sentence into the report in place of the part.
 """
 
 from __future__ import annotations
@@ -18,11 +17,11 @@ _printed: set[tuple[str, str]] = set()  # several reports of one run have the sa
 
 @contextlib.contextmanager
 def isolated(what: str, path: str) -> Iterator[list[str]]:
-    """Catch any failure of the block. Afterwards the list has the sentence that says what failed, or is empty. path: what was judged."""
+    """Catch any failure of the block, and yield a list that then holds its description. `path` is the checked run or file."""
     failures: list[str] = []
     try:
         yield failures
-    except (Exception, SystemExit) as error:  # a panel may be anybody's code
+    except (Exception, SystemExit) as error:  # a panel may be third-party code
         failures.append(printable(f"{what} failed: {describe_error(error)}"))
         if (path, failures[0]) not in _printed:
             _printed.add((path, failures[0]))
@@ -31,12 +30,12 @@ def isolated(what: str, path: str) -> Iterator[list[str]]:
 
 
 def has_failed(path: str) -> bool:
-    """Whether a part of a report on this path has failed in this process."""
+    """Return whether any part of a report on this path has failed in this process."""
     return any(path == each for each, _ in _printed)
 
 
 def describe_error(error: BaseException) -> str:
-    """An exception in one line."""
+    """Describe an exception in one line."""
     if isinstance(error, SplitbrainError):
         return error.seen
     return error.strerror if isinstance(error, OSError) and error.strerror and not isinstance(error, FileNotFoundError) else short(error)

@@ -1,7 +1,6 @@
-"""Annotations and the job summary of GitHub Actions.
+"""Reports verdicts as GitHub Actions annotations and in the job summary, where they are easier to see than in a long log.
 
-Why it exists  a verdict in a log of thousands of lines is not seen; an annotation stands on the page of the change.
-Relies on      the variables that GitHub sets in a job: GITHUB_ACTIONS, GITHUB_STEP_SUMMARY. Elsewhere nothing happens.
+It uses the variables GITHUB_ACTIONS and GITHUB_STEP_SUMMARY, and does nothing outside a job.
 """
 
 from __future__ import annotations
@@ -27,18 +26,18 @@ def tell_github(judged: Sequence[Results]) -> None:
 
 
 def in_job() -> bool:
-    """True in a job of GitHub Actions."""
+    """Return whether this process runs in a GitHub Actions job."""
     return os.environ.get("GITHUB_ACTIONS") == "true"
 
 
 def annotation(kind: str, text: str, file: str = "", line: int = 0) -> str:
-    """The line that makes one: an error or a warning, at a line of a file if it is given."""
+    """Return the workflow command for an error or warning annotation, optionally at a line of a file."""
     place = f"file={_escaped(file).replace(',', '%2C').replace(':', '%3A')},line={line}," if file else ""
     return f"::{kind} {place}title=Splitbrain::{_escaped(text)}"
 
 
 def add_to_summary(judged: Sequence[Results]) -> None:
-    """Each verdict in a block of its own."""
+    """Append each verdict to the job summary as a code block."""
     if not (path := os.environ.get("GITHUB_STEP_SUMMARY")):
         return
     try:
@@ -50,6 +49,6 @@ def add_to_summary(judged: Sequence[Results]) -> None:
 
 
 def _escaped(text: str) -> str:
-    """As the workflow commands want it."""
+    """Escape text for a workflow command."""
     lines = "\n".join(printable(line) for line in text.splitlines())
     return lines.replace("%", "%25").replace("\r", "%0D").replace("\n", "%0A")

@@ -1,8 +1,7 @@
-"""Verdicts as JUnit's XML, which CI servers show beside a project's other tests.
+"""Writes verdicts as JUnit XML, for the --junit option of `run` and `check`.
 
-Why it exists  `--junit FILE` of `run` and `check`.
-Relies on      the schema that Jenkins's xUnit plugin checks files by (junit-10.xsd), which others accept, too: one test case for each path;
-               unknown is an error, not a failure. Servers recognise a test by its name, so that of a run has no time and no run id in it.
+The output follows junit-10.xsd, the schema of Jenkins's xUnit plugin, which other servers accept too. Each path is one test case, and an
+unknown verdict is an error rather than a failure. Servers identify a test by its name, so a run's name contains no time or run id.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ _FORBIDDEN = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]"
 
 
 def write_junit(path: Path, judged: Sequence[tuple[Results, float]], name: str = "") -> None:
-    """One test case for each result, with the seconds that it took. name: instead of the only result's path."""
+    """Write a test case for each (results, seconds) pair. `name`, if given, replaces the path as the name of a single result."""
     failures = sum(results.valid is False for results, _ in judged)
     errors = sum(results.valid not in (True, False) for results, _ in judged)
     counts = {"tests": str(len(judged)), "failures": str(failures), "errors": str(errors), "time": f"{sum(took for _, took in judged):.3f}"}
@@ -48,7 +47,7 @@ def write_junit(path: Path, judged: Sequence[tuple[Results, float]], name: str =
 
 
 def name_of_run(plan: Plan) -> str:
-    """What stays the same when a run is repeated: its target or project, workload and faults."""
+    """Return a test name that stays the same when a run is repeated: its target or project, workload and faults."""
     file, colon, cls = plan.target.partition(":")
     faults = ", ".join([*plan.nemesis, *([f"schedule {Path(plan.schedule).name}"] if plan.schedule else [])])
     parts = (Path(file).name + colon + cls or plan.compose, plan.workload, f"({faults})" if faults else "")

@@ -1,7 +1,7 @@
-"""Others' texts in Markdown: as blocks and cells in which nothing is markup.
+"""Escapes untrusted text for Markdown.
 
-Why it exists  keys, errors and logs hold anything; a page that shows a report must neither run it nor load a picture from it.
-Relies on      code being literal in Markdown, between more backticks than it contains.
+Keys, errors and logs can contain anything, and a page that shows a report must not execute it or load images from it. Text is literal
+inside a code fence that has more backticks than the text does.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ PLAIN = re.compile(r"(?:[^\W_]|[ .,;()→%-]|:(?= )|(?<=[^\W_])_(?=[^\W_]))*")
 
 
 def block(lines: Iterable[str]) -> list[str]:
-    """The lines as they are, as a block of code."""
+    """Return the lines as a fenced code block."""
     text = [printable(line) for line in lines]
     fence = "`" * (max([2, *(len(run) for line in text for run in re.findall("`+", line))]) + 1)
     return [fence, *text, fence]
 
 
 def cell(text: str) -> str:
-    """A text in a table or a line; as code if anything in it could be markup."""
+    """Return text for a table cell or a line, as inline code if any of it could be markup."""
     if PLAIN.fullmatch(text):
         return text
     text = " ".join(printable(text).split()).replace("\\|", "\\x7c").replace("|", "\\|")  # a bar after a backslash would end the cell

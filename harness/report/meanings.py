@@ -1,7 +1,7 @@
-"""What consistency models and anomalies mean, for readers who do not know their names.
+"""Plain-language descriptions of consistency models and anomalies, for readers who do not know their names.
 
-Why it exists  "linearizable was broken: G-single" says nothing to who must decide; "a transaction missed a change" does.
-Relies on      the names in results.json; one without an entry stands alone. A checker's module declares its own anomalies as MEANS.
+"G-single" means little to someone who must decide, but "a transaction missed a change" does. The keys are the names in results.json, and a
+name without an entry is shown alone. A checker's module declares its own anomalies in MEANS.
 """
 
 from __future__ import annotations
@@ -104,16 +104,16 @@ FOUND: dict[str, str] = {
     "unexpected-exit": "a node's process ended, and no fault had ended it",
     "log-pattern": "a node's log has a line that must not be there",
 }
-SUFFIXES = ("-realtime", "-process", "-item")  # of cycles: what else they count on
+SUFFIXES = ("-realtime", "-process", "-item")  # variants of a cycle type, which share its description
 
 
 def of_model(name: str) -> str:
-    """What a consistency model promises; "" if it has no text."""
+    """Return what a consistency model guarantees, or "" if it has no description."""
     return MODELS.get(name, "")
 
 
 def describe_anomaly(anomaly: Anomaly, own: Mapping[str, str]) -> str:
-    """What this anomaly is. own: the types of users' checkers with their own words, which ours never replace."""
+    """Return the description of an anomaly. `own` holds the descriptions from users' checkers, which take precedence."""
     if anomaly.type in own:
         return own[anomaly.type]
     if anomaly.failed and anomaly.type not in ("G1a", "dirty-update"):
@@ -122,7 +122,7 @@ def describe_anomaly(anomaly: Anomaly, own: Mapping[str, str]) -> str:
 
 
 def of_anomaly(type_: str, kind: str | None = None) -> str:
-    """What an anomaly is, as a sentence without a capital; "" if it has no text."""
+    """Return the description of an anomaly type as a lower-case sentence, or "" if it has none."""
     table = FOUND | {name: text for texts in declared("checkers", "MEANS").values() for name, text in texts.items()}
     plain = type_.removeprefix("int-")
     for suffix in SUFFIXES:

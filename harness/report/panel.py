@@ -1,7 +1,7 @@
-"""The panel protocol: one part of a report, from a run's data to text, figures and a plot.
+"""Defines panels, the pluggable parts of a report that the terminal, report.md and report.html all show.
 
-Why it exists  terminal, report.md and report.html show the same panels; a new one is one file and one line of registration.
-Relies on      a function `panel(run) -> Iterable[Panel]`, registered in the group `splitbrain.panels`. It decides nothing.
+A panel is a function `panel(run) -> Iterable[Panel]`, registered in the entry point group `splitbrain.panels`. It turns a run's data into
+text and plots, and never affects the verdict.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from splitbrain.harness.registry import find, names
 from splitbrain.harness.report.failures import isolated
 from splitbrain.harness.store.results import Results
 
-FIRST = ("faults", "commands", "replicas", "figures", "operations", "clocks")  # in this order; those of other packages follow by name
+FIRST = ("faults", "commands", "replicas", "figures", "operations", "clocks")  # panels of other packages follow, sorted by name
 
 
 class RunData(NamedTuple):
-    """What panels may read: the results, a run's events (none of a file), and for a report its folder.
+    """The data that panels may read: the results, a run's events (empty for a history file) and, for a report, the run folder.
 
-    Nodes have their own cluster's names in what is shown.
+    In the output, nodes are shown under the names that they have in their own cluster.
     """
 
     results: Results
@@ -31,11 +31,11 @@ class RunData(NamedTuple):
 class Panel(NamedTuple):
     """A part of the report.
 
-    title  of its section in report.md and report.html
-    short  lines below the verdict with --details
-    full   lines of its own section; none: it has no section
-    after  Markdown behind that section, such as a picture
-    plot   lines on the page's time axis: name -> (second of the run, value); `unit` says what the values are
+    title  the title of its section in report.md and report.html
+    short  lines shown below the verdict with --details
+    full   lines of its own section; without any, it has no section
+    after  Markdown after that section, such as an image
+    plot   lines on the page's time axis: name -> (second of the run, value); `unit` names the unit of the values
     """
 
     title: str
@@ -47,7 +47,7 @@ class Panel(NamedTuple):
 
 
 def panels(run: RunData) -> list[Panel]:
-    """All panels that have something to show of this run. One that fails is replaced by a line that says so."""
+    """Return all panels that have something to show for this run. A panel that fails is replaced by a line that says so."""
     ordered = sorted(names("panels"), key=lambda name: (FIRST.index(name) if name in FIRST else len(FIRST), name))
     found: list[Panel] = []
     for name in ordered:
@@ -59,7 +59,7 @@ def panels(run: RunData) -> list[Panel]:
 
 
 def _normalize(panel: Panel) -> Panel:
-    """The panel with plain texts and numbers, so that a wrong type fails here and not in a report that shows it."""
+    """Convert a panel's fields to plain strings and numbers, so that a wrong type fails here rather than in a report."""
     short, full = ([lines] if isinstance(lines, str) else [str(line) for line in lines] for lines in (panel.short, panel.full))
     plot = {str(name): [(float(second), float(value)) for second, value in points] for name, points in panel.plot.items()}
     return Panel(

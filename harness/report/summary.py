@@ -1,7 +1,7 @@
-"""The verdict in a few lines: what happened to the users' data, which promise that breaks, when it happened, and what else did.
+"""Summarizes a verdict in a few lines: what happened to the data, which guarantee that breaks, when, and what else happened then.
 
-Why it exists  whoever decides whether to ship has 30 seconds. Terminal and pages show this text first; details follow on request.
-Relies on      Results alone; nothing is decided here. At most LINES lines, plus the KEPT ones.
+The terminal and the pages show this text first, for a reader with 30 seconds. It is built from `Results` alone and decides nothing. It has
+at most MAX_LINES lines, plus those labelled in ALWAYS_SHOWN.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ OPTION = 80  # characters of an option's value
 WIDTH, ONE_LINE = 118, 150
 LINES = 9  # a run's text has three more, with the commands that show it again
 LABEL = 16  # columns before the text
-SENTENCES = 3  # at most, about data
+SENTENCES = 3  # about lost data
 WORST = ("lost-write", "lost-update", "dirty-update", "G1a", "G0", "duplicate-elements")  # types that a reader should see first
 LESS = ("also", "logged", "example", "still holds", "tested", "missed", "note", "ran", "meanwhile")  # what is shortened first
 KEPT = (
@@ -39,16 +39,17 @@ KEPT = (
     "final wait",
     "warning",
     "left",
-)  # one whole line each, as they may hold a command
+)  # never shortened or wrapped, since they may contain a command
 RUN_ID = re.compile(r"\d{8}T\d{6}-.*-([0-9a-f]{6})$")  # at the end of its folder's name
 STALE = frozenset({"stale-read", "nonlinearizable"})  # types about stale reads, if these are not allowed
 
 
 def summary(results: Results) -> list[str]:
-    """The verdict, without how to see it again. What is too long for it is shortened, or left out: `--details` has it."""
+    """Return the summary lines, shortening or dropping the least important parts to fit. `--details` shows everything."""
     paragraphs = {label: _wrapped(label, text) for label, text in labels(results)}
     kept = [line for label in KEPT for line in paragraphs.pop(label, [])]
-    default = [] if results.tested.get("options") else ["tested"]  # says least
+    default = [] if results.tested.get("options") else ["tested"]  # without options, this part is the least informative
+    # First cut paragraphs down to one line, in order of importance. Drop them entirely only if that is not enough.
     for shortest in (1, 0):
         for label in (*default, *LESS):
             lines = paragraphs.get(label, [])
@@ -59,7 +60,7 @@ def summary(results: Results) -> list[str]:
 
 
 def labels(results: Results) -> list[tuple[str, str]]:
-    """The verdict as (label, text) pairs, with the users' names of nodes; the first label is the verdict itself."""
+    """Return the summary as (label, text) pairs, using the user's node names. The first label is the verdict."""
     parts: list[tuple[str, str]] = []
     failures: list[str] = []
     for lines in (_valid if results.valid is True else _invalid if results.valid is False else _unknown, _of_run):
@@ -70,7 +71,7 @@ def labels(results: Results) -> list[tuple[str, str]]:
         parts = parts or [_bare_verdict(results)]
     notes = [note for note in results.notes if note.startswith(INCOMPLETE)]
     parts.append(("warning", "; ".join([*results.warnings, *notes, *failures])))
-    own = RUN_ID.search(results.path)  # a run's keys begin with its id, which says nothing here
+    own = RUN_ID.search(results.path)  # a run's keys start with its id, which is noise here
     told = [
         (label, text if label == WROTE else named(text.replace(f"{own[1]}-", "") if own else text, results.nodes))
         for label, text in parts
@@ -85,7 +86,7 @@ def _bare_verdict(results: Results) -> tuple[str, str]:
 
 
 def _of_run(results: Results) -> Iterator[tuple[str, str]]:
-    """What every verdict of a run says, whatever it is."""
+    """Yield the parts that a run's summary has regardless of its verdict."""
     yield "cut short", "" if results.valid is not False and "cut short" in results.reason else results.cut_short
     yield "left", _left(results)
     yield "two primaries", several_primaries(results.several_primaries)
@@ -94,7 +95,7 @@ def _of_run(results: Results) -> Iterator[tuple[str, str]]:
 
 
 def _wrapped(label: str, text: str) -> list[str]:
-    """A paragraph behind its label; the first one, with the verdict, begins at the margin, and is one line unless it is very long."""
+    """Wrap a text after its label. The verdict starts at the margin, and stays on one line unless it is very long."""
     before = f"{label:<9}" if label.isupper() else labelled(label)
     if label in KEPT or (label.isupper() and len(text) < ONE_LINE):
         return [before + text]
@@ -103,7 +104,7 @@ def _wrapped(label: str, text: str) -> list[str]:
 
 
 def labelled(label: str, text: str = "") -> str:
-    """A line below the verdict, such as those that name commands."""
+    """Format an indented, labelled line for below the verdict."""
     return f"  {label:<{LABEL - 2}}{text}"
 
 
@@ -138,13 +139,13 @@ def _invalid(results: Results) -> Iterator[tuple[str, str]]:
 
 
 def _with_meaning(model: str) -> str:
-    """`serializable: transactions take effect one after the other, in some order`."""
+    """Return a model's name with its description, as in `serializable: transactions take effect one after the other, in some order`."""
     clause = of_model(model) or of_model(model.removeprefix("strong-"))
     return f"{model}: {clause}" if clause else model
 
 
 def _tested(results: Results) -> str:
-    """`redis 7.0.15 with persistence=none, workload set, 3 nodes`."""
+    """Describe the tested system, as in `redis 7.0.15 with persistence=none; workload set, 3 nodes`."""
     tested = results.tested
     if not tested:
         return ""
@@ -157,7 +158,7 @@ def _tested(results: Results) -> str:
 
 
 def _example(results: Results, worst: str) -> Anomaly:
-    """The violation whose time is told; one of the worst type if none is."""
+    """Return the violation whose time the summary reports, or else one of the worst type."""
     its, violations = results.example, [each for each in results.anomalies if not each.allowed]
     if its is None or needs_none(its):
         return next((each for each in violations if each.type == worst), results.anomalies[0])
@@ -166,12 +167,12 @@ def _example(results: Results, worst: str) -> Anomaly:
 
 
 def lost_data(results: Results) -> list[str]:
-    """What is lost, partly missing, or was seen late, as sentences; the worst first."""
+    """Return sentences about data that is lost, missing on some nodes, or was seen late, worst first."""
     return losses(results.at_end, in_vain_s(results.final_reads), late=not STALE.isdisjoint(results.broken))
 
 
 def _found(results: Results, type_: str) -> str:
-    """`a read returned a value that had been overwritten (stale-read, on 34 of 64 keys)`."""
+    """Describe an anomaly type, as in `a read returned a value that had been overwritten (stale-read, on 34 of 64 keys)`."""
     kind = _usual_kind(results, type_)
     alike = [anomaly for anomaly in results.anomalies if anomaly.type == type_ and kind in (None, anomaly.kind)]
     usual = min(alike, key=lambda anomaly: bool(anomaly.failed), default=Anomaly(type_, "", kind=kind))
@@ -182,13 +183,13 @@ def _found(results: Results, type_: str) -> str:
 
 
 def _of_all(results: Results, type_: str) -> str:
-    """` in 2,827 transactions`, if its checker counted them."""
+    """Return a suffix such as ` in 2,827 transactions`, if the checker counted them."""
     facts = [checker.get("facts") or {} for checker in results.checkers.values() if type_ in (checker.get("counts") or {})]
     return next((f" in {each['txns']:,} transactions" for each in facts if each.get("txns")), "")
 
 
 def _name(results: Results, type_: str) -> str:
-    """`stale-read, on 34 of 64 keys`, `G2-item ×12`."""
+    """Return an anomaly's name and count, as in `stale-read, on 34 of 64 keys` or `G2-item ×12`."""
     count, kind = results.counts.get(type_, 0), _usual_kind(results, type_)
     name = kind if type_ == "nonlinearizable" and kind and of_anomaly(type_, kind) else type_
     mixed = ", allowed ones included" if any(each.allowed for each in results.anomalies if each.type == type_) else ""
@@ -201,7 +202,7 @@ def _usual_kind(results: Results, type_: str) -> str | None:
 
 
 def on_keys(results: Results, type_: str) -> str:
-    """If keys are judged separately: `, on 34 of 64 keys`."""
+    """Return a suffix such as `, on 34 of 64 keys`, if keys are checked separately."""
     for checker in results.checkers.values():
         keys, found = (checker.get("facts") or {}).get("keys"), (checker.get("counts") or {}).get(type_, 0)
         if type_ == "nonlinearizable" and isinstance(keys, int) and keys >= found > 0 < keys - 1:
@@ -210,13 +211,13 @@ def on_keys(results: Results, type_: str) -> str:
 
 
 def _in_short(anomaly: Anomaly, as_written: bool = False) -> str:
-    """Its message without the numbers of operations and the transactions in full, which `explain` has."""
+    """Return an anomaly's message, shortened and without operation indices and full transactions, which `explain` shows."""
     text = " ".join(re.sub(r" \(#\d+(-#\d+)?\)|T\d+ = \(.*?\) by process \S+, #\d+(–#\d+)?\. ", "", anomaly.message).split())
     return textwrap.shorten(anomaly.message if as_written else text, 3 * (WIDTH - LABEL) - 6, placeholder=" …")
 
 
 def _left(results: Results) -> str:
-    """What a run could not put back."""
+    """Describe what the run could not restore."""
     damaged = results.coverage.get("damaged")
     said = [textwrap.shorten(f"{STAY}: {in_words(damaged)}", 2 * WIDTH, placeholder=" … (all are in report.md)")] if damaged else []
     if moved := results.coverage.get("primary_moved"):
@@ -239,7 +240,7 @@ def _unknown(results: Results) -> Iterator[tuple[str, str]]:
 
 
 def _tried(results: Results) -> Iterator[tuple[str, str]]:
-    """Of a run: the faults that it was exposed to, and what they did not reach."""
+    """Yield the parts about the faults that a run was exposed to, and what they missed."""
     faults: dict[str, Any] = results.coverage.get("faults") or {}
     made = [f"{kind} ×{facts['exercised']}" for kind, facts in faults.items() if facts["possible"] and facts["exercised"]]
     said = ", ".join(made) + (f" within {seconds:g} s" if (seconds := results.tested.get("seconds")) else "")

@@ -1,7 +1,6 @@
-"""A verdict as text: the result, a witness that a reader can follow, and what the test covered.
+"""Formats a verdict as text and writes report.md: the result, a witness that a reader can follow, and what the test covered.
 
-Why it exists  this is for users; results.json has the same for programs. This module never changes a verdict.
-Relies on      Results alone; a run's page also needs the history and events.
+results.json has the same information for programs. This module never changes a verdict.
 """
 
 from __future__ import annotations
@@ -41,12 +40,12 @@ FAULTS = 4  # the likeliest causes among active faults; `explain` names all
 
 
 def verdict_text(results: Results, in_full: bool = False, events: Sequence[dict[str, Any]] = ()) -> str:
-    """The verdict in a few lines; in full also examples, figures, and what was tried. events: a run's."""
+    """Return the summary and, with `in_full`, the details. `events` are those of a run."""
     return "\n".join([*summary(results), *(details(RunData(results, events)) if in_full else ())])
 
 
 def details(run: RunData) -> list[str]:
-    """Examples, figures, and what was tried."""
+    """Return the detail lines: example anomalies, statistics, and what was tested."""
     results = run.results
     lines = [
         *_part("the list of anomalies", results, lambda: _examples(results)),
@@ -59,7 +58,7 @@ def details(run: RunData) -> list[str]:
 
 
 def _part(what: str, results: Results, make: Callable[[], Iterable[str]]) -> list[str]:
-    """The lines of one part of a report, or a line that says why it is missing."""
+    """Return the lines of one part of a report, or a line that says why it failed."""
     with isolated(what, results.path) as failed:
         return list(make())
     return [f"  {line}" for line in failed]
@@ -75,7 +74,7 @@ def _examples(results: Results) -> Iterator[str]:
 
 
 def _chosen(anomalies: list[Anomaly]) -> list[Anomaly]:
-    """The first of each kind, then more of the first kinds, since three lost writes say no more than one."""
+    """Choose the anomalies to show, preferring the first of each kind: three lost writes say no more than one."""
     first = {(anomaly.type, anomaly.kind): number for number, anomaly in reversed([*enumerate(anomalies)])}
     ranked = sorted(range(len(anomalies)), key=lambda number: (number not in first.values(), number))
     return [anomalies[number] for number in sorted(ranked[:SHOWN])]
@@ -96,7 +95,7 @@ def _anomaly(anomaly: Anomaly) -> Iterable[str]:
 
 
 def _conventions(results: Results) -> Iterable[str]:
-    """The assumptions that findings depend on, each once."""
+    """Yield each assumption that an anomaly depends on, once."""
     for says in dict.fromkeys(says for anomaly in results.anomalies for says in anomaly.rests_on):
         yield from textwrap.wrap(f"convention: {says}", WIDTH, initial_indent="  ", subsequent_indent="    ")
 
@@ -113,8 +112,8 @@ def _at_end(results: Results) -> Iterable[str]:
 
 
 def run_text(folder: Path, results: Results, in_full: bool = False) -> str:
-    """A stored run's verdict, how to make the same run again, and where more is."""
-    faults = (folder / "schedule.toml").is_file()  # a directed run has none; its steps are in its plan
+    """Return a stored run's verdict, followed by the commands that repeat it and show more."""
+    faults = (folder / "schedule.toml").is_file()  # a run that replays the steps of a spec has none
     events: Sequence[dict[str, Any]] = ()
     with isolated("reading the run's events", results.path):
         events = read_events(folder / "events.jsonl")
@@ -134,7 +133,7 @@ def run_text(folder: Path, results: Results, in_full: bool = False) -> str:
 
 
 def updated(results: Results, events: Sequence[dict[str, Any]], folder: Path) -> Results:
-    """A copy of stored results with the facts that earlier releases did not store. The verdict stays as it is."""
+    """Return a copy of stored results with the facts that earlier releases did not store. The verdict is unchanged."""
     results = msgspec.structs.replace(results)
     with isolated("the summary of the events", results.path):
         if events:
@@ -148,7 +147,7 @@ def updated(results: Results, events: Sequence[dict[str, Any]], folder: Path) ->
 
 
 def next_steps(folder: Path, results: Results) -> Iterator[tuple[str, str]]:
-    """(label, command): the run again, with its faults as they happened; a run that is known to be valid; the proof."""
+    """Yield (label, command) pairs that replay the run, try a configuration known to be valid, and explain the anomaly."""
     name = printable(str(folder))
     if results.seed is not None:
         yield "run it again", shlex.join(["splitbrain", "run", name])
@@ -159,7 +158,7 @@ def next_steps(folder: Path, results: Results) -> Iterator[tuple[str, str]]:
 
 
 def write_report(case: Case, results: Results) -> None:
-    """Store results.json, report.md and its picture next to the history. A file that fails is named, and the others are still written."""
+    """Write results.json, report.md and clocks.svg next to the history. If one fails, warn and still write the others."""
     folder = Path(case.path)
     offsets = (renamed(event, results.nodes) if event["event"] == "offset" else event for event in case.context.events)
     files: dict[str, Callable[[], str | bytes]] = {
@@ -173,7 +172,7 @@ def write_report(case: Case, results: Results) -> None:
 
 
 def markdown(case: Case, results: Results) -> str:
-    """The report as a page: the verdict, the run's phases, every fault with its proof, every anomaly in full."""
+    """Return report.md: the verdict, the run's phases, every fault with its proof, and every anomaly in full."""
     events = case.context.events
     lines = [f"# {cell(Path(case.path).name)}", "", *block(summary(results))]
     lines += ["", "## Details", "", *block(details(RunData(results, events)))]
@@ -218,7 +217,7 @@ def _event_section(events: Sequence[dict[str, Any]], results: Results) -> list[s
 
 
 def _lag(event: dict[str, Any]) -> str:
-    """How late operations were dispatched: lag widens intervals, so it can hide anomalies, but not cause false ones."""
+    """Describe how late operations were dispatched. Lag widens intervals, so it can hide anomalies but not cause false ones."""
     late = f"99 % below {event.get('lag_p99_ns', 0) / 1e6:.1f} ms, worst {event.get('lag_max_ns', 0) / 1e6:.1f} ms"
     given_up = f"; {event['abandoned']} calls outlived their deadline" if event.get("abandoned") else ""
     return f"\nScheduling lag of {event.get('invocations', 0)} operations: {late}{given_up}. Lag can hide anomalies, but not cause any."

@@ -1,1 +1,1 @@
-"""Runs a plan: life.py has the overall order, conduct.py the phases; each other file does one part of them."""
+"""Executes a plan. Start with `life.py` for the overall steps and `conduct.py` for the phases of a run."""

@@ -1,8 +1,8 @@
-"""Tracks the asyncio tasks that a client's call starts, so that they can be ended before the client is closed.
+"""Tracks the asyncio tasks that a client call starts, so that they can be cancelled before the client is closed.
 
-Why it exists  a wait behind `asyncio.shield`, or in a task of its own, outlives the call's cancellation. If its connection is closed under
-               it, libuv aborts the process, and a C library uses memory that it has freed.
-Relies on      a task factory, and on tasks inheriting the context in which they are created.
+A wait behind `asyncio.shield`, or in a separate task, outlives the call's cancellation. If its connection is then closed, libuv aborts the
+process or a C library uses freed memory. Tracking uses a task factory, and the fact that tasks inherit the context in which they are
+created.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _started: ContextVar[Tasks | None] = ContextVar("tasks of the current call", def
 
 
 async def track(call: Callable[[], Any], started: Tasks) -> Any:
-    """The call's answer. Each task that it starts, directly or not, is in `started` until that task ends."""
+    """Run the call and return its result. Each task that it starts, directly or not, is in `started` until it ends."""
     loop = asyncio.get_running_loop()
     if loop.get_task_factory() is None:
         loop.set_task_factory(_create_task)
@@ -28,12 +28,12 @@ async def track(call: Callable[[], Any], started: Tasks) -> Any:
         answer = call()
         return await answer if isinstance(answer, Awaitable) else answer
     finally:
-        if _started.get() is started:  # not so if the coroutine is dropped outside its task
+        if _started.get() is started:  # false if the coroutine is discarded outside its task
             _started.reset(token)
 
 
 async def end_tasks(started: Tasks) -> None:
-    """Cancel the tasks until they end, within a limit: libraries catch a cancellation in order to wait for the server once more."""
+    """Cancel the tasks repeatedly until they end or time runs out: some libraries catch a cancellation to wait for the server again."""
     until = time.monotonic() + END_LIMIT_S
     while started and time.monotonic() < until:
         for task in list(started):

@@ -1,9 +1,9 @@
-"""A client's worker: opens the client, calls the workload's method, and decides what an answer or an exception proves.
+"""The worker of one client thread: opens the client, applies operations, and classifies each outcome as ok, fail or info.
 
-Why it exists  a wrong `fail` or `info` makes a verdict wrong; both are decided only here, from one table for each client.
-Relies on      `fail` being certain: Definite, or an exception in the client's table. A failed open is `fail` (nothing was sent), with a
-               backoff, so that a dead node is not tried thousands of times. Everything else is `info`, and keeps the op's value. An f that
-               the workload declares read-only may always fail.
+A wrong `fail` makes a verdict wrong, so exceptions are classified here, from each client's error table. `fail` must be certain: the
+exception is Definite or listed as definite in the table, or the workload declares the operation read-only. A failed open is also `fail`,
+since nothing was sent, and is followed by a backoff so that a dead node is not tried thousands of times. Everything else is `info`, and
+keeps the operation's value.
 """
 
 from __future__ import annotations
@@ -25,13 +25,14 @@ from splitbrain.harness.workload import Workload
 
 BACK_OFF_S, BACK_OFF_MAX_S = 0.05, 1.0
 CLOSE_LIMIT_S = 1.0
-SHIPPED = "splitbrain.targets."  # these clients end their own tasks when they are closed
+SHIPPED = "splitbrain.targets."  # built-in clients cancel their own tasks when they are closed
 
 
 class ClientWorker:
-    """Worker of one client thread. `open_client(node)` creates a client that is not open yet; `runs(node)` is told before it does anything.
+    """Runs the operations of one client thread.
 
-    An abandoned call may still run during the next one: it belongs to an older generation, and its result is ignored.
+    `open_client(node)` creates a client that is not yet open. `runs(node)` is called before each operation. A call that timed out may still
+    be running during the next one. It then belongs to an older `generation`, and must not change the worker's state.
     """
 
     def __init__(
@@ -49,13 +50,13 @@ class ClientWorker:
         self.wait_s = 0.0
         self.not_before = 0.0
         self.lock = threading.Lock()  # protects `client` and the next two: a blocking call runs in its own thread
-        self.generation = 0  # counts retirements
+        self.generation = 0  # incremented by `retire`
         self.opening = False  # the call in progress has no client yet, so it has sent nothing
         self.closing: set[asyncio.Task[None] | threading.Thread] = set()
         self.started: Tasks = set()  # the tasks that the call in progress has started
 
     def invoke(self, op: Op) -> Any:
-        """The completion: an awaitable, or (blocking clients) the op itself."""
+        """Apply the operation. Return an awaitable of its completion or, for a blocking client, the completion itself."""
         return self._invoke_blocking(op, self.generation) if self.blocking else self._invoke(op, self.generation)
 
     async def _invoke(self, op: Op, generation: int) -> Op:
@@ -86,10 +87,10 @@ class ClientWorker:
                 answer = await track(partial(self.workload.apply, client, op), self.started)
         except asyncio.CancelledError:
             raise
-        except Exception as error:  # clients may raise anything: the table decides what it proves
+        except Exception as error:  # the client's error table classifies it
             return self._failed(op, error, client, generation)
         finally:
-            if self.generation == generation:  # the client lives on, and so may its tasks
+            if self.generation == generation:  # the client stays open, so its tasks may keep running
                 self.started = set()
         return self._completed(op, answer)
 
@@ -120,7 +121,7 @@ class ClientWorker:
         self._close_soon(client)
 
     def _opened(self, client: Any, node: str, generation: int) -> bool:
-        """Store the client; False if the call was abandoned while it opened, and must not send anything."""
+        """Store the newly opened client. Return False if the call was abandoned meanwhile, and so must not send anything."""
         with self.lock:
             if self.generation == generation:
                 self.client, self.at, self.wait_s, self.not_before, self.opening = client, node, 0.0, 0.0, False
@@ -161,7 +162,10 @@ class ClientWorker:
         return Op(-1, 0, op.process, type_, op.f, op.value, error, op.node, op.ext)
 
     def retire(self) -> bool:
-        """Close the client in the background; the next op opens a new one. True if a call in progress had not even opened one."""
+        """Close the client in the background, so that the next operation opens a new one.
+
+        Return True if a call in progress was still opening its client, and so has sent nothing.
+        """
         with self.lock:
             self.generation += 1
             unsent, self.opening = self.opening, False
@@ -195,16 +199,16 @@ class ClientWorker:
 
 
 def _close_blocking(client: Any) -> None:
-    with contextlib.suppress(Exception):  # close never fails
+    with contextlib.suppress(Exception):  # errors on close are irrelevant
         client.close()
 
 
 async def _close(client: Any, started: Tasks) -> None:
-    """Close it, but not under the tasks of its last call."""
+    """Cancel the tasks of the client's last call, and only then close the client."""
     await end_tasks(started)
     try:
         closing = client.close()
         if inspect.isawaitable(closing):
             await asyncio.wait_for(closing, CLOSE_LIMIT_S)
-    except Exception:  # close never fails
+    except Exception:  # errors on close are irrelevant
         return

@@ -1,7 +1,6 @@
-"""Names the commands of a run's schedule before anything starts, and refuses those that somebody else may have written.
+"""Lists the commands in a run's schedule (its lines with the fault `command`) before anything starts.
 
-Why it exists  no heal undoes a command, so its owner must see it first; and a stored run may come from anybody.
-Relies on      the schedule as data: commands are its lines of the fault `command`.
+No heal undoes a command, so the user must see it first. A stored run may come from anyone, so its commands need explicit consent.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from splitbrain.harness.target import secrets_of
 
 
 def name_commands(setup: Setup, allowed: bool) -> None:
-    """Print the commands that the run will execute. UsageError if they are not allowed."""
+    """Print the commands that the run will execute. Raise UsageError if they are not allowed or were stored with a masked password."""
     commands = setup.schedule(setup.nodes).commands if setup.plan.schedule else []
     if not commands:
         return
@@ -33,7 +32,7 @@ def name_commands(setup: Setup, allowed: bool) -> None:
 
 
 def _told(command: Mapping[str, Any], secrets: list[str]) -> Iterator[str]:
-    """A command, where it runs, and what it leaves."""
+    """Yield lines that describe a command, where it runs, and what it leaves behind."""
     called = f" ({command['name']})" if command["name"] else ""
     where = "in" if command["where"] == "node" else "on this machine, for"
     yield f"  line {command['line']}{called}, {where} {as_text(command['target'])}: {_in_one_line(command['run'])}"

@@ -1,11 +1,10 @@
-"""Conducts a run: one process brings the cluster up, drives clients and faults, heals, reads the final state, and takes the cluster down.
+"""Orchestrates a run in one process: starts the cluster, drives clients and faults, heals, reads the final state, and stops the cluster.
 
-Why it exists  phases, deadlines and interruptions are handled in one place; each step is implemented elsewhere.
-Relies on      the interpreter for ops, the cluster for nodes, the plane for faults; everything that must outlive this process is written to
-               the store at once.
+Phases, deadlines and interruptions are handled here, and each step is implemented elsewhere. Everything that must outlive this process is
+written to the run folder immediately.
 
-Phases (events.jsonl, `phase`): cluster-up, target-up, healthy, fault, heal, settle, final, with --keep on a local cluster kept, down; of a
-directed run cluster-up, target-up, steps, final, down.
+The `phase` events are cluster-up, target-up, healthy, fault, heal, settle, final, kept (only with --keep on a local cluster) and down. A
+directed run, which replays the steps of a spec, has cluster-up, target-up, steps, final and down.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ UP_LIMIT_S, DOWN_LIMIT_S, FINAL_LIMIT_S, HEAL_LIMIT_S = 120.0, 90.0, 60.0, 60.0
 
 
 def conduct_run(setup: Setup, folder: Path, run_id: str, quiet: bool) -> int:
-    """Run the plan in this process: 0 if the run completed, 130 if it was interrupted, 2 if the cluster was lost."""
+    """Run the plan in this process. Return 0 if the run completed, 130 if it was interrupted, and 2 if the cluster was lost."""
     import uvloop
 
     start_log(folder)
@@ -87,7 +86,7 @@ class _Conductor:
         self.running = Running(self.target, self.cluster, self.access)
 
     async def run(self) -> int:
-        """All phases; whatever happens, the cluster is healed and taken down."""
+        """Run all phases and return the exit code. The cluster is healed and taken down whatever happens."""
         loop = asyncio.get_running_loop()
         for number in (signal.SIGINT, signal.SIGTERM):
             loop.add_signal_handler(number, self._interrupt, number)
@@ -112,7 +111,7 @@ class _Conductor:
         return EXIT_INTERRUPTED if self.interrupted else code
 
     async def _hold(self) -> None:
-        """Keep nodes that end with this process up and healed until Ctrl-C, which does not count as an interruption."""
+        """Keep the healed cluster up until Ctrl-C, for nodes that would exit with this process. That Ctrl-C is not an interruption."""
         self.events.phase("kept")
         self.holding = True
         self.events.emit("may-exit", {"token": "kept", "nodes": self.running.names, "for_good": True})  # the user may stop them
@@ -186,13 +185,13 @@ class _Conductor:
         try:
             warnings = await self._within(UP_LIMIT_S, asked(self.target.preflight, own_site(self.cluster)), "the system did not answer")
         except UsageError:
-            self._tell_cluster("needs_tidying", False)  # a refused login could not tidy either
+            self._tell_cluster("needs_tidying", False)  # if the login was refused, cleaning up would fail too
             raise
         for warning in warnings:
             self.events.emit("warning", {"says": warning})
 
     def _tell_cluster(self, name: str, value: Any) -> None:
-        """Set an attribute that only clusters have which attach to a running system."""
+        """Set an attribute of the cluster, if it has it. Only clusters that attach to a running system do."""
         if hasattr(self.cluster, name):
             setattr(self.cluster, name, value)
 
@@ -206,7 +205,7 @@ class _Conductor:
         await Directing(steps, names, workload, client, self.events, self.folder, self.view.on_op).run(self.stop)
 
     async def _figures(self) -> None:
-        """Each node's counters; a node that does not answer is left out."""
+        """Record each node's metrics as an event, skipping nodes that do not answer."""
         if type(self.target).figures is Target.figures:
             return
         for node in self.cluster.nodes:
@@ -215,7 +214,7 @@ class _Conductor:
                 self.events.emit("figures", {"node": node.name, "figures": dict(found)})
 
     async def _versions(self, names: Sequence[str]) -> None:
-        """The version that each node reports; a node that does not say is left out."""
+        """Record the version that each node reports, skipping nodes that do not answer."""
         if type(self.target).version is Target.version:
             return
         found = await asyncio.gather(*(self._version(name) for name in names))
@@ -232,7 +231,7 @@ class _Conductor:
         return lost
 
     async def _note_who_serves(self) -> None:
-        """Tell an attached cluster which of the target's nodes serve now, so that it reports those that the run leaves down."""
+        """Tell an attached cluster which nodes are serving now, so that it can report those that the run leaves down."""
         if self.plan.attach and self.not_recovered is not None:
             down = self.not_recovered
             with contextlib.suppress(Exception):  # the target's code may fail; then the earlier answer stands
@@ -240,12 +239,12 @@ class _Conductor:
             self._tell_cluster("serves", {node.name: node.name not in down for node in own_site(self.cluster).nodes})
 
     def access(self, node: str) -> Access:
-        """The access to a node that a client of this run gets."""
+        """Return the `Access` that this run's clients get for a node."""
         found = next(n for n in self.cluster.nodes if n.name == node)
         return Access(found, own_site(self.cluster), self.target.opt, self.plan.op_timeout)
 
     async def _within(self, limit_s: float, step: Awaitable[T], seen: str) -> T:
-        """Run a step with a deadline; an interruption cancels it."""
+        """Await a step. On timeout raise SetupError, starting with `message`; on an interruption raise KeyboardInterrupt."""
         task = asyncio.ensure_future(step)
         stopped = asyncio.ensure_future(self.stop.wait())
         deadline = Deadline(limit_s)
@@ -263,7 +262,7 @@ class _Conductor:
         )
 
     async def _down(self) -> str:
-        """Take the cluster down; returns what happened to it, as text."""
+        """Take the cluster down, and return a description of what happened to it."""
         self.events.phase("down")
         keep = self.plan.keep and not self.interrupted
         theirs = bool(self.plan.attach)
@@ -291,7 +290,7 @@ class _Conductor:
 
 
 def _list_effects(setup: Setup) -> frozenset[str]:
-    """The effects of the plan's faults; for an attached run also those of a mix, since the cluster warns about restarts."""
+    """Return the effects that the plan's faults need. For an attached run, include those of a random mix: the cluster warns about restarts."""
     if not setup.plan.attach or not (setup.plan.nemesis or setup.plan.schedule):
         return setup.effects
     driver = setup.schedule([])
@@ -299,7 +298,7 @@ def _list_effects(setup: Setup) -> frozenset[str]:
 
 
 def _print_warning(event: Mapping[str, Any]) -> None:
-    """Warnings are shown at once, also with --quiet: they may be a reason to interrupt the run."""
+    """Print a warning event immediately, even with --quiet: it may be a reason to interrupt the run."""
     if event["event"] == "warning":
         print(printable(f"warning: {event['says']}"), file=sys.stderr, flush=True)
 

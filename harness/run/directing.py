@@ -1,12 +1,10 @@
-"""A directed run: executes steps one after the other, each confirmed before the next one begins.
+"""Executes a directed run: a list of steps, each confirmed before the next begins.
 
-Why it exists  replaying a model checker's counterexample on real nodes needs an order of messages, not of times: nothing here sleeps, and
-               nothing depends on the speed of the machine.
-Relies on      clients with the capability Directed. After each step every node is idle: it has done all that it can do without a message,
-               and the unanswered requests are known. So "this write is not acknowledged" is an observation, not a timeout.
+Replaying a model checker's counterexample on real nodes needs an order of messages rather than times, so nothing here sleeps or depends on
+the machine's speed. The clients must have the capability `Directed`. After each step every node is idle: it has done all it can without
+another message, and its unanswered requests are known. So "this write is not acknowledged" is an observation, not a timeout.
 
-A step that is impossible (its message does not exist) is recorded as an event and skipped: this happens on nodes where the pattern prevents
-the anomaly.
+A step whose message does not exist is recorded as an event and skipped. That happens when the pattern prevents the anomaly.
 """
 
 from __future__ import annotations
@@ -26,11 +24,11 @@ from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.journal import Journal
 from splitbrain.harness.workload import Workload
 
-ANSWER_S = 10.0  # limit for an answer that its node reports as sent
+ANSWER_S = 10.0  # wait for an answer that the node reports it has sent
 
 
 class _Client:
-    """A client in the steps: its process, its open request, and the numbers of its requests at its node."""
+    """A client named in the steps: its process, its open request, and the sequence numbers that its node gave to its requests."""
 
     def __init__(self, process: int, worker: ClientWorker) -> None:
         self.process, self.worker, self.node = process, worker, worker.node
@@ -64,7 +62,7 @@ class Directing:
         self.away: set[str] = set()
 
     async def run(self, stop: asyncio.Event) -> None:
-        """All steps. SetupError if a node does not follow."""
+        """Execute all steps. Raise SetupError if a node does not follow them."""
         header = {"splitbrain": 1, "run": self.folder.name, "workload": self.workload.name}
         self.journal = Journal(self.folder / "history.jsonl", header)
         self.events.phase("steps")
@@ -92,7 +90,7 @@ class Directing:
             self.journal.close()
 
     async def _do(self, step: Step) -> str:
-        """Execute a step and wait for its effects; returns why it was impossible, or ""."""
+        """Execute a step and wait for its effects. Return why it was impossible, or ""."""
         says = ""
         match step:
             case Call():
@@ -162,7 +160,7 @@ class Directing:
             client.process += len(self.clients)
 
     async def _rule(self, step: Hold | Away | Back | Final) -> None:
-        """Change the held messages and the isolated nodes, and tell all nodes."""
+        """Update which message types are held and which nodes are isolated, and send that to all nodes."""
         match step:
             case Hold():
                 self.held = step.ops
@@ -185,7 +183,7 @@ class Directing:
                     await self._ended(client)
 
     async def _ended(self, client: _Client) -> None:
-        """Wait for an answer and record it."""
+        """Wait for the client's answer and record it."""
         if client.call is None:
             return
         done = await asyncio.wait_for(client.call, ANSWER_S)

@@ -1,8 +1,8 @@
-"""Drives a run's load: healthy phase, faults, heal, settle, final reads, as one generator over client and nemesis threads.
+"""Drives a run's load through its phases: healthy, fault, heal, settle and final reads.
 
-Why it exists  load and faults must follow one schedule, so that the history has clear phases.
-Relies on      one load generator for all phases (its values stay unique and growing), which ends with its nemesis: the nemesis thread
-               sleeps through the healthy and the fault phase, heals everything, sleeps while the system settles, and ends.
+One generator over the client and nemesis threads covers everything before the final reads, so that load and faults follow one schedule and
+written values stay unique and increasing. The load ends with the main nemesis thread, which sleeps through the healthy and fault phases,
+heals everything, sleeps while the system settles, and then ends.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ from splitbrain.harness.workload import Workload
 
 log = logging.getLogger(__name__)
 FINAL_LIMIT_S = 60.0
-GROWN_S = 15.0  # for one final read of all that a run wrote, on a busy machine too; a node without an answer is still asked three times
+GROWN_S = 15.0  # for reading all that a run wrote, even on a busy machine; FINAL_LIMIT_S still allows three attempts
 PRIMARIES_EVERY_S, PRIMARIES_LIMIT_S = 0.5, 2.0
 FACTS_EVERY_S = 0.1  # polling interval if the schedule waits for an event, such as an election
 STORE_EVERY_NS = 2 * SECOND
@@ -61,7 +61,7 @@ SLACK_S = 120.0  # grace after healthy + time limit + settle; then everything is
 
 
 class Drive:
-    """One run's load and faults, from the first op to the last final read."""
+    """Drives one run's load and faults, from the first operation to the last final read."""
 
     def __init__(
         self,
@@ -82,9 +82,9 @@ class Drive:
         self.fixed_load: bool = getattr(self.target, "fixed_load", False)  # the load is the user's choice, and ends at the time limit
         self.conditions = workload.conditions()
         self.backends: list[str] = []  # nodes without clients that the clients' nodes connect to
-        self.over = asyncio.Event()  # the load is to end: the run was interrupted, or has its proof
+        self.over = asyncio.Event()  # set to end the load, after an interruption or a confirmed violation
         self.now_phase = ""
-        self.patience_s = 0.0  # what clients may take, if it is more than --op-timeout
+        self.patience_s = 0.0  # client timeout, if longer than --op-timeout
         self.start_ns = self.stored_ns = 0
         self.struck: list[Op] = []
         self.answers: Answers | None = None  # of the final reads, if they may have to be repeated
@@ -95,7 +95,7 @@ class Drive:
             self.convergence = Convergence(self.target, holders, workload.context.prefix, events.now)
 
     async def run(self, recover: Callable[[], Awaitable[list[dict[str, Any]]]]) -> None:
-        """Healthy, fault, heal, settle, final; an interruption skips to the heal."""
+        """Run all phases. An interruption skips to the heal. `recover` waits for the nodes and returns those that do not serve again."""
         mechanisms = await self.plane.mechanisms()
         elections, known = self.setup.has_elections(len(holding(self.cluster))), known_nodes(self.cluster.nodes)
         members = len(own_site(self.cluster).nodes)
@@ -147,7 +147,7 @@ class Drive:
         self.over.set()
 
     async def _proved(self) -> None:
-        """End the load at the first certain violation."""
+        """End the load at the first confirmed violation."""
         proof = await first_proof(self.folder, lambda: bool(self.view.suspicion.first))
         self.events.emit("proved", msgspec.to_builtins(proof))
         self.view.say(f"{proof.type} is proved, at {proof.at_s:.1f} s: healing, final reads, then the verdict")
@@ -170,16 +170,16 @@ class Drive:
         return workers
 
     def _runs(self, node: str) -> None:
-        """A client that belongs to this node does something now."""
+        """Tell the fault backend that a client of this node is about to act."""
         self.plane.runs(self.access(node).site, node)
 
     def _client_access(self, node: str) -> Access:
-        """The access of a client that belongs to this node: through the run's own relay, if faults may cut clients off."""
+        """Return the `Access` for a client of this node. It goes through the run's relay if faults may isolate clients."""
         access = self.access(node)
         return access._replace(site=self.plane.site(access.site, node), timeout_s=max(access.timeout_s, self.patience_s))
 
     async def _load(self, interpreter: Interpreter, driver: Any) -> None:
-        """The load during the healthy phase, the faults, the heal and the settling; after an interruption only the rest of these."""
+        """Run the load through the healthy, fault, heal and settle phases. After an interruption, only heal and settle."""
         plan, now = self.plan, self.events.now()
         self.start_ns = now + round(plan.healthy * SECOND)
         end_ns = self.start_ns + round(plan.time_limit * SECOND)
@@ -198,9 +198,9 @@ class Drive:
         await interpreter.run(both, limit_s, self.over)
         struck.cancel()
         settling.cancel()
-        if self.healer.healed_s is None:  # interrupted, perhaps during the heal; or the load ended first
+        if self.healer.healed_s is None:  # the run was interrupted, perhaps during the heal, or the load ended first
             await interpreter.run(_on_nemesis([HEAL_ALL]), self.healer.limit_s + SLACK_S)
-        # an interruption does not shorten it, because final reads need it
+        # An interruption does not shorten the settling, because the final reads depend on it.
         settled_s = (self.healer.healed_s or time.monotonic()) + self.settle_s
         await asyncio.sleep(max(self.settle_s * QUIET, settled_s - time.monotonic()))
 
@@ -213,7 +213,7 @@ class Drive:
             log.exception("the replicas could not be compared")
 
     async def _catch_up(self) -> Waited | None:
-        """Wait for replicas that are behind, if the target or their dumps show it."""
+        """Wait for lagging replicas, using the target's `in_sync` or else replica dumps. Return None if neither can tell."""
         limit_s = self.plan.final_wait
         if limit_s and type(self.target).in_sync is not Target.in_sync:
             alive = [name for name in self.serving if name not in self.healer.gone]  # a node that does not serve is reported separately
@@ -224,7 +224,7 @@ class Drive:
         return await compare_replicas(self.convergence, limit_s) if limit_s and self.convergence is not None else None
 
     async def _final(self, interpreter: Interpreter, waited: Waited | None) -> None:
-        """The final reads; if it is unknown whether replicas had caught up, reads with different answers are repeated."""
+        """Do the final reads. If it is unknown whether the replicas had caught up, repeat reads on which nodes disagree."""
         self._enter("final")
         final = self.workload.final()
         if final is None:
@@ -253,7 +253,7 @@ class Drive:
         if not apart(self.cluster) or not self.driver.lines or (find := getattr(self.cluster, "backends", None)) is None:
             return
         await asyncio.sleep(after_s)
-        with contextlib.suppress(SplitbrainError):  # they remain listed as left out
+        with contextlib.suppress(SplitbrainError):  # on failure they stay listed as left out
             self.backends = await find()
         if self.backends:
             self.events.emit("backends", {"nodes": self.backends})
@@ -284,7 +284,7 @@ class Drive:
             write_schedule(self.folder / "schedule.toml", self.driver.recorded(self.struck, self.start_ns))
 
     async def _ask_primaries(self) -> Sequence[str]:
-        """The nodes that claim to be primary now; () if none answers in time."""
+        """Return the nodes that claim to be primary now, or () if the target does not answer in time."""
         try:
             return list(await asyncio.wait_for(asked(self.target.primaries, own_site(self.cluster)), stretch(PRIMARIES_LIMIT_S)))
         except Exception as error:  # the target's code may fail while its nodes are broken
@@ -309,7 +309,7 @@ class Drive:
             await asyncio.sleep(FACTS_EVERY_S)
 
     async def _watch_primaries(self, interpreter: Interpreter) -> None:
-        """Emit each change of primary, with the time without a primary: the T that the run observed."""
+        """Emit an event for each change of primary, with the time for which none was seen: the observed failover time."""
         if type(self.target).primaries is Target.primaries:
             return
         every_s = FACTS_EVERY_S if ("primary-changed", "") in self.driver.facts() else PRIMARIES_EVERY_S
@@ -331,7 +331,7 @@ class Drive:
 
 
 def pace_load(workload: Workload, rate: float, seed: int, fixed_load: bool = False) -> gen.Generator:
-    """The workload's operations at this rate; partly in bursts if it needs them to overlap. A fixed load has bursts only if essential."""
+    """Return the workload's operations at this rate, partly in bursts if it needs overlap. A fixed load has bursts only if essential."""
     if any(isinstance(each, Overlap) and (each.essential or not fixed_load) for each in workload.conditions() or ()):
         return gen.clients(stagger_in_bursts(1 / rate, workload.load(), workload.context.concurrency, seed))
     return gen.clients(gen.stagger(1 / rate, workload.load(), seed))
@@ -342,7 +342,7 @@ def _on_nemesis(script: list[Any]) -> gen.Generator:
 
 
 class _HealWorker:
-    """The nemesis thread that ends all faults and waits until every node serves again; it never retires."""
+    """The worker of the main nemesis thread: it heals all faults and waits until every node serves again."""
 
     blocking = False
     read_only: frozenset[str] = frozenset()
@@ -351,12 +351,12 @@ class _HealWorker:
     def __init__(self, plane: FaultPlane, recover: Callable[[], Awaitable[list[dict[str, Any]]]], ready_s: float) -> None:
         self.plane, self.recover = plane, recover
         self.limit_s = (NEMESIS_TIMEOUT_S + ready_s) * MAX_SLOWDOWN  # its deadline: every node may need its full time to become ready
-        self.healed_s: float | None = None  # when it was done; None until then
+        self.healed_s: float | None = None  # time.monotonic() when the heal finished
         self.lost: LostError | None = None
         self.gone: frozenset[str] = frozenset()  # nodes that did not serve again
 
     async def invoke(self, op: Op) -> Op:
-        """Heal everything; the completion has the evidence of each fault that was still active."""
+        """Heal everything. The completion holds the evidence for each fault that was still active."""
         try:
             evidence = await self.plane.heal(closing=True)
         except LostError as error:
@@ -372,12 +372,12 @@ class _HealWorker:
         return Op(-1, 0, op.process, OK if evidence["healed"] else FAIL, op.f, value, why)
 
     def retire(self) -> None:
-        """A nemesis never retires."""
+        """Do nothing: a nemesis has no client to replace."""
 
     async def close(self) -> None:
-        """The cluster closes its plane."""
+        """Do nothing: the cluster closes the fault backend."""
 
 
 def _not_healed(why: str) -> dict[str, Any]:
-    """The evidence of a failed heal, so that remaining damage is not blamed on the system."""
+    """Return the evidence for a failed heal, so that remaining damage is not blamed on the system."""
     return {"healed": False, "left": [why], "ours": [why], "tokens": {}}

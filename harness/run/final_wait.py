@@ -1,11 +1,10 @@
-"""Waits before the final reads until replicas have caught up, so that late data is not reported as lost.
+"""Waits for replicas to catch up before the final reads, so that late data is not reported as lost.
 
-Why it exists  a replica in the middle of a full resync misses thousands of writes that are all safe; a moment later it has them.
-Relies on      the target's answer (Target.in_sync); else dumps of the replicas, as in harness.replicas.convergence; else the final reads
-               themselves, repeated while nodes answer them differently.
+A replica in the middle of a full resync lacks thousands of writes that are all safe, and has them a moment later. The wait uses the
+target's `in_sync` if it has one, otherwise replica dumps (`convergence.py`), and otherwise repeats the final reads while nodes disagree.
 
-This hides no anomaly. The wait has a limit (--final-wait), ends early if nothing changes any more, and is reported
-(harness.judge.final_wait). Data that is on no node is still lost, and data that the first read misses and a later one has is a stale read.
+This hides no anomaly. The wait is limited by --final-wait, ends early if nothing changes any more, and is reported. Data that is on no node
+is still lost, and data that the first read misses and a later one has is a stale read.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ Say = Callable[[str], None]
 
 
 async def ask_nodes(target: Target, accesses: Sequence[Access], limit_s: float, say: Say) -> Waited:
-    """Ask each node whether it has caught up, until all say so. UsageError if `in_sync` has a bug: that says nothing about a node."""
+    """Poll `in_sync` until every node has caught up or the time is up. Raise UsageError if that hook has a bug."""
 
     async def ask(access: Access) -> str | None:
         try:
@@ -68,7 +67,7 @@ async def ask_nodes(target: Target, accesses: Sequence[Access], limit_s: float, 
 
 
 async def compare_replicas(looks: Convergence, limit_s: float) -> Waited | None:
-    """Wait until all replicas are equal, or make no more progress; None: some gave no dump, so it is unknown."""
+    """Wait until all replicas are equal, stop making progress, or the time is up. Return None if some node gave no dump."""
     begun, before = time.monotonic(), looks.looks
     looks.waited_for = True
     looks.awake.set()
@@ -86,11 +85,11 @@ async def compare_replicas(looks: Convergence, limit_s: float) -> Waited | None:
 
 
 class Answers:
-    """Each node's answer to each read of the final phase."""
+    """Collects each node's answer to each read of the final phase."""
 
     def __init__(self, read_only: frozenset[str]) -> None:
         self.read_only = read_only
-        self.given: dict[Hashable, dict[str, Hashable]] = {}  # read -> node -> answer; None: none so far
+        self.given: dict[Hashable, dict[str, Hashable]] = {}  # read -> node -> hash of its answer, or None if it has not answered
         self._fields: dict[Hashable, dict[str, Any]] = {}
         self._open: dict[Any, tuple[Hashable, str]] = {}
 
@@ -106,11 +105,11 @@ class Answers:
             self.given[pending[0]][pending[1]] = hash(_text(_unordered(op.value)))
 
     def apart(self) -> dict[Hashable, dict[str, Hashable]]:
-        """Reads that nodes answered differently, or that only some of them answered."""
+        """Return the reads that nodes answered differently, or that only some of them answered."""
         return {question: dict(by_node) for question, by_node in self.given.items() if len(set(by_node.values())) > 1}
 
     def again(self, questions: Mapping[Hashable, Mapping[str, Hashable]], threads: int) -> gen.Generator:
-        """Repeat these reads on each node, distributed over the threads."""
+        """Return a generator that repeats these reads on each node, distributed over the threads."""
         nodes = sorted({node for by_node in questions.values() for node in by_node})
         work: list[list[gen.Generator]] = [[] for _ in range(min(threads, len(nodes)))]
         for number, node in enumerate(nodes):
@@ -120,9 +119,9 @@ class Answers:
 
 
 async def read_again(answers: Answers, read: Callable[[gen.Generator, float], Awaitable[Any]], threads: int, limit_s: float) -> Waited:
-    """Repeat final reads that nodes answer differently, until they agree, nothing changes any more, or the time is up.
+    """Repeat the final reads on which nodes disagree, until they agree, nothing changes any more, or the time is up.
 
-    read: runs a generator for at most the given seconds.
+    `read` runs a generator for at most the given number of seconds.
     """
     begun = moved = time.monotonic()
     apart, pause_s = answers.apart(), PAUSE_S
@@ -140,12 +139,12 @@ async def read_again(answers: Answers, read: Callable[[gen.Generator, float], Aw
 
 
 def _only_reads(value: Any) -> bool:
-    """Whether a transaction only reads."""
+    """Return whether the value is a read-only transaction."""
     return isinstance(value, list) and bool(value) and all(isinstance(mop, list | tuple) and mop and mop[0] == "r" for mop in value)
 
 
 def _unordered(value: Any) -> Any:
-    """The value with every list sorted: nodes may list the same elements in any order."""
+    """Return the value with every list sorted, since nodes may list the same elements in any order."""
     if isinstance(value, dict):
         return {key: _unordered(each) for key, each in value.items()}
     if not isinstance(value, list | tuple):

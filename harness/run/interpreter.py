@@ -1,10 +1,21 @@
-"""The interpreter: takes ops from a generator, gives them to workers, and records the results. One scheduler, one worker for each thread.
+"""The interpreter: takes operations from a generator, dispatches them to workers, and records the history.
 
-Why it exists  time, processes and deadlines are handled in one place, so that recorded intervals are never too short: an invocation is in
-               the file before its op is dispatched, and a completion is recorded after its return.
-Relies on      the loop's order, as in Jepsen: completions first; then the generator is called with the current time; exhausted: wait for
-               open ops; pending: wait for a completion, at most 1 ms; an op in the future: discard its successor and call the *old*
-               generator again later; an op that is due is dispatched. The generator sees a completion under the *old* process.
+It follows Jepsen's interpreter (jepsen.generator.interpreter). A thread is a slot that runs one operation at a time through its worker, and
+a process is the identity under which the history records them. One loop does all scheduling. Each turn first handles completions and
+timeouts, and then asks the generator for an operation at the current time:
+
+- none left: wait for the operations in flight, then return
+- pending: wait for a completion, for at most 1 ms
+- an operation in the future: wait, discard the successor generator, and ask the old one again
+- an operation that is due: dispatch it
+
+Invariants: an invocation is written to the file before its operation is dispatched, and a completion is timestamped after the call has
+returned. So a recorded interval always contains the real one, and delays can hide an anomaly but never create one. A process never has two
+open operations, so after an `info` completion its thread continues as a new process.
+
+Example with 3 client threads: thread 1 invokes a write as process 1, and it times out. The call is abandoned and recorded as `info`, since
+it may still take effect. The generator sees that completion under process 1. The thread's next operation runs as process 4 with a new
+client, and a late answer to the write is dropped.
 """
 
 from __future__ import annotations
@@ -31,12 +42,11 @@ SECOND = 1_000_000_000
 NEMESIS_TIMEOUT_S = 60.0
 PENDING_WAIT_NS = 1_000_000
 CLOSE_LIMIT_S = 2.0
-BURST = 64  # ops in a row before the event loop gets its turn
+BURST = 64  # dispatches in a row before yielding to the event loop
 
 
 class Summary(msgspec.Struct):
-    """Figures of the run. Lag is how late due ops were dispatched: it widens intervals, so it can hide anomalies, but not cause false
-    ones."""
+    """Statistics of a run. Lag is how late due operations were dispatched; it can hide anomalies but not cause false ones."""
 
     invocations: int = 0
     abandoned: int = 0
@@ -47,7 +57,7 @@ class Summary(msgspec.Struct):
 
 
 class _Flight:
-    """An op that was dispatched and has not completed."""
+    """An operation that was dispatched and has not completed."""
 
     __slots__ = ("deadline", "op", "task", "thread")
 
@@ -57,7 +67,7 @@ class _Flight:
 
 
 class Interpreter:
-    """Runs generators over the same workers, journal and processes; `run` may be called again with the next generator."""
+    """Runs generators against one set of workers. `run` may be called repeatedly, and continues the same history and processes."""
 
     def __init__(
         self,
@@ -76,7 +86,9 @@ class Interpreter:
         self.process_of: dict[Thread, int | str] = {thread: thread for thread in threads}
         self.ctx = Context(0, frozenset(threads), threads, self.process_of, clients)
         self.flights: dict[Thread, _Flight] = {}
-        self.wheels: tuple[deque[_Flight], deque[_Flight]] = (deque(), deque())  # for clients and for nemeses, each in order of deadline
+        # Timeout queues for clients and for nemeses. Within each, operations have the same timeout, so appending keeps it
+        # sorted by deadline.
+        self.wheels: tuple[deque[_Flight], deque[_Flight]] = (deque(), deque())
         self.done: deque[tuple[_Flight, Op]] = deque()
         self.told: deque[Op] = deque()
         self.wake = asyncio.Event()
@@ -87,21 +99,22 @@ class Interpreter:
         self.stop: asyncio.Event | None = None
 
     def summary(self) -> Summary:
-        """Figures so far."""
+        """Return the statistics so far."""
         ordered = sorted(self.lags)
         if ordered:
             self.totals.lag_p99_ns = ordered[len(ordered) * 99 // 100]
         return self.totals
 
     async def run(self, generator: Any, deadline_s: float, stop: asyncio.Event | None = None) -> Summary:
-        """Interpret until the generator is exhausted and nothing is outstanding, `stop` is set, or the time is over.
+        """Run the generator until it is exhausted and nothing is in flight, `stop` is set, or `deadline_s` has passed.
 
-        Stopped or out of time, what is still outstanding is recorded as info: no stuck client holds the run.
+        In the last two cases, operations in flight are abandoned as on a timeout, so that a stuck client cannot hold up the run.
         """
         self.loop, self.stop = asyncio.get_running_loop(), stop
         stopping = asyncio.ensure_future(stop.wait()) if stop is not None else None
         if stopping is not None:
             stopping.add_done_callback(lambda _: self.wake.set())
+        # Garbage collection pauses cause lag. Exclude the existing objects from collection, and collect less often.
         before = gc.get_threshold()
         gc.collect()
         gc.freeze()
@@ -117,7 +130,10 @@ class Interpreter:
         return self.summary()
 
     def be_patient(self, op_timeout_s: float) -> None:
-        """Give later client ops at least so long. Clients open anew, since they have limits of their own. Only between two generators."""
+        """Raise the timeout of later client operations. Call this only between two generators.
+
+        Clients are reopened, because they have timeouts of their own.
+        """
         assert not self.flights, "ops of before would expire late"
         self.timeout_ns = max(self.timeout_ns, round(op_timeout_s * SECOND))
         for thread, worker in self.workers.items():
@@ -125,7 +141,7 @@ class Interpreter:
                 worker.retire()
 
     def tell(self, f: str, value: Any = None) -> None:
-        """Notify the generator of an event that is not an op (a new primary, a node that serves again). It is not recorded."""
+        """Notify the generator of an event that is not an operation, such as a new primary. It is not recorded in the history."""
         self.told.append(Op(-1, self.clock(), FACT, INVOKE, f, value))
         self.wake.set()
 
@@ -149,9 +165,11 @@ class Interpreter:
                 current, due = (following if following is not None else current), 0
                 await self._wait(min(PENDING_WAIT_NS, self._next_deadline(end, now)))
             elif op.time > now:
+                # Keep `current`: generators are pure, and a completion in the meantime may change the next operation.
                 due = op.time
                 await self._wait(min(op.time - now, self._next_deadline(end, now)))
             else:
+                # A generator that is asked late may return the current time, so measure against the time it first announced.
                 self._note_lag(now - (min(due, op.time) or op.time))
                 current = self._dispatch(op, following if following is not None else NOTHING, now)
                 due = 0
@@ -161,11 +179,12 @@ class Interpreter:
                     await asyncio.sleep(0)
 
     def _next_deadline(self, end: int, now: int) -> int:
+        """Return the nanoseconds until the next operation times out or the run ends."""
         heads = [wheel[0].deadline for wheel in self.wheels if wheel]
         return max(0, min([end, *heads]) - now)
 
     async def _wait(self, ns: int) -> None:
-        """Wait until something completes, with a timeout."""
+        """Sleep until something completes or is notified, for at most `ns` nanoseconds."""
         self.journal.flush()
         if self.done or self.told:
             return
@@ -181,6 +200,7 @@ class Interpreter:
             self.totals.lag_max_ns = lag
 
     def _dispatch(self, op: Op, current: Generator, now: int) -> Generator:
+        """Record an invocation and start it on its worker. Return the updated generator."""
         ctx = self.ctx
         thread = ctx.thread_of(op)
         assert thread in ctx.free, f"{op} is for a thread that is busy"
@@ -196,13 +216,14 @@ class Interpreter:
             op.node = worker.node
         self.totals.invocations += 1
         self.journal.record(op)
+        # The invocation must survive a crash of this process, because the operation may take effect.
         self.journal.flush()
         if self.observe is not None:
             self.observe(op)
         current = current.update(ctx, op)
         nemesis = isinstance(thread, str)
         limit_ns = round(getattr(worker, "limit_s", NEMESIS_TIMEOUT_S) * SECOND) if nemesis else self.timeout_ns
-        # an op with a longer limit (the heal of all) is the last one, so the wheel stays sorted
+        # Only the final heal has a longer limit, and it is the last operation, so the timeout queue stays sorted.
         flight = _Flight(op, thread, now + limit_ns)
         self.flights[thread] = flight
         if worker.blocking:
@@ -223,7 +244,7 @@ class Interpreter:
         return current
 
     def _idle(self, op: Op, thread: Thread) -> None:
-        """Sleep and log ops, which are executed but not recorded."""
+        """Execute a sleep or log operation. These occupy their thread but are not recorded."""
         flight = _Flight(op, thread, 1 << 62)
         self.ctx.idled += 1
         self.flights[thread] = flight
@@ -248,6 +269,7 @@ class Interpreter:
         self.wake.set()
 
     def _complete_all(self, current: Generator) -> Generator:
+        """Process queued completions, notifications and timeouts. Return the updated generator."""
         while self.done:
             flight, op = self.done.popleft()
             if self.flights.get(flight.thread) is flight:  # else it was abandoned, and the late answer is dropped
@@ -259,6 +281,7 @@ class Interpreter:
         return current
 
     def _complete(self, flight: _Flight, op: Op, current: Generator) -> Generator:
+        """Record a completion and free its thread. Return the updated generator."""
         ctx, thread = self.ctx, flight.thread
         del self.flights[thread]
         ctx.free = (*ctx.free, thread)
@@ -278,15 +301,18 @@ class Interpreter:
         if self.observe is not None:
             self.observe(op)
         current = current.update(ctx, op)
+        # Change the process only now, so that the generator saw the completion under the old one. Adding the number of
+        # clients keeps process numbers unique across threads.
         if op.type == INFO and isinstance(thread, int):
             self.process_of[thread] = int(op.process) + ctx.clients
             self.workers[thread].retire()
         return current
 
     def _expire(self, current: Generator) -> Generator:
-        """End ops past their deadline: `fail` if they change nothing, else `info`; their call is abandoned."""
+        """Abandon the operations that are past their deadline. Return the updated generator."""
         now = self.clock()
         for wheel in self.wheels:
+            # Completed operations are not removed from the queue eagerly. They are skipped when they reach its head.
             while wheel and (wheel[0].deadline <= now or self.flights.get(wheel[0].thread) is not wheel[0]):
                 flight = wheel.popleft()
                 if self.flights.get(flight.thread) is flight:
@@ -295,10 +321,12 @@ class Interpreter:
         return current
 
     def _abandon(self, flight: _Flight, why: str) -> Op:
+        """Give up on a call and return its completion: `fail` if it was never sent or is read-only, otherwise `info`."""
         worker = self.workers[flight.thread]
         if flight.task is not None:
             flight.task.cancel()
         elif worker.blocking:
+            # A blocking call cannot be cancelled. Leave its OS thread behind; the next operation gets a new one.
             self.threads_of.pop(flight.thread).abandon()
         if worker.retire():
             return _completion(flight.op, FAIL, f"no-client: {why}")
@@ -321,7 +349,7 @@ class Interpreter:
         return found
 
     async def close(self) -> None:
-        """Close all workers; waits at most two seconds."""
+        """Close all workers, waiting at most two seconds."""
         for blocking in self.threads_of.values():
             blocking.abandon()
         closing = [worker.close() for worker in self.workers.values()]
@@ -334,12 +362,12 @@ def _completion(op: Op, type_: str, error: Any) -> Op:
 
 
 def _unknown(worker: Worker, op: Op, why: str) -> Op:
-    """The completion of an op with unknown outcome: info; `fail` if it changes nothing."""
+    """Return the completion for an unknown outcome: `info`, or `fail` if the operation is read-only."""
     return _completion(op, FAIL if op.f in worker.read_only else INFO, why)
 
 
 class _BlockingThread:
-    """A daemon thread for one blocking worker; if abandoned, it ends after its call and its answer is dropped."""
+    """A daemon thread for one blocking worker. Once abandoned, it exits after its current call and drops the answer."""
 
     def __init__(self, worker: Worker, loop: asyncio.AbstractEventLoop, finish: Callable[[_Flight, Op], None]) -> None:
         self.worker, self.loop, self.finish = worker, loop, finish

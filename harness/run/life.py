@@ -1,8 +1,7 @@
-"""A whole run: set up, prepare, conduct (in a child process), judge, report.
+"""The steps of a whole run, in order: set up, prepare, execute in a child process, check, report.
 
-Why it exists  this file only has the order of the steps; each step is implemented elsewhere.
-Relies on      the store as the only thing that passes from the conducting process to the judging one, so that a run killed at any
-               moment is judged by the same code.
+Only the run folder passes from the executing process to the checking one, so a run that is killed at any moment is checked by the same
+code.
 """
 
 from __future__ import annotations
@@ -32,13 +31,13 @@ from splitbrain.harness.store.runs import new_run
 from splitbrain.harness.user_code import mistake
 from splitbrain.harness.words import printable_lines
 
-ERROR = "error.txt"  # in a run's folder: why nothing could be judged
+ERROR = "error.txt"  # in the run folder: why there is no verdict
 CRASH = "crash.txt"  # the traceback of a crash or an internal error
 SHOW_CURSOR = "\x1b[?25h"
 
 
 class RunEnd(NamedTuple):
-    """How a run ended; `results` is None if nothing could be judged."""
+    """How a run ended. `results` is None if there is no verdict."""
 
     folder: Path
     results: Results | None
@@ -46,15 +45,16 @@ class RunEnd(NamedTuple):
 
     @property
     def error(self) -> str:
-        """Why nothing could be judged, as it was printed; "" if that was not said."""
+        """The message that was printed about why there is no verdict, or ""."""
         path = self.folder / ERROR
         return path.read_text().strip() if path.is_file() else ""
 
 
 def run_plan(plan: Plan, quiet: bool = False, allow_commands: bool = True) -> RunEnd:
-    """One run. UsageError or SetupError before anything was started; later errors give the run's exit code.
+    """Execute and check one run.
 
-    allow_commands: run the commands of its schedule; False: refuse it, and show them.
+    Raise UsageError or SetupError for problems found before anything is started; later errors set the exit code. If `allow_commands` is
+    false, a schedule with commands is shown and refused.
     """
     setup = set_up(plan)
     name_commands(setup, allow_commands)
@@ -87,7 +87,7 @@ def run_plan(plan: Plan, quiet: bool = False, allow_commands: bool = True) -> Ru
 
 
 def _guarded(conduct: Callable[[], int], folder: Path) -> int:
-    """The conducting process's exit code; it prints and stores its errors, and lets no exception out of the namespaces."""
+    """Execute the run in the child process and return its exit code. Errors are printed and stored; none escapes the namespaces."""
     try:
         return int(conduct())
     except SplitbrainError as error:
@@ -115,7 +115,7 @@ def _report_error(folder: Path, text: str) -> None:
 
 
 def _report_crash(ended: Ended, folder: Path, quiet: bool) -> None:
-    if not quiet and sys.stdout.isatty():  # the live view had hidden it
+    if not quiet and sys.stdout.isatty():  # the live view had hidden the cursor
         print(SHOW_CURSOR, flush=True)
     _record_failure(folder, ended.crash, ended.traceback)
     way_out = f"the Python traceback is in {folder / CRASH}; if it is in a client library, see close() in docs/write-a-target.md"
@@ -123,21 +123,21 @@ def _report_crash(ended: Ended, folder: Path, quiet: bool) -> None:
 
 
 def _record_failure(folder: Path, says: str, details: str) -> None:
-    """Store what failed, so that every later check of the folder says it too. The event `lag` follows the final reads."""
+    """Store a crash as an event, so that every later check of the folder reports it too."""
     with contextlib.suppress(OSError):  # a full disk
         events = read_events(folder / "events.jsonl")
-        cut_short = not any(event["event"] == "lag" for event in events)
+        cut_short = not any(event["event"] == "lag" for event in events)  # the event `lag` is emitted after the final reads
         event = {"time": events[-1]["time"] if events else 0, "event": CRASHED, "says": says, "cut_short": cut_short}
         with (folder / "events.jsonl").open("ab+") as file:
             file.seek(0)
-            file.truncate(file.read().rfind(b"\n") + 1)  # a line that the crash tore
+            file.truncate(file.read().rfind(b"\n") + 1)  # drops a line that the crash left incomplete
             file.write(msgspec.json.encode(event) + b"\n")
         if details:
             replace_file(folder / CRASH, mask(details))
 
 
 def _remove_leftovers(setup: Setup, folder: Path, run_id: str, say: Callable[[str], None]) -> None:
-    """Do what the dead process could not. Agents heal by themselves when it dies, and ssh hosts end their nodes."""
+    """Clean up after a crashed run process. Fault agents heal on their own when it dies, and ssh hosts stop their nodes."""
     try:
         if (heal_run := getattr(setup.cluster, "heal_run", None)) is not None:
             heal_run(run_id, say)
@@ -147,7 +147,7 @@ def _remove_leftovers(setup: Setup, folder: Path, run_id: str, say: Callable[[st
 
 
 def _judge(plan: Plan, folder: Path, ended: Ended) -> RunEnd:
-    """Judge the recorded history, if any. An invalid verdict takes precedence over every error; an interruption gives 130."""
+    """Check the recorded history, if any. An invalid verdict takes precedence over any error, and an interruption gives exit code 130."""
     from splitbrain.harness.judge.case import Budget, Question, read_case
     from splitbrain.harness.judge.judging import judge_case
     from splitbrain.harness.report.text import write_report
@@ -164,7 +164,7 @@ def _judge(plan: Plan, folder: Path, ended: Ended) -> RunEnd:
             return failed
         results = judge_case(case, question)
     except SplitbrainError as error:
-        if code != EXIT_USAGE:  # else the cause has been named
+        if code != EXIT_USAGE:  # otherwise the cause was already printed
             print(printable_lines(str(error)), file=sys.stderr)
         return RunEnd(folder, None, EXIT_UNKNOWN if code == 0 else code)
     if code == EXIT_USAGE and results.valid is not False:

@@ -1,7 +1,7 @@
-"""The live view: the run's state, updated four times a second; without a terminal, one line for each phase.
+"""The live view of a run, refreshed four times a second. Without a terminal it prints one line per phase.
 
-Why it exists  the user must see that ops complete, which faults are active, and if nothing progresses.
-Relies on      seeing every op and event as it is recorded; it only counts. Rendering happens between ops, in the event loop.
+It shows that operations complete, which faults are active, and when nothing progresses. It counts each operation and event as it is
+recorded, and renders in the event loop, between operations.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.words import printable, printable_lines
 
 REFRESH_S = 0.25
-RECENT = ("linearizable", "strict-serializable")  # models by which each read shows what was acknowledged before it
+RECENT = ("linearizable", "strict-serializable")  # under these, a read must see every write that was acknowledged before it
 WINDOW_NS = 5_000_000_000  # window for rates and latencies
 SILENT_NS = 2_000_000_000  # after this time without an ok operation a node is called silent
 
 
 class LiveView:
-    """Counts ops and events; `text_only` prints a line for each phase instead of drawing. expected: the model that was promised."""
+    """Shows a run's progress. `text_only` prints a line per phase instead of drawing; `expected` is the consistency model to hold."""
 
     def __init__(self, plan: Plan, text_only: bool, silent: bool = False, expected: str = "linearizable") -> None:
         self.plan, self.text_only, self.silent = plan, text_only, silent
@@ -42,10 +42,10 @@ class LiveView:
         self._live: Any = None
         self.names: Mapping[str, str] = {}  # node -> its name in its own cluster
         self.suspicion = Suspicion()
-        self.suspects = expected in RECENT  # elsewhere an old answer is no violation
+        self.suspects = expected in RECENT  # under weaker models a stale read is allowed
 
     def on_op(self, op: Op) -> None:
-        """See one recorded op."""
+        """Update the view with a recorded operation."""
         self.now = op.time
         if not op.is_client:
             self._on_fault(op)
@@ -84,7 +84,7 @@ class LiveView:
             self.notes.append(f"{op.f} was not injected: {op.error}")
 
     def on_event(self, event: Mapping[str, Any]) -> None:
-        """See one event of the run."""
+        """Update the view with an event of the run."""
         self.now = event["time"]
         kind = event["event"]
         if kind == "nodes":
@@ -110,7 +110,7 @@ class LiveView:
 
     @contextlib.asynccontextmanager
     async def shown(self) -> AsyncIterator[None]:
-        """Draw while the body runs."""
+        """Display the view while the context is active."""
         if self.text_only:
             yield
             return
@@ -138,7 +138,7 @@ class LiveView:
             live.update(self.render(), refresh=True)
 
     def render(self) -> Any:
-        """The view as a rich renderable."""
+        """Return the view as a rich renderable."""
         from rich.console import Group
         from rich.panel import Panel
         from rich.table import Table
@@ -167,7 +167,7 @@ class LiveView:
         return Panel(Group(*lines), title=Text(printable(title)), title_align="left", border_style="dim")
 
     def _progress(self) -> list[Any]:
-        """A bar for a phase whose length is known."""
+        """Return a progress bar if the length of the phase is known."""
         from rich.padding import Padding
         from rich.progress_bar import ProgressBar
 
@@ -178,10 +178,10 @@ class LiveView:
         return [Padding(bar, 0)]  # a bar alone does not end its line
 
     def _nodes(self) -> list[Any]:
-        """Which nodes answer, and for how long the others have been silent."""
+        """Return a line that says which nodes answer, and for how long the others have not."""
         from rich.text import Text
 
-        if not self.recent or self.now - self.recent[-1][0] > SILENT_NS:  # nobody asks them
+        if not self.recent or self.now - self.recent[-1][0] > SILENT_NS:  # no requests are completing, so silence means nothing
             return []
         silent = {node: self.now - last for node, last in sorted(self.answered.items()) if self.now - last > SILENT_NS}
         up = [node for node in sorted(self.answered) if node not in silent]

@@ -1,11 +1,11 @@
-"""Samples the offset of each node's wall clock from the controller's, during the whole run.
+"""Samples the offset of each node's wall clock from the controller's throughout a run, with or without clock faults.
 
-Why it exists  many systems depend on clocks, and a fault's proof only covers the moment when it was made; this measures clocks before,
-               during and after, with or without clock faults.
-Relies on      the fault agent reading a process's clock from inside (nemeses.agent.clock.offsets): without an operation or a connection to
-               the node. The agent's machine is compared with ours by the round trip (Cristian 1989), unless it is the same one.
+Many systems depend on clocks, and a clock fault is only verified at the moment of its injection. The fault agent reads a process's clock
+from the inside, without an operation or a connection to the node. If the agent is on another machine, the round trip bounds that machine's
+offset from ours (Cristian 1989).
 
-An event `offset` a second (shown by harness.report.panels.clocks): nodes, name -> [lowest, highest] in ms ahead of us; unread, name -> why.
+An `offset` event is emitted each second for the clocks panel. Its `nodes` maps each name to [lowest, highest] ms ahead of the controller,
+and `unread` maps a name to the reason why its clock could not be read.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ async def watch_clocks(plane: FaultPlane, nodes: Sequence[str], emit: Emit) -> N
 
 
 def from_here(found: Mapping[str, Any], sent: int, back: int) -> dict[str, Any]:
-    """Clocks that agents read between these two times of our clock (ns), as an event's fields."""
+    """Convert agents' clock readings into the fields of an `offset` event. `sent` and `back` bracket the request on our clock, in ns."""
     boot = BOOT.read_text().strip() if BOOT.exists() else ""  # a controller without Linux does not share its clock with an agent
     shown: dict[str, Any] = {"nodes": {}}
     for node, read in found.items():

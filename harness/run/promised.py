@@ -1,8 +1,7 @@
-"""Determines what a system promises once it runs, and records it with the run.
+"""Determines which consistency model a running system promises, and records it with the run.
 
-Why it exists  the plan is written before any node is contacted, but a promise can depend on the product and on its settings: MySQL is not
-               MariaDB, and a Galera cluster is not one server.
-Relies on      `Target.read_settings`; harness.judge.case preferring the event `promised` to the plan's value.
+The plan is written before any node is contacted, but the promise can depend on the product and its settings: MySQL is not MariaDB, and a
+Galera cluster is not a single server. When the run is checked, the event `promised` overrides the plan's value.
 """
 
 from __future__ import annotations

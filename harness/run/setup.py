@@ -1,8 +1,7 @@
-"""Resolves and checks a run's plan once, before anything is started; all parts of the run use the result.
+"""Resolves and validates a run's plan once, before anything is started.
 
-Why it exists  target, workload, node names, T and faults are needed both to create the cluster and to drive the load; resolved twice, they
-               could differ.
-Relies on      harness.setup to resolve names; nothing is started or opened here.
+Both creating the cluster and driving the load need the target, workload, node names, failover time and faults. Resolving them twice could
+give different results.
 """
 
 from __future__ import annotations
@@ -40,40 +39,40 @@ class Setup(NamedTuple):
 
     @property
     def failover_s(self) -> float:
-        """T. Asked anew each time: a run that attaches may learn options of its target from the containers."""
+        """The failover time T. It is not cached, because an attached run may learn target options from the containers."""
         return failover_time(self.target)
 
     def has_elections(self, members: int) -> bool:
-        """Whether a failover is possible among so many nodes that hold data."""
+        """Return whether a failover is possible among this many nodes that hold data."""
         return members > 1 and bool(getattr(self.target, "elections", True))
 
     def schedule(self, nodes: Sequence[str], **known: Any) -> Any:
-        """The driver of the plan's faults for these nodes; `known`: further arguments of the driver. UsageError for an impossible fault."""
+        """Return the driver of the plan's faults for these nodes, passing `known` on to it. Raise UsageError for an impossible fault."""
         plan = self.plan
         asked = {"nemesis": plan.nemesis, "schedule": plan.schedule, "interval_s": plan.interval, "seed": plan.seed}
         asked["own"] = plan.own_faults
         if not plan.schedule and (draw := getattr(self.target, "draw_faults", None)) is not None:
-            asked["lines"], asked["nemesis"] = draw(plan, nodes)  # the target draws some faults itself; the rest is drawn as usual
+            asked["lines"], asked["nemesis"] = draw(plan, nodes)  # the target samples some faults itself, and leaves the rest
         known.setdefault("elections", self.has_elections(len(nodes)))
         return find("schedules", "driver")(**asked, failover_s=self.failover_s, time_limit_s=plan.time_limit, nodes=nodes, **known)
 
     def client(self, access: Access) -> Any:
-        """A client of the target with the methods that the workload calls, not yet open."""
+        """Create an unopened client of the target, with the methods that the workload calls."""
         return client_of(self.target.client(access), self.workload.needs(self.options))
 
     def make_workload(self, nodes: Sequence[str], run_id: str) -> Workload:
-        """The workload for the nodes that clients go to."""
+        """Create the workload for the nodes that serve clients."""
         return workload_on(nodes, self.plan, self.workload, self.options, run_id)
 
 
 def set_up(plan: Plan) -> Setup:
-    """Resolve the plan. UsageError for names that do not exist, do not fit together, or do not work on this cluster."""
+    """Resolve the plan. Raise UsageError for names that do not exist, do not fit together, or do not work on this cluster."""
     target = make_target(plan)
     workload = workload_class(plan, target)
     plan.workload = plan.workload or workload.name
     options = read_options(workload.options, plan.workload_options, f"workload {workload.name}")
     check_fit(target, workload, options)
-    plan.promised = promised(target, workload, options)  # anew: the plan may be that of a run with other options
+    plan.promised = promised(target, workload, options)  # recomputed: the plan may come from a run with other options
     nodes = [] if plan.attach else target.node_names(plan.nodes)
     setup = Setup(plan, target, workload, options, cluster_class(plan.cluster), nodes)
     _check_steps(setup)
@@ -83,7 +82,7 @@ def set_up(plan: Plan) -> Setup:
 
 
 def _check_steps(setup: Setup) -> None:
-    """UsageError for invalid steps, or a target that cannot be directed."""
+    """Raise UsageError if the plan's steps are invalid or the target's client cannot execute steps."""
     plan, target = setup.plan, setup.target
     if not plan.steps:
         return
@@ -93,7 +92,10 @@ def _check_steps(setup: Setup) -> None:
 
 
 def _effects(setup: Setup) -> frozenset[str]:
-    """UsageError for an impossible nemesis or schedule. Names of attached nodes are known only later, so any is accepted here."""
+    """Return the effects that the requested faults need. Raise UsageError for an impossible nemesis or schedule.
+
+    The names of attached nodes are not known yet, so any name is accepted.
+    """
     plan = setup.plan
     for name in plan.nemesis:
         if name in ("default", "all"):  # the default mix
@@ -108,7 +110,7 @@ def _effects(setup: Setup) -> frozenset[str]:
 
 
 def _check_cluster(setup: Setup) -> None:
-    """UsageError for a cluster that cannot follow the plan."""
+    """Raise UsageError if the cluster cannot run the plan."""
     plan, target = setup.plan, setup.target
     if target.recipe() is None and not plan.attach:
         way_out = "attach to a running cluster: --compose PROJECT, --label k=v or --containers a,b,c"

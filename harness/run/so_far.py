@@ -1,8 +1,7 @@
-"""Judges a run while it goes on, so that it can end at its first proof (`--stop-on-anomaly`).
+"""Checks a run while it is in progress, so that --stop-on-anomaly can end it at the first confirmed violation.
 
-Why it exists  who looks for an anomaly, and above all who runs a series, needs no more load after the first certain one.
-Relies on      the run's own checkers: what they prove of the beginning of a history stays true of the whole. They judge a copy, in a
-               process of its own that is idle for most of the time.
+Once an anomaly is certain, more load is wasted time, especially in a series of runs. A violation that the run's checkers find in a prefix
+of the history remains one in the whole. They check a copy of the history, in a separate process that is mostly idle.
 """
 
 from __future__ import annotations
@@ -20,14 +19,14 @@ from pathlib import Path
 
 import msgspec
 
-EVERY_S, IDLE = 1.0, 4  # pause at least so long, and so many times as long as the last judgement took
+EVERY_S, IDLE = 1.0, 4  # pause at least this long, and this many times the duration of the last check
 LOOK_S = 0.1
 LIMIT_S = 30.0
-LONGEST = 4000  # characters of a proof's message: an answer must fit into the pipe's reader
+LONGEST = 4000  # a reply must fit into the buffer of the pipe's reader
 
 
 class Proof(msgspec.Struct):
-    """The first violation in what was recorded so far; type "": none."""
+    """The first violation in the history so far, with its message (`says`). `type` is "" if there is none."""
 
     type: str = ""
     says: str = ""
@@ -35,7 +34,10 @@ class Proof(msgspec.Struct):
 
 
 async def first_proof(folder: Path, hint: Callable[[], bool]) -> Proof:
-    """Wait for the run's first certain violation. `hint` is asked often; once it is true, the next judgement comes at once."""
+    """Check the run periodically, and return its first confirmed violation.
+
+    `hint` is polled between checks. The first time it is true, the next check starts immediately.
+    """
     hinted = False
     with tempfile.TemporaryDirectory(prefix="splitbrain-") as copy, contextlib.closing(_Judge(folder, Path(copy))) as judge:
         while True:
@@ -50,20 +52,20 @@ async def first_proof(folder: Path, hint: Callable[[], bool]) -> Proof:
 
 
 class _Judge:
-    """A process that answers each line with a judgement. It stays, because to start it takes longer than to judge a short run."""
+    """A child process that checks the run each time it reads a line. It is reused, because starting it takes longer than a short check."""
 
     def __init__(self, folder: Path, copy: Path) -> None:
         self.folder, self.copy = folder, copy
         self.child: asyncio.subprocess.Process | None = None
 
     async def ask(self) -> Proof:
-        """The first violation so far. A process that fails or takes too long is replaced at the next question."""
+        """Return the first violation so far. A process that fails or times out is replaced on the next call."""
         child = self.child or await self._start()
         assert child.stdin is not None and child.stdout is not None
         try:
             child.stdin.write(b"\n")
             return msgspec.json.decode(await asyncio.wait_for(child.stdout.readline(), LIMIT_S), type=Proof)
-        except (OSError, RuntimeError, ValueError, msgspec.DecodeError):  # harness.log has the reason; the run is judged at its end anyway
+        except (OSError, RuntimeError, ValueError, msgspec.DecodeError):  # harness.log has the reason; the run is still checked at its end
             self.close()
             return Proof()
 
@@ -74,7 +76,7 @@ class _Judge:
         return self.child
 
     def close(self) -> None:
-        """End the process, and its checkers."""
+        """Kill the process and its checkers."""
         if self.child is not None and self.child.returncode is None:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(self.child.pid, signal.SIGKILL)
@@ -82,7 +84,7 @@ class _Judge:
 
 
 def judge_so_far(folder: Path, copy: Path) -> Proof:
-    """Judge what a run has recorded until now. `copy` is a folder that the next call gets again: only what is new is copied."""
+    """Check what a run has recorded so far. Pass the same folder `copy` each time, so that only new lines are copied."""
     from splitbrain.harness.judge.case import Budget, Question, read_case
     from splitbrain.harness.judge.judging import judge_case
 
@@ -92,7 +94,7 @@ def judge_so_far(folder: Path, copy: Path) -> Proof:
         return Proof()
     question = Question(budget=Budget(timeout_s=LIMIT_S / 2), allow_code=True)  # the copy is of our own run
     case = read_case(copy, question)
-    clients = case.clients_only()  # nodes that are down, or faults that were not tried yet, prove nothing before the end
+    clients = case.clients_only()  # nodes that are down and faults not yet injected mean nothing before the end
     if not any(op.is_client for op in case.history.ops):
         return Proof()
     results = judge_case(clients, question)
@@ -104,7 +106,7 @@ def judge_so_far(folder: Path, copy: Path) -> Proof:
 
 
 def _add_lines(source: Path, copy: Path) -> bool:
-    """Add the complete lines that the copy does not have yet; False while there are none at all."""
+    """Append the complete lines that the copy lacks. Return False if it is still empty."""
     have = copy.stat().st_size if copy.exists() else 0
     with contextlib.suppress(FileNotFoundError), source.open("rb") as read, copy.open("ab") as write:
         read.seek(have)
@@ -114,7 +116,7 @@ def _add_lines(source: Path, copy: Path) -> bool:
 
 
 def _serve(folder: Path, copy: Path) -> None:
-    """Answer until the run's process closes the pipe, or dies."""
+    """Answer check requests until the run's process closes the pipe or dies."""
     os.nice(10)
     answers = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # a user's checker may print

@@ -1,20 +1,20 @@
-"""Steps: a run that executes single requests and messages between nodes in a given order, instead of load and faults.
+"""The steps of a directed run, which executes single requests and messages in a given order instead of load and faults.
 
-Why it exists  a model checker's counterexample is an order of a few events. `plan.steps` has that order, and a directed run
-               (harness/run/directing.py) executes it; the plan in the run's folder repeats it.
-Relies on      only data: [[steps]] tables of a plan, distinguished by `do`.
+A model checker's counterexample is an order of a few events. It is stored as the [[steps]] tables of a plan, so the stored plan repeats it,
+and `directing.py` executes it. The key `do` selects the kind of step:
 
-call      a client sends a request: `f` and `value` as the workload has them; it goes to `node`
-deliver   the messages `op` that this client's requests sent are delivered (`to` one node; with `value` only those that carry it)
-answered  the client's request must be answered by now
+call      a client sends a request to `node`, with `f` and `value` as in the workload
+deliver   deliver the messages of type `op` that this client's requests caused; `to` and `value` restrict which
+answered  the client's request must have been answered by now
 give-up   the client stops waiting; messages of its request may still arrive
-hold      messages of these ops wait from now on, until they are delivered
-away      these nodes are isolated: no message reaches or leaves them; back: ends that
-round     a node does one round of its background work `what`, reaching only `reach` (all); `counts`: counters that it must have then
-advance   the clocks of these nodes (all) are set forward by so many seconds
-final     delivers all held messages, reconnects all nodes and ends all requests; later reads are final reads
+hold      from now on, messages of these types wait until they are explicitly delivered
+away      isolate these nodes: no message reaches or leaves them
+back      end their isolation
+round     a node does one round of its background work `what`, reaching only `reach` (default: all); the counter `counts` must not be 0
+advance   move the clocks of these nodes (default: all) forward by `seconds`
+final     deliver all held messages, reconnect all nodes and end all requests; later reads are final reads
 
-`action` is the model's step that it belongs to, which is reported if it is impossible.
+`action` names the model's action that a step belongs to, and is reported if the step is impossible.
 """
 
 from __future__ import annotations
@@ -85,12 +85,12 @@ Step: TypeAlias = Call | Deliver | Answered | GiveUp | Hold | Away | Back | Roun
 
 
 def name_of(step: Step) -> str:
-    """The name in `do`."""
+    """Return the step's value of `do`."""
     return str(type(step).__struct_config__.tag)
 
 
 def read_steps(tables: Sequence[Mapping[str, Any]], nodes: Sequence[str]) -> list[Step]:
-    """A plan's steps. UsageError names the invalid one."""
+    """Parse a plan's steps. Raise UsageError, naming the step, if one is invalid."""
     steps: list[Step] = []
     for number, table in enumerate(tables, 1):
         try:

@@ -1,9 +1,9 @@
-"""Conducts a run in a child process, and finds out how that process ended.
+"""Executes a run in a child process, and determines how that process ended.
 
-Why it exists  client libraries run in the conducting process and can kill it (SIGSEGV, SIGABRT, os._exit). The command must survive that,
-               to remove what is left and to check what was recorded.
-Relies on      fork before any event loop or thread is started. The child leaves a record when it returns, so a missing record means a
-               crash, whatever the exit code. It dies with the command; then the fault agent heals, as after any kill.
+Client libraries run in that process and can kill it (SIGSEGV, SIGABRT, os._exit). The command must survive, to clean up and to check what
+was recorded. The fork must happen before any event loop or thread is started. The child writes a record to shared memory when it returns,
+so a missing record means a crash, whatever the exit code. If the command dies, so does the child, and the fault agent heals as after any
+kill.
 """
 
 from __future__ import annotations
@@ -29,10 +29,11 @@ _FRAME = re.compile(r'\(most recent call first\):\n(?:  Garbage-collecting\n)?  
 
 
 class Ended(NamedTuple):
-    """How the conducting process ended.
+    """How the run's process ended.
 
     code         what it returned; None if it crashed
-    crash        then what happened, in words, and `traceback`: the stacks of its threads, if it could write them
+    crash        after a crash, a description of it
+    traceback    after a crash, the stacks of its threads, if it could write them
     interrupted  the user asked the run to stop
     """
 
@@ -44,7 +45,7 @@ class Ended(NamedTuple):
 
 def supervise(enclose: Callable[[Main], int], main: Main) -> Ended:
     """Run `enclose(main)` in a child; `enclose` may fork again. Signals for the command reach the child exactly once."""
-    with tempfile.TemporaryFile() as stacks, mmap.mmap(-1, 2) as record:  # shared with the child: whether it returned, and what
+    with tempfile.TemporaryFile() as stacks, mmap.mmap(-1, 2) as record:  # `record` is shared with the child: (has returned, exit code)
 
         def recorded() -> int:
             faulthandler.enable(stacks)
@@ -77,7 +78,7 @@ def supervise(enclose: Callable[[Main], int], main: Main) -> Ended:
 
 
 def _fork_and_wait(main: Main) -> tuple[int, bool]:
-    """The child's exit code, or 128 + its signal; and whether a signal was forwarded to it."""
+    """Run `main` in a child. Return its exit code (or 128 + its signal), and whether a signal was forwarded to it."""
     sys.stdout.flush()
     sys.stderr.flush()
     parent, forwarded = os.getpid(), list[int]()
@@ -112,7 +113,7 @@ def _fork_and_wait(main: Main) -> tuple[int, bool]:
 
 
 def _run(main: Main, parent: int) -> NoReturn:
-    """In the child."""
+    """Run `main` in the forked child, and exit with its code."""
     code = EXIT_INTERNAL
     try:
         os.setpgid(0, 0)  # Ctrl-C reaches only the command, which forwards it
@@ -131,7 +132,7 @@ def _run(main: Main, parent: int) -> NoReturn:
 
 
 def _describe(status: int, traceback: str) -> str:
-    """What ended the process and where. Through namespaces, a signal arrives as 128 + its number."""
+    """Describe what ended the process and where. Through namespaces, a signal arrives as 128 + its number."""
     if not 128 < status < 128 + signal.NSIG:
         return f"the run's process exited with code {status} before the run was over, as when a client library calls exit()"
     says = f"the run's process was killed by {name_signal(status - 128)}"

@@ -1,7 +1,7 @@
-"""Cheap checks while a run goes on: the first read that is certainly stale, of a register or of a set that only grows.
+"""A cheap online check for the first certainly stale read of a register or a grow-only set.
 
-Why it exists  whoever watches a run wants to know that something was found, before the verdict.
-Relies on      each value being written once, as workloads do. It knows no other anomalies, and its silence means nothing.
+It tells someone who watches a run that an anomaly was found, before the verdict. It assumes that each value is written once, as our
+workloads do. It detects no other anomalies, and finding nothing means nothing.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from splitbrain.harness.history.keys import has_named_key
 from splitbrain.harness.op import INVOKE, OK, Op
 
 OTHERS = frozenset({"cas", "remove", "txn"})  # operations after which a key is not watched any more
-KEYS, VALUES = 2000, 2000  # a run may last for hours, so at most as many keys are watched, and as many values of each
+KEYS, VALUES = 2000, 2000  # limits on watched keys and on values per key, since a run may last for hours
 
 
 class _Watched:
-    """What is known of one key."""
+    """The acknowledged writes or adds of one key."""
 
     __slots__ = ("added", "done", "given_up", "newest")
 
@@ -29,15 +29,15 @@ class _Watched:
 
 
 class Suspicion:
-    """Sees every client op in order; `first` says what was found, "" until then."""
+    """Watches all client operations in order. `first` describes the first stale read, or is ""."""
 
     def __init__(self) -> None:
         self.first = ""
-        self._open: dict[int | str, tuple[int, int]] = {}  # process -> index of its invocation, and what was known of its key then
-        self._keys: dict[Hashable, _Watched] = {}  # the latest ones last
+        self._open: dict[int | str, tuple[int, int]] = {}  # process -> (invocation index, the key's `added` or `newest` at that time)
+        self._keys: dict[Hashable, _Watched] = {}  # least recently used first
 
     def see(self, op: Op) -> None:
-        """One recorded op. Nothing is looked at after the first finding."""
+        """Process one recorded operation. Do nothing once a stale read was found."""
         if self.first:
             return
         key, value = (op.value["key"], op.value.get("value")) if has_named_key(op.value) else (None, op.value)
@@ -73,12 +73,14 @@ class Suspicion:
             if len(value) < known:
                 self.first = f"{op.time / 1e9:.1f} s: a read{what} missed {known - len(value)} acknowledged elements at least"
         elif op.f == "read" and isinstance(value, Hashable) and watched.done:
+            # The read is stale if its value's write was acknowledged before a later write was invoked, and that one was
+            # acknowledged before the read began. None is the initial value; an unknown value gets the benefit of the doubt.
             written = watched.done.get(value, -1 if value is None else op.index)
             if written < known:
                 self.first = f"{op.time / 1e9:.1f} s: a read{what} returned {value!r}, which had been overwritten"
 
 
 def _forget_half(known: dict[Hashable, Any]) -> None:
-    """The older half, at once: to find the oldest entry alone takes as long."""
+    """Remove the older half of the entries in one go, because finding only the oldest takes as long."""
     for each in list(known)[: len(known) // 2]:
         del known[each]

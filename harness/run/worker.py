@@ -1,7 +1,6 @@
-"""Workers execute ops: one for each thread, for clients and for faults.
+"""The protocol of workers, which execute the operations of one client or nemesis thread for the interpreter.
 
-Why it exists  the interpreter handles threads and time; a worker handles what an op does.
-Relies on      `invoke` giving the completion (or an awaitable of it) under the same process and f; it must not raise.
+`invoke` returns the completion, or an awaitable of it, with the same process and f. It must not raise.
 """
 
 from __future__ import annotations
@@ -13,10 +12,10 @@ from splitbrain.harness.op import Op
 
 
 class Worker(Protocol):
-    """Executes the ops of one thread, one at a time.
+    """Executes the operations of one thread, one at a time.
 
-    blocking   `invoke` blocks and needs its own thread
-    read_only  f's that change nothing: past their deadline they fail, and their process goes on
+    blocking   `invoke` blocks, so it needs its own OS thread
+    read_only  the values of f that change nothing: on a timeout they fail, and their process continues
     """
 
     blocking: bool
@@ -24,16 +23,16 @@ class Worker(Protocol):
     node: str | None
 
     def invoke(self, op: Op) -> Op | Awaitable[Op]:
-        """Execute an op; returns the completion. Past its deadline the call is abandoned: cancelled if possible, but not waited for."""
+        """Execute an operation and return its completion. After its deadline the call is cancelled if possible, but not waited for."""
         ...
 
     def retire(self) -> bool | None:
-        """The process has crashed: close its client in the background; the next op opens a new one.
+        """Close the client in the background after an unknown outcome, so that the next operation opens a new one.
 
-        True: the call in progress, if any, has certainly not sent its op, and never will.
+        Return True only if the call in progress, if any, has certainly not sent its operation and never will.
         """
         ...
 
     async def close(self) -> None:
-        """Called at the end of the run."""
+        """Release the worker's resources at the end of the run."""
         ...

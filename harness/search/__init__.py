@@ -1,1 +1,14 @@
-"""A search for schedules that make a system behave in new ways, where bugs are."""
+"""A coverage-guided search for fault schedules, in the manner of greybox fuzzing (AFLFast, Mallory).
+
+Bugs hide in behaviour that a system rarely shows. Each run is reduced to a set of features, such as log message templates, sequences of
+primaries and patterns of unavailability (`behaviour.py`, `service.py`). The corpus (`book.py`) counts how many runs showed each feature.
+The next schedule is composed from the kinds of faults that produced rare features (`composition.py`, `steps.py`), mutated from a schedule
+that did (`variation.py`), or sometimes random. `searching.py` is the main loop, and `smallest.py` shrinks the anomalies found.
+
+Invariant: features describe only what the system did, never the faults, so a new schedule is rewarded only if the system reacts in a new
+way. Anomalies come from the ordinary checkers; the search only chooses what to run.
+
+Example: run 7 pauses the primary, and is the first to show "primaries 1 > 1+2". That feature is rare, so later runs pause the primary more
+often, and mutate run 7's schedule, for instance by killing another node when the pause ends. Once many runs have shown the feature, it
+stops attracting runs.
+"""

@@ -1,9 +1,10 @@
-"""What a run's system did, as a set of features: two runs with equal features behaved alike.
+"""Reduces a run to a set of features, so that two runs with equal features behaved alike.
 
-Why it exists  a search must notice that something new happened before an anomaly shows it, and without a change to the system.
-Relies on      what every run stores: the nodes' log lines, changes of the primary, outcomes of operations, differences of replicas. Chance
-               must make few features, or a search would follow it: texts are taken without numbers, names and addresses, counts as powers
-               of four, and an order between nodes counts only where there is time between its events. The faults are no features.
+A search must notice new behaviour before it becomes an anomaly, and without instrumenting the system. So features come from what every run
+stores: log lines, changes of primary, outcomes of operations and differences between replicas. The faults themselves are not features.
+
+Noise must produce few features, or the search would chase it. Text is stripped of numbers, names and addresses, counts are rounded to
+powers of four, and the order of events counts only if they are well apart in time.
 """
 
 from __future__ import annotations
@@ -33,12 +34,12 @@ _SPACE = re.compile(r"\s+")
 
 
 def features(folder: Path, history: History, events: Sequence[Mapping[str, Any]]) -> frozenset[str]:
-    """All features of a stored run, from the beginning of its load to the end of its final reads."""
+    """Return all features of a stored run, from the start of its load to the end of its final reads."""
     return frozenset(first_seen(folder, history, events))
 
 
 def first_seen(folder: Path, history: History, events: Sequence[Mapping[str, Any]]) -> dict[str, float | None]:
-    """Each feature with the second of the fault phase in which it first showed; None: it is one of the whole run."""
+    """Map each feature to the second of the fault phase at which it first appeared, or to None if it describes the whole run."""
     phases = {event["phase"]: int(event["time"]) for event in events if event["event"] == "phase"}
     begin, end = phases.get("healthy", 0), phases.get("down", int(events[-1]["time"]) if events else 0)
     lines: dict[str, list[Line]] = {}
@@ -53,7 +54,7 @@ def first_seen(folder: Path, history: History, events: Sequence[Mapping[str, Any
 
 
 def shape(text: str) -> str:
-    """A line without what differs from run to run: `Replica # asks for synchronization`. Of a line of JSON, its message."""
+    """Reduce a log line to a template without run-specific parts, such as `Replica # asks for synchronization`. For JSON, use its message."""
     if text.startswith("{"):
         with contextlib.suppress(ValueError):
             fields = json.loads(text)
@@ -62,7 +63,7 @@ def shape(text: str) -> str:
 
 
 def about(count: int) -> str:
-    """A count, rounded down to a power of four."""
+    """Return a count rounded down to a power of four, as in "16+"."""
     power = 1
     while power * 4 <= count:
         power *= 4
@@ -70,7 +71,7 @@ def about(count: int) -> str:
 
 
 def _of_logs(lines: Mapping[str, Sequence[Line]]) -> Iterator[Timed]:
-    """Which shapes there were, and on one node or several; and which shape came first after a quiet time, after which on another node."""
+    """Yield a feature for each log template, noting whether one node or several logged it, and for the order of new templates."""
     shapes = sorted((line.time, node, shape(line.text)) for node, some in lines.items() for line in some)
     nodes: dict[str, set[str]] = {}
     firsts = []
@@ -79,13 +80,14 @@ def _of_logs(lines: Mapping[str, Sequence[Line]]) -> Iterator[Timed]:
             firsts.append((time, node, text))
         nodes.setdefault(text, set()).add(node)
     yield from ((f"log {text}: on {'one node' if len(nodes[text]) == 1 else 'several'}", time) for time, _, text in firsts)
+    # Keep only the first new template after each quiet gap. Within a burst, the order is noise.
     begun = [*islice(firsts, 1), *(after for before, after in pairwise(firsts) if after[0] - before[0] >= APART_NS)]
     for (_, one, first), (time, other, second) in pairwise(begun):
         yield f"order {first} > {second}: {'same' if one == other else 'other'} node", time
 
 
 def _of_primaries(events: Iterable[Mapping[str, Any]]) -> Iterator[Timed]:
-    """The sequence of primaries, by the order in which they came: 1 > 1+2 > 2."""
+    """Yield the recent sequence of primaries at each change. Nodes are numbered by first appearance, as in 1 > 1+2 > 2."""
     numbers: dict[str, int] = {}
     steps = []
     for event in events:
@@ -95,7 +97,7 @@ def _of_primaries(events: Iterable[Mapping[str, Any]]) -> Iterator[Timed]:
 
 
 def _of_operations(history: History) -> Iterator[Timed]:
-    """How operations failed, about how often, and on how many nodes."""
+    """Yield a feature for each way in which operations failed, with the rough count and the number of nodes."""
     ended: Counter[tuple[str, str, str]] = Counter()
     where: dict[tuple[str, str, str], set[str]] = {}
     first: dict[tuple[str, str, str], int] = {}
@@ -110,7 +112,7 @@ def _of_operations(history: History) -> Iterator[Timed]:
 
 
 def _of_replicas(events: Iterable[Mapping[str, Any]]) -> Iterator[str]:
-    """How far replicas were apart after heals, and whether they stayed so."""
+    """Yield features for how far the replicas diverged after heals, and for how long."""
     for event in events:
         if event["event"] == "convergence":
             yield f"replicas apart at most {about(event.get('worst', 0))}, at the end {about(event.get('still', 0))}"
@@ -120,6 +122,6 @@ def _of_replicas(events: Iterable[Mapping[str, Any]]) -> Iterator[str]:
 
 
 def _of_exits(events: Iterable[Mapping[str, Any]]) -> Iterator[str]:
-    """Services that ended by themselves, and nodes that did not come back."""
+    """Yield features for services that exited on their own and nodes that did not recover."""
     counts = Counter(event["event"] for event in events if event["event"] in ("unexpected-exit", "not-recovered", "lost"))
     yield from (f"{kind}: {count}" for kind, count in counts.items())

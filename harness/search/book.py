@@ -1,9 +1,9 @@
-"""All runs of a search: what was new in each, which schedule to vary next, how much is still unseen.
+"""The corpus of a search: all its runs, how rare each feature is, and which schedule to mutate next.
 
-Why it exists  time should go where new behaviour still appears; and a search goes on where it was ended or killed.
-Relies on      one line on disk for each finished run.
-Source         the share of things seen only once estimates how likely the next run shows something new: Good, The population frequencies of
-               species, 1953. Schedules with rare features are varied more often, as in AFLFast (Böhme et al., CCS 2016).
+Each finished run is one line on disk, so a search resumes where it was stopped or killed.
+
+Sources: the share of features seen only once estimates the chance of seeing a new one (Good, The population frequencies of species, 1953).
+Schedules with rare features are mutated more often, as in AFLFast (Böhme et al., CCS 2016).
 """
 
 from __future__ import annotations
@@ -19,17 +19,20 @@ import msgspec
 from splitbrain.harness.experiments.figure_rows import add_row, read_rows
 from splitbrain.harness.search.steps import Prospects, Step
 
-RECENT = 8  # runs by which a way to make schedules is judged
+RECENT = 8  # runs over which the yield of mutating or composing is measured
 
 
 class Tried(msgspec.Struct):
     """One run of a search.
 
-    number    from 1 on; parent: the number of the run whose schedule was varied, 0: drawn or composed anew
-    features  what the system did (behaviour.py); new: how many of these no run before had shown
-    at_s      seconds of searching until its end
-    nodes     node -> role; time_limit: its seconds of faults. Both are empty where they were not recorded
-    steps     of a schedule that was composed
+    number      counts from 1
+    parent      the number of the run whose schedule was mutated; 0 for a random or composed schedule
+    how, lines  a description of how the schedule was made, and the faults as they were recorded
+    features    what the system did (see `behaviour.py`); `new` counts those that no earlier run had shown
+    at_s        seconds of searching until the run ended
+    broken      the types of its violations
+    nodes       node -> role; like `time_limit` (its seconds of faults), empty if it was not recorded
+    steps       the steps of a composed schedule
     """
 
     number: int
@@ -49,12 +52,12 @@ class Tried(msgspec.Struct):
     steps: list[Step] = []
 
     def roles(self, planned: int) -> dict[str, str]:
-        """Node -> role; `planned` nodes of one role if the run did not record them."""
+        """Return each node's role. If the run did not record them, assume `planned` nodes with the same role."""
         return self.nodes or {f"n{number}": "node" for number in range(1, planned + 1)}
 
 
 class Book:
-    """The runs so far."""
+    """All runs of a search so far, backed by a file."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -70,28 +73,30 @@ class Book:
         self.varied[run.parent] += 1
 
     def new(self, features: Sequence[str] | frozenset[str]) -> list[str]:
-        """Those that no run has shown."""
+        """Return the features that no run has shown yet."""
         return sorted(feature for feature in features if feature not in self.seen)
 
     def add(self, run: Tried) -> None:
-        """Keep a finished run."""
+        """Store a finished run."""
         add_row(self.path, run)
         self._take(run)
 
     def choose(self, rng: Random) -> Tried | None:
-        """A run whose schedule to vary, more likely one that showed what few others did; None while none showed anything new."""
+        """Choose a run whose schedule to mutate, favouring runs with rare features. Return None if no run has shown anything new."""
         kept = [run for run in self.runs if run.new and run.lines]
         if not kept:
             return None
+        # A feature seen in n runs weighs 1/n², so rare ones dominate. Each mutation of a run lowers its weight, so that
+        # others get a turn.
         weights = [sum(self.seen[feature] ** -2 for feature in run.features) / (1 + self.varied[run.number]) for run in kept]
         return rng.choices(kept, weights)[0]
 
     def prospects(self) -> Prospects:
-        """What steps of each sort have brought."""
+        """Return the score of each trait of a step, based on the runs so far."""
         return Prospects(((run.steps, run.features) for run in self.runs), self.seen)
 
     def varying_pays(self) -> float:
-        """Of the features that recent varied and composed schedules alone have shown, the share of the varied ones."""
+        """Return the share of mutation in the recent yield of mutated and composed schedules, in features seen only once per run."""
 
         def brought(runs: Sequence[Tried]) -> float:
             return (1 + sum(self.seen[feature] == 1 for run in runs for feature in run.features)) / (1 + len(runs))
@@ -101,12 +106,12 @@ class Book:
 
     @property
     def unseen(self) -> float:
-        """About how likely a feature of the next run is a new one."""
+        """The estimated probability that a feature of the next run is new (the Good-Turing estimate)."""
         once = sum(count == 1 for count in self.seen.values())
         return once / max(1, sum(self.seen.values()))
 
     def anomalies(self) -> dict[str, list[Tried]]:
-        """Violation -> the runs that showed it."""
+        """Return the runs that showed each type of violation."""
         found: dict[str, list[Tried]] = {}
         for run in self.runs:
             for kind in run.broken:

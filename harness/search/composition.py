@@ -1,8 +1,11 @@
-"""New schedules, step by step: first each move once, then the moves and successions that promise the most new behaviour.
+"""Composes new schedules step by step: first each move once, then the moves and sequences that promise the most new behaviour.
 
-Why it exists  random faults come by fixed weights, so a rare one such as a power cut of all nodes takes dozens of runs, and two certain
-               ones in a row take hundreds.
-Relies on      the same faults as a random run of the plan would draw. A move is a kind of fault with its shape and whom it strikes.
+A move is a kind of fault with its shape and node selector, such as "kill of the primary". The moves are those that a random run of the plan
+would sample. Random faults have fixed weights, so a rare one such as a power cut of all nodes takes dozens of runs to appear, and a
+particular pair in a row takes hundreds.
+
+For each step, one candidate per move is generated with a random length and timing. One is then chosen at random, weighted by the scores of
+its traits (`steps.py`).
 """
 
 from __future__ import annotations
@@ -20,8 +23,8 @@ from splitbrain.harness.search.variation import Made
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.target import Target
 
-DRAWS = 1000  # about so many random faults are looked at to learn which moves there are
-LENGTHS_T = {"short": (0.2, 0.8), "long": (1.3, 3.0)}  # over before a failover, or not
+DRAWS = 1000  # roughly this many random faults are sampled to discover the moves
+LENGTHS_T = {"short": (0.2, 0.8), "long": (1.3, 3.0)}  # in failover times: a short fault ends before a failover, a long one does not
 GAP_T = (0.3, 1.0)
 SHORTEST_S = 0.4
 ONE, PRIMARY = "one", "primary-or-one"
@@ -29,14 +32,14 @@ AFTER, MEETS, DURING = WHENS = ("after", "at the end of", "during")
 
 
 class Move(NamedTuple):
-    """A kind of fault with its shape and target; `drawn`: the lines of it that random faults have, with their parameters."""
+    """A kind of fault with its shape and node selector. `drawn` holds the sampled schedule lines of this move, with their parameters."""
 
     name: str
     drawn: Sequence[dict[str, Any]]
 
 
 class Moves(NamedTuple):
-    """What schedules of a plan are made of; failover_s: T."""
+    """The moves available for a plan, with its number of nodes, its failover time and the length of its fault phase."""
 
     moves: Sequence[Move]
     nodes: int
@@ -45,7 +48,7 @@ class Moves(NamedTuple):
 
 
 class _Placed(NamedTuple):
-    """A step with its line, and the target of its move."""
+    """A scheduled step, its schedule line, and the node selector of its move (`whom`)."""
 
     step: Step
     line: dict[str, Any]
@@ -53,7 +56,7 @@ class _Placed(NamedTuple):
 
 
 def moves_of(plan: Plan) -> Moves:
-    """The moves that the plan's random faults consist of."""
+    """Find the plan's moves by sampling a long random schedule."""
     setup = set_up(msgspec.structs.replace(plan))
     long = msgspec.structs.replace(plan, time_limit=DRAWS * max(plan.interval, 3 * setup.failover_s, 2.0))
     has_primary = type(setup.target).primaries is not Target.primaries and len(setup.nodes) > 1
@@ -68,12 +71,13 @@ def moves_of(plan: Plan) -> Moves:
 
 
 def composed(moves: Moves, prospects: Prospects, tried: Collection[str], rng: Random) -> tuple[Made, list[Step]]:
-    """A schedule that fills the time limit. `tried`: moves that an earlier schedule has; the others come first, each by itself."""
+    """Compose a schedule that fills the time limit. Moves that are not in `tried` come first, and do not overlap other faults."""
     placed: list[_Placed] = []
     untried = [move for move in moves.moves if move.name not in tried]
     how = "faults not tried yet" if untried else "composed"
     while True:
         choices = [(move, _placed(move, placed, moves, not untried, rng)) for move in untried or moves.moves]
+        # The square root flattens the random weights, so that rare moves still get their turn.
         weights = [math.sqrt(len(move.drawn)) * math.prod(map(prospects.of, each.step.traits)) for move, each in choices]
         move, chosen = rng.choices(choices, weights)[0]
         if placed and chosen.step.at_s + SHORTEST_S > moves.limit_s:
@@ -84,7 +88,7 @@ def composed(moves: Moves, prospects: Prospects, tried: Collection[str], rng: Ra
 
 
 def _placed(move: Move, before: Sequence[_Placed], moves: Moves, close: bool, rng: Random) -> _Placed:
-    """A step with this move that follows those before; close: it may meet the last one."""
+    """Create a random step with this move after the steps `before`. If `may_overlap` is true, it may touch or overlap the last one."""
     line = dict(rng.choice(move.drawn))
     fault, whom, length = line["fault"], line["target"], rng.choice(list(LENGTHS_T))
     at_s, for_s = 0.0, max(SHORTEST_S, rng.uniform(*LENGTHS_T[length]) * moves.failover_s)
@@ -107,7 +111,7 @@ def _placed(move: Move, before: Sequence[_Placed], moves: Moves, close: bool, rn
 
 
 def _moment(when: str, before: Sequence[_Placed], failover_s: float, rng: Random) -> float:
-    """When a step begins: during the last one, at its end, or after all have ended."""
+    """Choose a step's start time: during the last step, at its end, or after all steps have ended."""
     last = before[-1].step
     if when == DURING:
         return last.at_s + rng.uniform(0.3, 0.9) * last.for_s

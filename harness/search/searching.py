@@ -1,7 +1,7 @@
-"""Searches: composes schedules of what has led to new behaviour, keeps those that did, and varies these.
+"""The main loop of a search: chooses the next schedule, runs it, and adds the result to the corpus.
 
-Why it exists  random faults repeat what was seen already; most of the time they tell nothing new.
-Relies on      runs in processes of their own; each finished one is on disk, so the search survives its own end.
+Random faults mostly repeat known behaviour, so most schedules are composed or mutated from what led to new behaviour. Each run is a
+separate process, and each result is stored at once, so a search can be resumed after it is killed.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.toml_file import load_toml
 
-FRESH = 0.1  # share of schedules that are drawn at random, so that the search reaches whatever random faults reach
-LEAST = 0.2  # share of the others that are varied, and that are composed, however little that has brought
+FRESH = 0.1  # so that the search still reaches whatever random faults reach
+LEAST = 0.2  # of the other schedules, mutating and composing each get at least this share
 MOST_FAILED = 10  # runs in a row without a verdict
-FIRST = 5  # so many runs end before any is varied
+FIRST = 5  # finished runs before any schedule is mutated
 
 
 class Search(NamedTuple):
-    """A plan whose faults are composed, varied or drawn. `folder` keeps everything; random: only draw, for comparisons."""
+    """The settings of a search. `folder` holds all its files. `random` uses only random schedules, as a baseline."""
 
     plan: Plan
     folder: Path
@@ -48,7 +48,7 @@ class Search(NamedTuple):
 
 
 class Next(NamedTuple):
-    """The faults of a run: varied from the run `parent`, composed of `steps`, or without `made` drawn by its own seed."""
+    """The schedule for a run: mutated from the run `parent`, composed of `steps`, or, if `made` is None, sampled from the run's seed."""
 
     made: Made | None = None
     parent: int = 0
@@ -56,7 +56,7 @@ class Next(NamedTuple):
 
 
 class Searching:
-    """A search that goes on from its folder. `told` gets each finished run with its new features, `say` what else happens."""
+    """Runs a search, resuming from its folder. `told` is called with each finished run and its new features, `say` with other messages."""
 
     def __init__(self, search: Search, told: Callable[[Tried, list[str]], None], say: Callable[[str], None] = print) -> None:
         self.search, self.told, self.say = search, told, say
@@ -67,22 +67,23 @@ class Searching:
         self.since = time.monotonic()
         self.failed, self.broke = 0, False
         self.moves = moves_of(search.plan) if search.plan.nemesis and not search.random else None
-        self.tried = {step.traits[0] for run in self.book.runs for step in run.steps}  # moves, also those of runs that still go on
+        # names of the moves used so far, including by runs in progress
+        self.tried = {step.traits[0] for run in self.book.runs for step in run.steps}
 
     @property
     def spent_s(self) -> float:
-        """Seconds of searching, those of earlier calls included."""
+        """The total seconds spent searching, including earlier invocations."""
         return self.before_s + time.monotonic() - self.since
 
     def take_over(self) -> None:
-        """Keep the runs that came to their end after their search had died."""
+        """Add the runs that finished after an earlier search process had died."""
         for schedule in self.search.folder.glob("schedule-*.toml"):
             schedule.unlink()
         seeds = {run.seed for run in self.book.runs}
         for path in sorted(self.search.folder.glob("runs/*/results.json")):
             try:
                 results = msgspec.json.decode(path.read_bytes(), type=Results)
-            except msgspec.DecodeError:  # it was killed while it wrote
+            except msgspec.DecodeError:  # the run was killed while writing it
                 continue
             if not path.parent.is_symlink() and results.valid is not None and results.seed is not None and results.seed not in seeds:
                 seeds.add(results.seed)
@@ -91,9 +92,9 @@ class Searching:
                 self._keep(self.begun, Next(Made((), "left by an earlier search")), results.seed, ended, path.parent)
 
     def run(self, until: float, enough: Callable[[], bool] = lambda: False) -> None:
-        """Search until this time.monotonic(), or until it is enough.
+        """Search until time.monotonic() reaches `until`, or `enough()` is true.
 
-        SetupError if runs cannot begin; KeyboardInterrupt after runs have healed.
+        Raise SetupError if runs cannot start, and KeyboardInterrupt once interrupted runs have healed.
         """
         self.since = time.monotonic()
         try:
@@ -114,11 +115,11 @@ class Searching:
                     faults = self._next(number)
                 self._one(number, faults)
         except BaseException:
-            self.broke = True  # else the error would be told only when the other jobs' time is up
+            self.broke = True  # stops the other jobs, or the error would only surface at the deadline
             raise
 
     def _next(self, number: int) -> Next:
-        """Each move once; then composed and varied schedules, more of those that have lately brought more."""
+        """Choose the schedule for a run: first each move once, then mostly composed or mutated ones, by their recent yield."""
         plan, moves, rng = self.search.plan, self.moves, Random(f"{self.search.plan.seed} {number}")
         untried = moves is not None and any(move.name not in self.tried for move in moves.moves)
         if self.search.random or (not untried and rng.random() < FRESH):
@@ -134,9 +135,10 @@ class Searching:
         return Next(varied(parent.lines, others, parent.roles(plan.nodes), plan.time_limit, rng), parent.number)
 
     def _one(self, number: int, faults: Next) -> None:
+        """Execute one run and record it."""
         folder, made = self.search.folder, faults.made
         seed = self.search.plan.seed + number
-        known = bool(self.book.anomalies())  # an end at the first proof would hide what else there is
+        known = bool(self.book.anomalies())  # after the first anomaly, stopping early would hide other kinds
         plan = msgspec.structs.replace(self.search.plan, seed=seed, store=str(folder / "runs"), stop_on_anomaly=not known)
         schedule = folder / f"schedule-{number}.toml"
         if made is not None:
@@ -154,11 +156,12 @@ class Searching:
             if not self.book.runs or self.failed >= MOST_FAILED:
                 raise SetupError(f"no run can begin: {seen}", way_out=way_out)
             self.say(f"run {number} has no verdict: {seen}")
-            return  # a schedule that cannot be run, or a run that was lost: the next one is another
+            return  # the schedule was invalid or the run was lost; go on with another
         self.failed = 0
         self._keep(number, faults, seed, ended, ended.folder)
 
     def _keep(self, number: int, faults: Next, seed: int, ended: Ended, folder: Path) -> None:
+        """Add a finished run to the corpus. Keep its folder only if it shows a new type of anomaly."""
         events, history = read_events(folder / "events.jsonl"), read_history(folder / "history.jsonl")
         found = first_seen(folder, history, events)
         lines: list[dict[str, Any]] = load_toml(folder / "schedule.toml").get("line", []) if (folder / "schedule.toml").is_file() else []
@@ -175,4 +178,4 @@ class Searching:
             self.book.add(row)
             self.told(row, new)
         if not keep:
-            shutil.rmtree(folder)  # its schedule and seed repeat it
+            shutil.rmtree(folder)  # the stored schedule and seed can reproduce it

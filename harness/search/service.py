@@ -1,9 +1,10 @@
-"""Which nodes served their clients when, as features of a run: the order in which they stopped and began again.
+"""Extracts features from which nodes served their clients when: the order in which they stopped and resumed.
 
-Why it exists  many systems log little and have no primary. That one node came back just when another went away is still behaviour, and
-               most failures need two or three such events in a certain order.
-Relies on      the clients' operations alone. Nodes are told apart only by what they did, and a state counts only if it lasted.
-Source         Meng et al., Greybox fuzzing of distributed systems (Mallory), CCS 2023, sums up a run by the order of its events, too.
+Many systems log little and have no primary. That one node came back just when another went away is still behaviour, and most failures need
+two or three such events in a certain order. Only the clients' operations are used. Nodes are distinguished only by what they did, and a
+state counts only if it lasted.
+
+Source: Meng et al., Greybox fuzzing of distributed systems (Mallory), CCS 2023, also summarizes a run by the order of its events.
 """
 
 from __future__ import annotations
@@ -15,28 +16,29 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.op import INVOKE, OK
 
 STEP_NS = 200_000_000
-LASTS = 2  # steps: nodes never change at the very same moment
-DEEPEST = 3  # states in a row that make one feature
+LASTS = 2  # shorter states are noise, since nodes never change at exactly the same moment
+DEEPEST = 3  # consecutive states in one feature
 SERVES, FAILS = "+", "-"
 Timed = tuple[str, int]  # a feature, and when it showed
 
 
 def courses(history: History, begin: int, end: int) -> Iterator[str]:
-    """`service +-+ ++- +++`: three states in a row, with a word for each node; in each state it served (+) or did not (-)."""
+    """Yield features such as `service ++- +++ +-+`: one word per node, saying whether it served (+) or not (-) in consecutive states."""
     return (feature for feature, _ in timed_courses(history, begin, end))
 
 
 def timed_courses(history: History, begin: int, end: int) -> Iterator[Timed]:
-    """The same, each with the time at which its last state began."""
+    """Yield the availability features, each with the time at which its last state began."""
     since = _states(history, begin, end)
     states = [state for state, _ in since]
     for depth in range(2, DEEPEST + 1):
         for at in range(len(states) - depth + 1):
+            # Sorting the nodes' words makes the feature independent of which node was which.
             yield "service " + " ".join(sorted(map("".join, zip(*states[at : at + depth], strict=True)))), since[at + depth - 1][1]
 
 
 def _states(history: History, begin: int, end: int) -> list[tuple[tuple[str, ...], int]]:
-    """The states of all nodes that lasted, in their order, each with its beginning."""
+    """Return the sequence of lasting states, each with its start time. A state says for every node whether it served."""
     served: dict[str, set[int]] = {}
     for op in history.ops:
         if op.is_client and op.node and op.type != INVOKE:
@@ -44,7 +46,7 @@ def _states(history: History, begin: int, end: int) -> list[tuple[tuple[str, ...
             if op.type == OK:
                 steps.add((op.time - begin) // STEP_NS)
     seen = [
-        tuple(SERVES if {step, step + 1} & steps else FAILS for steps in served.values())  # a gap of one step is chance
+        tuple(SERVES if {step, step + 1} & steps else FAILS for steps in served.values())  # a gap of one step is noise
         for step in range((end - begin) // STEP_NS - 1)
     ]
     stretches = ((state, list(steps)) for state, steps in groupby(range(len(seen)), seen.__getitem__))

@@ -1,8 +1,7 @@
-"""The smallest case of each anomaly that a search has found.
+"""Shrinks each anomaly that a search has found to a case that a person can read and repeat, using `shrink_run.py`.
 
-Why it exists  a search ends with something that a person can read and repeat, not with twelve faults that happened to meet.
-Relies on      harness.experiments.shrink_run. In the search's folder, ANOMALY.toml has the faults, ANOMALY-plan.toml the run, and
-               shrunk.jsonl how often it showed; what was not finished for lack of time goes on from there.
+In the search folder, ANOMALY.toml holds the faults, ANOMALY-plan.toml the plan, and shrunk.jsonl how often the anomaly reproduced.
+Shrinking that ran out of time resumes from these files.
 """
 
 from __future__ import annotations
@@ -23,12 +22,12 @@ from splitbrain.harness.setup import make_target
 from splitbrain.harness.store.plan import read_plan
 from splitbrain.harness.store.toml_file import load_toml
 
-FIRST = 3  # runs that show how often the anomaly usually comes
-SHRUNK = ("nodes", "rate", "concurrency", "time_limit", "healthy", "seed")  # the settings in which a case differs from its search
+FIRST = 3  # runs that measure how often the original reproduces the anomaly
+SHRUNK = ("nodes", "rate", "concurrency", "time_limit", "healthy", "seed")  # plan fields in which a case differs from its search
 
 
 class Shrunk(msgspec.Struct):
-    """How often the smallest case so far showed an anomaly. `run`: the search's run that it comes from."""
+    """The smallest case so far reproduced an anomaly in `shown` of `tried` runs. `run` is the search run that it came from."""
 
     anomaly: str
     run: int
@@ -38,17 +37,17 @@ class Shrunk(msgspec.Struct):
 
 
 def shrunk(folder: Path) -> dict[str, Shrunk]:
-    """Anomaly -> how far its shrinking has come."""
+    """Return the latest shrinking result for each anomaly."""
     return {row.anomaly: row for row in read_rows(folder / "shrunk.jsonl", Shrunk)}
 
 
 def files_of(folder: Path, anomaly: str) -> tuple[Path, Path]:
-    """The plan and the schedule of an anomaly's smallest case."""
+    """Return the paths of the plan and the schedule of an anomaly's smallest case."""
     return folder / f"{anomaly}-plan.toml", folder / f"{anomaly}.toml"
 
 
 def waiting(book: Book, folder: Path) -> dict[str, Tried]:
-    """Anomaly -> the run to shrink. If one did not show again, a later run that had it is tried."""
+    """Return the run to shrink for each anomaly that still needs it. If one did not reproduce, a later run that showed it is tried."""
     known, found = shrunk(folder), {}
     for kind, runs in book.anomalies().items():
         row = known.get(kind)
@@ -61,7 +60,7 @@ def waiting(book: Book, folder: Path) -> dict[str, Tried]:
 
 
 def shrink_all(book: Book, search: Search, until: float, say: Callable[[str], None]) -> None:
-    """Shrink what is waiting, each with an equal share of the time that is left."""
+    """Shrink all pending anomalies, each with an equal share of the remaining time."""
     todo = waiting(book, search.folder)
     for at, (kind, run) in enumerate(todo.items()):
         if (left := until - time.monotonic()) <= 0:
@@ -86,7 +85,7 @@ def shrink_all(book: Book, search: Search, until: float, say: Callable[[str], No
 
 
 def _case(search: Search, kind: str, run: Tried) -> Small:
-    """What is left of an earlier shrinking, else the run itself."""
+    """Return the case from an earlier, unfinished shrinking, or else the run itself."""
     plan, schedule = files_of(search.folder, kind)
     if plan.is_file() and schedule.is_file():
         # only what shrinking changes: the stored plan has no passwords, and its code is the search's

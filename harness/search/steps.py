@@ -1,10 +1,11 @@
-"""What each step of a composed schedule brought, and what a step of that sort is likely to bring next time.
+"""Credits the features of a run to the steps of its composed schedule, and predicts how much a similar step will find.
 
-Why it exists  a run has several faults, and usually one of them caused what was new. By their times, one run teaches about each.
-Relies on      features with the time at which they first showed. A step is described by traits: its fault and whom it strikes, its length,
-               how it follows the step before. Each trait is judged by all steps that had it.
-Source         what a choice has shown only once estimates what it has not shown yet: Bubeck, Ernst and Garivier, Optimal discovery with
-               probabilistic expert advice, 2013.
+A run has several faults, and usually one of them caused the new behaviour. Attributing features by time lets one run teach something about
+each fault. A step is described by traits: its move, its length, and how it follows the previous step. Each trait is scored over all steps
+that had it.
+
+Source: what a choice has shown only once estimates what it has not shown yet (Bubeck, Ernst and Garivier, Optimal discovery with
+probabilistic expert advice, 2013).
 """
 
 from __future__ import annotations
@@ -17,15 +18,17 @@ import msgspec
 
 from splitbrain.harness.experiments.smaller import seconds_of
 
-FLOOR = 0.5  # a fault without visible effect is still tried: what a clock or a power cut breaks may show only in the verdict
-LATE_S = 1.0  # a recorded fault is the planned one if it began within this time
-GIVEN_UP, SELDOM = 2, 0.02  # a move that could not be made so often is tried that much less
+FLOOR = 0.5  # keeps faults without visible effect in use: damage by a clock or power cut may show only in the verdict
+LATE_S = 1.0  # a recorded fault matches a planned one if it began within this time
+GIVEN_UP, SELDOM = 2, 0.02  # a trait that was tried this often and never injected gets this weight
 
 
 class Step(msgspec.Struct):
-    """One fault of a composed schedule, in seconds of the fault phase.
+    """One fault of a composed schedule, with times in seconds of the fault phase.
 
-    traits  the first is its move; struck: it was in place; shown: the features that came with it, by their place among the run's
+    traits  its properties; the first is the name of its move
+    struck  whether it was actually injected
+    shown   the features credited to it, as indices into the run's features
     """
 
     fault: str
@@ -37,9 +40,11 @@ class Step(msgspec.Struct):
 
 
 def credited(steps: Sequence[Step], lines: Sequence[Mapping[str, Any]], times: Sequence[float | None], echo_s: float) -> list[Step]:
-    """The steps after their run. `lines`: the recorded faults; `times`: when each feature first showed, None: it is of the whole run.
+    """Return copies of the steps with `struck` and `shown` filled in from their run.
 
-    A feature belongs to the steps that were in place then, or at most `echo_s` before; if there are none, to the last one before it.
+    `lines` are the recorded faults. `times` says when each feature first appeared, or None for a feature of the whole run, which all
+    injected steps share. A feature is credited to the steps that were active then or at most `echo_s` before, or else to the last step
+    before it.
     """
     began = [(line["fault"], seconds_of(line["at"])) for line in lines]
     done = [
@@ -54,7 +59,7 @@ def credited(steps: Sequence[Step], lines: Sequence[Mapping[str, Any]], times: S
 
 
 class Prospects:
-    """How promising each trait is, by the runs so far: (steps, features) of each. `seen`: feature -> runs that showed it."""
+    """Scores how promising each trait is. `runs` yields each run's (steps, features), and `seen` counts the runs that showed each feature."""
 
     def __init__(self, runs: Iterable[tuple[Sequence[Step], Sequence[str]]], seen: Mapping[str, int]) -> None:
         self.tries: Counter[str] = Counter()
@@ -72,8 +77,9 @@ class Prospects:
         self.usual = (all_once + 1) / (all_steps + 1)
 
     def of(self, trait: str) -> float:
-        """1 for a trait that brings as much as the usual step, and for one that was never tried."""
+        """Return the trait's weight: 1 if it yields as much as the average step or was never tried, and more if it yields more."""
         tries = self.tries.get(trait, 0)
         if tries >= GIVEN_UP and not self.struck[trait]:
             return SELDOM
+        # Features seen once per try, relative to the average step, smoothed by one imaginary average try.
         return (FLOOR + (self.once.get(trait, 0) / self.usual + 1) / (tries + 1)) / (FLOOR + 1)

@@ -1,7 +1,7 @@
-"""New schedules out of those that led to new behaviour.
+"""Mutates schedules that led to new behaviour, since they are good starting points for finding more.
 
-Why it exists  a schedule under which a system did something new is a good beginning for the next one.
-Relies on      recorded schedules (absolute times, named nodes); the same random numbers give the same variant.
+The input is a recorded schedule, with absolute times and named nodes. The same random numbers give the same result. Each mutation operator
+changes the list of lines in place and returns a description, or "" if it does not apply.
 """
 
 from __future__ import annotations
@@ -15,20 +15,20 @@ from splitbrain.harness.words import counted
 
 MOST_FAULTS = 12
 SHORTEST_S = 0.1
-OF_A_NODE = ("kill", "pause", "restart", "stop", "power", "clock", "partition")  # faults that any node can have by itself
+OF_A_NODE = ("kill", "pause", "restart", "stop", "power", "clock", "partition")  # faults that can be applied to any single node
 Line = Mapping[str, Any]
 Roles = Mapping[str, str]
 
 
 class Made(NamedTuple):
-    """A schedule, and how it came about."""
+    """A generated schedule, and a description of how it was made."""
 
     lines: Sequence[Line]
     how: str
 
 
 def varied(parent: Sequence[Line], others: Sequence[Sequence[Line]], nodes: Sequence[str] | Roles, limit_s: float, rng: Random) -> Made:
-    """One to four changes to a schedule; `others` lend their faults. With roles, a fault moves only among nodes of one role."""
+    """Apply one to four mutations to a schedule. Faults may be copied from `others`. If roles are given, permuting nodes preserves them."""
     roles = nodes if isinstance(nodes, Mapping) else dict.fromkeys(nodes, "node")
     lines, how = [dict(line) for line in parent], []
     ways: list[Callable[[list[dict[str, Any]]], str]] = [
@@ -70,7 +70,7 @@ def _stretch(lines: list[dict[str, Any]], limit_s: float, rng: Random) -> str:
 
 
 def _aim(lines: list[dict[str, Any]], roles: Roles, rng: Random) -> str:
-    """Another node, or whichever is the primary then."""
+    """Move a fault to other nodes, or to whichever node is the primary at that time."""
     some = [line for line in lines if line.get("target")]
     if not some:
         return ""
@@ -85,7 +85,7 @@ def _aim(lines: list[dict[str, Any]], roles: Roles, rng: Random) -> str:
 
 
 def _shuffle(line: dict[str, Any], roles: Roles, rng: Random) -> None:
-    """Give each node's part in a fault to a node of its role."""
+    """Permute the nodes of a fault randomly, within each role."""
     other: dict[str, str] = {}
     for role in dict.fromkeys(roles.values()):
         nodes = [node for node in roles if roles[node] == role]
@@ -100,7 +100,7 @@ def _shuffle(line: dict[str, Any], roles: Roles, rng: Random) -> None:
 
 
 def _spread(lines: list[dict[str, Any]], nodes: Sequence[str], rng: Random) -> str:
-    """Another number of nodes."""
+    """Apply a fault to a random number of random nodes."""
     some = [line for line in lines if line["fault"] in OF_A_NODE and "pairs" not in line and "exact" not in line]
     if not some:
         return ""
@@ -111,7 +111,7 @@ def _spread(lines: list[dict[str, Any]], nodes: Sequence[str], rng: Random) -> s
 
 
 def _follow(lines: list[dict[str, Any]], others: Sequence[Sequence[Line]], roles: Roles, rng: Random) -> str:
-    """One more fault, of any nodes, just when another ends: a system has then not yet made up for the first."""
+    """Add a fault on random nodes just when another ends, before the system has recovered from that one."""
     some = [line for other in (lines, *others) for line in other]
     if not lines:
         return ""
@@ -123,7 +123,7 @@ def _follow(lines: list[dict[str, Any]], others: Sequence[Sequence[Line]], roles
 
 
 def _meet(lines: list[dict[str, Any]], rng: Random) -> str:
-    """One fault begins when another begins or ends: many bugs need that."""
+    """Move a fault so that it begins when another begins or ends. Many bugs need such a coincidence."""
     if len(lines) < 2:
         return ""
     one, other = rng.sample(lines, 2)

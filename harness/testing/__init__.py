@@ -1,1 +1,1 @@
-"""For people who test their own system beside their other tests: functions for Python, fixtures for pytest, reports for CI servers."""
+"""Integration with a project's own test suite: the Python functions `run` and `check`, and fixtures for pytest."""

@@ -1,7 +1,7 @@
-"""`splitbrain.run` and `splitbrain.check`: the two commands as functions, which return what was found.
+"""`splitbrain.run` and `splitbrain.check`: the two commands as Python functions that return the verdict.
 
-Why it exists  a consistency test beside a project's other tests is run at each change; a tool of its own is run once.
-Relies on      a process of its own for each run, because a run forks into namespaces, which a process with threads must not.
+They let a consistency test run with a project's other tests, on every change. Each run gets its own process, because a run forks into
+namespaces, which a process with threads must not do.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ _libc = ctypes.CDLL(None) if sys.platform == "linux" else None
 
 
 class Judged:
-    """What a run or a check found. Its text is the verdict as the command tells it.
+    """The verdict of a run or a check. str() gives the same text as the command.
 
-    valid    True only if nothing was found and enough happened to find something; with allow_unknown also if the verdict is unknown
-    unknown  True if nothing can be said; `results.reason` says why
+    valid    True only if no anomaly was found and enough happened to find one; with allow_unknown also if the verdict is unknown
+    unknown  True if the verdict is unknown; `results.reason` says why
     results  all fields of results.json, as attributes
     folder   the run's folder, or the file that was checked
     """
@@ -63,10 +63,11 @@ def run(
     allow_unknown: bool = False,
     **settings: Any,
 ) -> Judged:
-    """One run, as `splitbrain run TARGET` does it.
+    """Execute one run, like `splitbrain run TARGET`, and return its verdict.
 
-    options, workload_options: those of the target (-o) and the workload (-w). settings: the command's other options by their names, such as
-    workload="set", nemesis=["partition", "kill"], time_limit=20, seed=7, compose="shop". UsageError, SetupError: nothing was tested.
+    `options` and `workload_options` are those of the target (-o) and the workload (-w). `settings` are the command's other options by name,
+    such as workload="set", nemesis=["partition", "kill"], time_limit=20, seed=7, compose="shop". Raise UsageError or SetupError if nothing
+    was tested.
     """
     __tracebackhide__ = True  # pytest shows the caller's line
     command = [sys.executable, "-P", "-m", "splitbrain", "run", *([os.fspath(target)] if target else []), "--json"]
@@ -96,10 +97,10 @@ def check(
     allow_unknown: bool = False,
     allow_code: bool = False,
 ) -> Judged:
-    """Judge a stored run, a history file, or operations: `splitbrain.Op`s or dicts with their fields, in order.
+    """Check a stored run, a history file, or a sequence of `splitbrain.Op`s or dicts with their fields, and return the verdict.
 
-    as_: the model, such as "register", or FILE.py:Class; default: by the operations. options: those of its checker. allow_code: execute the
-    code that another user's run names. UsageError: it cannot be judged.
+    `as_` is the model, such as "register" or FILE.py:Class; by default it is inferred from the operations. `options` go to its checker.
+    `allow_code` permits executing the code that another user's run names. Raise UsageError if the history cannot be checked.
     """
     from splitbrain.harness.judge.case import Question
     from splitbrain.harness.judge.judging import judge_path
@@ -120,7 +121,7 @@ def check(
 
 
 def _ended(command: list[str]) -> tuple[int, str, str]:
-    """The exit code and the output. Whatever interrupts the caller interrupts the run, which heals before it ends."""
+    """Run the command and return its exit code, stdout and stderr. If the caller is interrupted, interrupt the run and let it heal."""
     pipe = subprocess.PIPE
     with subprocess.Popen(
         command, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, text=True, start_new_session=True, preexec_fn=_end_with_caller
@@ -138,7 +139,7 @@ def _ended(command: list[str]) -> tuple[int, str, str]:
 
 
 def _end_with_caller() -> None:
-    """A killed pytest interrupts the run, too."""
+    """Make this child receive SIGTERM when its parent dies, so that killing pytest interrupts the run too."""
     if _libc is not None:
         _libc.prctl(PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
 

@@ -1,9 +1,7 @@
-"""Compose projects that live as long as a test session.
+"""Manages compose projects that are up and healthy for the length of a test session.
 
-Why it exists  a test needs its system up and healthy before the first run, and gone after the last.
-Relies on      `docker compose`, or `docker-compose` where the plugin is missing. Each project gets a name of its own, so that a project
-               that runs already is left alone. Waiting is done here, because `up --wait` fails when a job exits with 0, and
-               Compose 1 does not have it.
+It uses `docker compose`, or `docker-compose` if the plugin is missing. Each project gets a unique name, so that an already running project
+is left alone. This module does its own waiting, because `up --wait` fails when a job exits with 0, and Compose 1 does not have it.
 """
 
 from __future__ import annotations
@@ -35,7 +33,7 @@ class Projects:
         self._up: dict[str, Path] = {}
 
     def up(self, file: str | os.PathLike[str]) -> str:
-        """Build and start the project of this file, once; returns its name for `compose=`. SetupError with what compose said."""
+        """Build and start this file's project, unless it is already up, and return its name for `compose=`. Raise SetupError on failure."""
         __tracebackhide__ = True  # pytest shows the caller's line
         path = Path(file).absolute()
         for name, known in self._up.items():
@@ -56,7 +54,7 @@ class Projects:
         return name
 
     def down(self) -> None:
-        """Remove all, with their volumes. SetupError if something is left."""
+        """Remove all projects with their volumes. Raise SetupError if something is left."""
         left, files = {}, {name: str(path) for name, path in self._up.items()}
         while self._up:
             name = next(iter(self._up))
@@ -83,7 +81,7 @@ class Projects:
 
 
 def _await_project(name: str) -> str:
-    """Wait until each container is healthy, runs without a health check, or has exited with 0. Returns why not; "" on success."""
+    """Wait until each container is healthy, runs without a health check, or has exited with 0. Return the problem, or ""."""
     from splitbrain.harness.clusters.docker.engine import Engine
     from splitbrain.harness.clusters.docker.watch import read_last_line
 
@@ -104,7 +102,7 @@ def _await_project(name: str) -> str:
 
 
 def _find_problem(state: Mapping[str, Any]) -> str:
-    """Why a container is not ready; STARTING if it may still become so."""
+    """Return why a container is not ready: STARTING if it may still become ready, and "" if it is."""
     if state["Status"] in ("exited", "dead"):
         return f"exited with code {state['ExitCode']}" if state["ExitCode"] else ""
     health = (state.get("Health") or {}).get("Status") or "healthy"  # Podman reports "" without a health check

@@ -1,10 +1,9 @@
-"""Fixtures for pytest: a test starts runs against a project's own system, and shows the verdict if it fails.
+"""The pytest plugin: fixtures that start runs against a project's own system, and show the verdict when a test fails.
 
     def test_no_write_is_lost(splitbrain_run):
         assert splitbrain_run("./mydb.py", workload="set", nemesis="partition,kill", time_limit=20).valid
 
-Why it exists  see harness/testing/calls.py; pytest knows where to keep runs, and what to show of a test that failed.
-Relies on      nothing being imported before a fixture is used: every pytest of an environment with Splitbrain loads this file.
+Every pytest in an environment with Splitbrain loads this file, so it imports nothing of Splitbrain until that is needed.
 """
 
 from __future__ import annotations
@@ -21,18 +20,18 @@ if TYPE_CHECKING:
     from splitbrain.harness.testing.calls import Judged
 
 MARKER = "splitbrain"
-TITLE, COMPARED = "Splitbrain's verdict", 60  # pytest shortens the text of an object in the middle
+TITLE, COMPARED = "Splitbrain's verdict", 60  # only a prefix of the verdict is compared, because pytest shortens a long repr in the middle
 JUDGED = "splitbrain_judged"  # attribute of a test's item; pytest 6 has no stash
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """--splitbrain-store."""
+    """Add the option --splitbrain-store."""
     help_ = "where splitbrain_run keeps its runs; default: below pytest's temporary folder"
     parser.getgroup("splitbrain").addoption("--splitbrain-store", metavar="DIR", help=help_)
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Make the marker known."""
+    """Register the marker."""
     config.addinivalue_line(
         "markers", f"{MARKER}: starts runs of Splitbrain (set by itself): -m {MARKER} selects these, -m 'not {MARKER}' the others"
     )
@@ -59,7 +58,7 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
 
 
 def _show(report: pytest.TestReport, judged: Judged, said: str) -> None:
-    """Below the traceback, which JUnit's XML takes over; if the verdict is why the test failed, also in the line of the summary."""
+    """Add a verdict below the traceback, which JUnit XML includes. If it caused the failure, also put it in the summary line."""
     longrepr: Any = report.longrepr
     if not hasattr(longrepr, "addsection"):  # --tb=native and other plugins' forms
         report.sections.append((TITLE, str(judged)))
@@ -71,7 +70,7 @@ def _show(report: pytest.TestReport, judged: Judged, said: str) -> None:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """On GitHub Actions: an annotation at the line of each test that a verdict failed."""
+    """On GitHub Actions, annotate the line of each test that failed with a verdict."""
     if "GITHUB_ACTIONS" not in os.environ:
         return
     for report in terminalreporter.stats.get("failed", []):
@@ -84,7 +83,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 
 @pytest.fixture
 def splitbrain_run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Callable[..., Judged]:
-    """`splitbrain.run` with this project's store. Tests that run side by side take turns, since faults and time limits need the machine."""
+    """Provide `splitbrain.run` with this project's store. Parallel tests take turns, since faults and time limits need the machine."""
     from splitbrain.harness.testing.calls import run
 
     given = request.config.getoption("--splitbrain-store")
@@ -124,7 +123,7 @@ def splitbrain_compose(pytestconfig: pytest.Config) -> Iterator[Callable[[str | 
 
 
 def _found(name: str | os.PathLike[str], folders: Sequence[Path]) -> str:
-    """A file (with :Class) where pytest runs, else beside the test, else in the project's folder; any other name as it is."""
+    """Resolve FILE[:Class] against the current folder, then the given folders. Return any other name unchanged."""
     text = os.fspath(name)
     file, colon, cls = text.partition(":")
     if not file or Path(file).exists():
@@ -134,7 +133,7 @@ def _found(name: str | os.PathLike[str], folders: Sequence[Path]) -> str:
 
 @contextmanager
 def _turn() -> Iterator[None]:
-    """One run at a time on this machine, whichever process of pytest starts it."""
+    """Hold a lock that allows this user one run at a time on this machine, across pytest processes."""
     import fcntl
     import tempfile
 

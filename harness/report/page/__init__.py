@@ -1,1 +1,1 @@
-"""report.html: a run's verdict, what happened in time, and each finding, in one file that needs no network."""
+"""Builds report.html: a self-contained page with a run's verdict, its timeline and each anomaly."""

@@ -1,7 +1,6 @@
-"""The faults of a run as a table: what was asked for, what was done, how that was proved, and what it met.
+"""Builds the fault table of report.html from the evidence that each injection and heal recorded in the history.
 
-Why it exists  a finding counts for as much as the proof that its fault was there; so does a valid verdict.
-Relies on      the evidence that each injection and heal recorded in the history.
+Any verdict, valid or not, is only as strong as the proof that the faults took effect.
 """
 
 from __future__ import annotations
@@ -19,7 +18,10 @@ MOST = 500  # rows
 
 
 class Row(NamedTuple):
-    """Texts of a row; wrong: the fault was not in place, or met nothing."""
+    """The cells of one fault: what was requested (`asked`), what was `done`, its `proof`, and what it affected (`met`).
+
+    `wrong` is true if the fault was not verified or affected nothing.
+    """
 
     asked: str
     done: str
@@ -29,7 +31,7 @@ class Row(NamedTuple):
 
 
 def fault_table(history: History) -> list[Row]:
-    """All injections, in order."""
+    """Return a row for each injected fault, in order, up to MAX_ROWS."""
     return [_row(fault, history) for fault in fault_intervals(history)[:MOST]]
 
 
@@ -55,7 +57,7 @@ def _text(value: Any) -> str:
 
 
 def _dropped(healed: Any) -> int:
-    """Packets that the links dropped until the heal."""
+    """Return the number of packets that the links dropped, from the value of the heal operation."""
     evidence: Mapping[str, Any] = (healed.get("evidence") if isinstance(healed, dict) else None) or {}
     pairs = evidence.get("pairs")
     return sum(int(pair.get("dropped") or 0) for pair in pairs if isinstance(pair, dict)) if isinstance(pairs, list) else 0

@@ -1,7 +1,6 @@
-"""A finding for the page: its words, the moment on the time axis, and a picture of its operations or its cycle.
+"""Prepares an anomaly for report.html: its text, its position on the time axis, and a drawing of its operations or its cycle.
 
-Why it exists  `splitbrain explain` draws with characters; a page can show intervals to step through, and a cycle as a graph.
-Relies on      explain.py for what is told, cycle_picture.py for the edges of a cycle. Coordinates are pixels of an SVG.
+The text comes from `explain.py` and a cycle's edges from `cycle_picture.py`. Coordinates are SVG pixels.
 """
 
 from __future__ import annotations
@@ -20,13 +19,17 @@ from splitbrain.harness.verdict import Anomaly, Wrote
 
 MOST = 24  # findings on a page
 WIDTH, ROW = 900, 26
-FAULTS = 4  # the likeliest causes
-STATES = 3  # that are told of an operation that does not fit
+FAULTS = 4  # only the likeliest causes are shown
+STATES = 3  # states listed for each candidate operation
 LABEL = 70  # characters beside a bar
 
 
 class Finding(NamedTuple):
-    """begin and end: seconds of the run, None without times. bars and cycles: what the template draws."""
+    """An anomaly as the template shows it.
+
+    `begin` and `end` are seconds of the run, or None without timestamps. `means` is the plain-language description, `told` the full
+    explanation, and `wrote` the quoted log lines. `bars` and `cycles` are the shapes to draw.
+    """
 
     title: str
     means: str
@@ -38,11 +41,11 @@ class Finding(NamedTuple):
     cycles: list[dict[str, Any]]
     wrote: list[Wrote]  # by time
     faults: list[str]
-    first: bool = False  # of its kind
+    first: bool = False  # whether it is the first of its kind
 
 
 def findings(history: History, results: Results) -> list[Finding]:
-    """The reported violations, as many as a page should have: the first of each kind, then others."""
+    """Return up to MAX_FINDINGS anomalies: the first of each kind, then the others."""
     faults = {fault.text(): fault for fault in fault_intervals(history)}
     kinds = [(anomaly.type, anomaly.kind) for anomaly in results.anomalies]
     ranked = sorted(range(len(kinds)), key=lambda at: kinds.index(kinds[at]) != at)
@@ -72,7 +75,7 @@ def _finding(anomaly: Anomaly, history: History, faults: Mapping[str, FaultInter
 
 
 class Row(NamedTuple):
-    """An operation or a fault: the positions in the history at which it began and ended."""
+    """An operation or fault on the timeline, with the history indices at which it began and ended."""
 
     first: int
     last: int | None
@@ -90,7 +93,7 @@ def _fault_row(fault: FaultInterval) -> Row:
 
 
 def _refusals(anomaly: Anomaly) -> dict[int, str]:
-    """The operation that had to come next, and others that could: by their invocation, why they do not fit, or where they would."""
+    """Describe, by invocation index, why each candidate operation cannot come next, or in which states it could."""
     said = {}
     for one in anomaly.witness.get("next") or ():
         refused = [f"it {no['state']}: {no['why']}" for no in one.get("impossible", [])[:STATES]]
@@ -102,7 +105,7 @@ def _refusals(anomaly: Anomaly) -> dict[int, str]:
 
 
 def _bars(rows: Sequence[Row], refusals: Mapping[int, str]) -> Iterable[dict[str, Any]]:
-    """In order of their beginnings, over an axis on which only their order counts."""
+    """Yield the shapes of the timeline in order of their start. The axis shows only order, not duration."""
     place = {index: at for at, index in enumerate(sorted({index for row in rows for index in row[:2] if index is not None}))}
     step = (WIDTH - 40) / len(place)
     for at, row in enumerate(sorted(rows)):
@@ -120,7 +123,7 @@ def _bars(rows: Sequence[Row], refusals: Mapping[int, str]) -> Iterable[dict[str
 
 
 def _cycle(anomaly: Anomaly, drawing: Drawing) -> dict[str, Any]:
-    """Transactions on a circle, an arrow for each edge."""
+    """Lay out the transactions on a circle, with an arrow for each edge."""
     graph = cycle_graph(anomaly, drawing)
     names = list(dict.fromkeys(edge["from"] for edge in drawing.edges))
     names += [name for name in graph.nodes if name not in names]

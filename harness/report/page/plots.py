@@ -1,7 +1,7 @@
-"""The page's plots, one below the other with one time axis: faults, operations, latency, results by node, primaries, clocks.
+"""Draws the plots of report.html with Bokeh: faults, operations, latency, results by node, primaries and panels such as clocks.
 
-Why it exists  a finding is understood by what happened at that moment: zooming into one plot shows the same time in all.
-Relies on      Bokeh, which escapes texts in tooltips, and while zooming draws only some of 100,000 operations.
+All plots share one time axis, so zooming into one shows the same moment in all. Bokeh escapes the text in tooltips, and while zooming draws
+only a sample of large data such as 100,000 operations.
 """
 
 from __future__ import annotations
@@ -42,9 +42,10 @@ PHASES = ("#56b4e9", "#a6d8f5")
 GREY = "#808080"  # of text and lines; readable on white and on black
 QUANTILES = (50, 95, 99)
 STEPS = 160  # points of a line over the whole run
-LARGE, PIXELS, NEAR = 5_000, 1_000, 8  # operations; parts of the axis that can be told apart; part of it from which on each has its bar
-MOST_BARS = 500_000  # of one outcome; more stay joined at every zoom, or the page would be too large to open
-NODES = 8  # that have lines of their own
+# above MAX_UNMERGED_BARS, bars closer than 1/PIXELS of the axis are merged until the zoom exceeds DETAIL_ZOOM
+LARGE, PIXELS, NEAR = 5_000, 1_000, 8
+MOST_BARS = 500_000  # per outcome; more stay merged at every zoom, or the page would be too large to open
+NODES = 8  # nodes that get their own lines
 NAME = 40  # characters in a legend
 BANDS = 200  # faults that are shown as bands behind the lines
 SMALL = {"text_font_size": "11px", "text_color": "black"}  # on bars
@@ -52,7 +53,7 @@ Event = Mapping[str, Any]
 
 
 class Calls:
-    """The clients' operations as arrays. end is that of the run for an operation without one."""
+    """The clients' operations as arrays. An operation without a completion ends at `duration`, the end of the run."""
 
     def __init__(self, history: History) -> None:
         outline = history.outline
@@ -67,7 +68,7 @@ class Calls:
 
 
 def plots(history: History, run: RunData, findings: Sequence[Finding], failures: list[str] | None = None) -> Any:
-    """All plots that the run has data for, in one column. One that fails is left out, and named in `failures`."""
+    """Return a column of all plots that the run has data for. A plot that fails is left out and added to `failures`."""
     results, events, calls, faults = run.results, run.events, Calls(history), fault_intervals(history)
     span = Range1d(0, calls.over or 1, name="time")
     makers: list[tuple[str, Callable[[], Iterable[Any]]]] = [
@@ -112,7 +113,7 @@ def _plot(title: str, span: Range1d, height: int, **more: Any) -> Any:
 
 
 def _legend(plot: Any) -> None:
-    """Names below the plot; a click hides a line."""
+    """Move the legend below the plot, and make a click hide a line."""
     for legend in plot.legend:
         plot.add_layout(legend, "below")
         legend.orientation, legend.padding, legend.margin = "horizontal", 0, 0
@@ -122,7 +123,7 @@ def _legend(plot: Any) -> None:
 
 
 def _faults(faults: Sequence[FaultInterval], events: Sequence[Event], results: Results, findings: Sequence[Finding], span: Range1d) -> Any:
-    """Lanes: the run's phases, each kind of fault, and the findings."""
+    """Plot one lane each for the run's phases, every kind of fault, and the anomalies."""
     kinds = list(dict.fromkeys(fault.kind for fault in faults))
     lanes = ["findings", *reversed(kinds), "phases"]
     plot = _plot("What happened", span, 60 + 22 * len(lanes), y_range=lanes)
@@ -166,7 +167,7 @@ def _faults(faults: Sequence[FaultInterval], events: Sequence[Event], results: R
 
 
 def _operations(calls: Calls, span: Range1d) -> Any:
-    """A bar for each operation, in the row of its process; of a large run that is seen as a whole, one for all that touch each other."""
+    """Plot a bar for each operation, in the row of its process. In a large run, adjacent bars are merged until the user zooms in."""
     rows = int(calls.row.max()) + 1 if len(calls.row) else 1
     plot = _plot("Operations by process", span, min(440, 100 + 12 * min(rows, 28)))
     plot.yaxis.visible = False
@@ -195,7 +196,7 @@ if (close !== now.tags.includes("close")) { now.tags = close ? ["close"] : []; [
 
 
 class Bars(NamedTuple):
-    """Intervals in rows."""
+    """Time intervals, each in a row, as parallel arrays."""
 
     row: Any
     begin: Any
@@ -207,7 +208,7 @@ class Bars(NamedTuple):
         )
 
     def joined(self, gap: float) -> Bars:
-        """Those of a row with less than a gap between them as one."""
+        """Merge the intervals in each row that are at most `gap` apart."""
         order = np.lexsort((self.begin, self.row))
         row, begin, end = self.row[order], self.begin[order], self.end[order]
         first = np.flatnonzero(np.r_[True, (row[1:] != row[:-1]) | (begin[1:] - end[:-1] > gap)])
@@ -215,7 +216,7 @@ class Bars(NamedTuple):
 
 
 def _latency(calls: Calls, span: Range1d) -> Iterator[Any]:
-    """Quantiles of those that succeeded."""
+    """Plot latency quantiles of the successful operations."""
     done = calls.outcome == KINDS["ok"]
     if not done.any():
         return
@@ -233,7 +234,7 @@ def _latency(calls: Calls, span: Range1d) -> Iterator[Any]:
 
 
 def _by_node(calls: Calls, results: Results, span: Range1d) -> Iterator[Any]:
-    """How many operations a second succeeded on each node, and how many did not."""
+    """Plot the successful and unsuccessful operations per second on each node."""
     if not len(calls.begin):
         return
     plot = _plot("Operations/s by node (dashed: not ok)", span, 220)
@@ -251,7 +252,7 @@ def _by_node(calls: Calls, results: Results, span: Range1d) -> Iterator[Any]:
 
 
 def _primaries(events: Sequence[Event], span: Range1d, over: float) -> Iterator[Any]:
-    """Who was the primary when, if it was seen to change."""
+    """Plot which nodes claimed to be primary when, if that changed."""
     changes = [event for event in events if event["event"] == "primary-changed"]
     if len(changes) < 2:
         return
@@ -265,7 +266,7 @@ def _primaries(events: Sequence[Event], span: Range1d, over: float) -> Iterator[
 
 
 def _panel(panel: Panel, span: Range1d) -> Iterator[Any]:
-    """The lines of a panel."""
+    """Plot the lines of a panel."""
     plot = _plot(f"{panel.title}, {panel.unit}", span, 200)
     for at, (name, points) in enumerate(panel.plot.items()):
         plot.line(*map(list, zip(*points, strict=True)), color=COLOURS[at % len(COLOURS)], legend_label=_legend_name(name), width=2)
@@ -274,5 +275,5 @@ def _panel(panel: Panel, span: Range1d) -> Iterator[Any]:
 
 
 def _legend_name(name: str) -> str:
-    """A name that fits a legend. Its end is kept: containers of one service differ only there, and Bokeh merges equal names."""
+    """Shorten a name for a legend, keeping its end: containers of one service differ only there, and Bokeh merges equal names."""
     return name if 0 < len(name) <= NAME else f"{name[: NAME // 2 - 1]}…{name[-NAME // 2 :]}" if name else "no name"

@@ -1,7 +1,6 @@
-"""Writes a run's page: the verdict, plots on one time axis, each finding with a picture, and how to see it again.
+"""Writes a run's report.html: the verdict, plots on one time axis, a drawing of each anomaly, and how to reproduce it.
 
-Why it exists  report.md is text; to understand a finding, people look at what happened around it.
-Relies on      Jinja, which escapes all texts; Bokeh for the plots, both imported only here. The page asks no server for anything.
+Jinja escapes all text. Jinja and Bokeh are imported on use. The page loads nothing from the network.
 """
 
 from __future__ import annotations
@@ -27,11 +26,11 @@ from splitbrain.harness.store.results import Results
 from splitbrain.harness.words import printable, printable_lines
 
 NAME = "report.html"
-OUTDATED = 365 * 86_400 * 11  # a time of modification before that of any run, which a zip file can still hold
+OUTDATED = 365 * 86_400 * 11  # earlier than any run, but still representable in a zip file
 
 
 def write_page(case: Case, results: Results) -> Path:
-    """Write report.html into the run's folder. If the full page fails, one with the verdict's text takes its place."""
+    """Write report.html into the run folder. If rendering fails, write a page with the verdict as plain text instead."""
     path = Path(case.path) / NAME
     results = updated(results, case.context.events, path.parent)
     with isolated(f"drawing {NAME}", results.path) as failed:
@@ -50,7 +49,7 @@ def write_page(case: Case, results: Results) -> Path:
 
 
 def page(case: Case, results: Results) -> str:
-    """The page as HTML. It names the parts that failed, and has all others."""
+    """Render the page as HTML. Parts that fail are named in a warning, and all others are shown."""
     import jinja2
     from bokeh.embed import file_html
     from bokeh.resources import INLINE
@@ -91,7 +90,7 @@ def page(case: Case, results: Results) -> str:
 
 
 def _named(finding: Finding, results: Results) -> dict[str, Any]:
-    """As the template takes it, with the users' names of nodes; what their logs say stays as it is."""
+    """Convert a finding for the template, using the user's node names everywhere except in quoted logs."""
     shown = {name: _plain(renamed(value, results.nodes)) for name, value in finding._asdict().items() if name != "wrote"}
     return {
         **shown,
@@ -100,7 +99,7 @@ def _named(finding: Finding, results: Results) -> dict[str, Any]:
 
 
 def _plain(value: Any) -> Any:
-    """Without control characters, except that texts have lines."""
+    """Make all strings in a nested value printable, keeping their line breaks."""
     if isinstance(value, dict):
         return {name: _plain(each) for name, each in value.items()}
     if isinstance(value, list):

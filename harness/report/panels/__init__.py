@@ -1,1 +1,1 @@
-"""What a report shows beside the verdict, one file each; `splitbrain.panels` registers them, also those of other packages."""
+"""The built-in report panels, one per file. Like those of other packages, they are registered in the group `splitbrain.panels`."""

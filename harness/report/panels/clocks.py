@@ -1,7 +1,6 @@
-"""The nodes' wall clocks in a run's report: a table of before, during and after the faults, and a picture.
+"""The clocks panel: the nodes' wall clock offsets before, during and after the faults, as a table and a chart.
 
-Why it exists  users first want to know whether a finding needs a wrong clock.
-Relies on      the run's events alone: `offset` (harness.run.offsets) and its phases.
+It shows whether an anomaly needs a wrong clock. The data comes from the run's `offset` events (see `offsets.py`) and its phases.
 """
 
 from __future__ import annotations
@@ -13,13 +12,13 @@ from splitbrain.harness.naming import renamed
 from splitbrain.harness.report.chart import Band, line_chart
 from splitbrain.harness.report.panel import Panel, RunData
 
-MOST_MS = 1.0  # clocks that were off by less have no plot
+MOST_MS = 1.0  # smaller offsets are not plotted
 TIMES = ("before", "during", "after")
 Event = Mapping[str, Any]
 
 
 def panel(run: RunData) -> Iterable[Panel]:
-    """A table, a picture for report.md, and a plot if any clock was wrong."""
+    """Yield the table, a chart for report.md, and a plot if any clock was wrong."""
     events = [renamed(event, run.results.nodes) if event["event"] == "offset" else event for event in run.events]
     if table := clock_table(events):
         lines = _lines(events)
@@ -28,7 +27,7 @@ def panel(run: RunData) -> Iterable[Panel]:
 
 
 def clock_table(events: Sequence[Event]) -> list[str]:
-    """node x before, during, after the faults: the largest offset of each in ms, and its precision. Empty if clocks were not measured."""
+    """Return a table of each node's largest offset in ms, with its precision, in each period. Return [] if clocks were not measured."""
     samples = [event for event in events if event["event"] == "offset"]
     nodes = list(dict.fromkeys(node for sample in samples for node in (*sample["nodes"], *sample.get("unread", {}))))
     if not nodes:
@@ -51,13 +50,13 @@ def _largest(samples: Sequence[Event], node: str) -> str:
     if not read:
         why = next((sample["unread"][node] for sample in samples if node in sample.get("unread", {})), "")
         return "not read" if why else "-"
-    # the certain part first, then the more exact one
+    # Choose the interval that is furthest from zero, and among equals the narrowest.
     low, high = max(read, key=lambda interval: (max(interval[0], -interval[1], 0.0), interval[0] - interval[1]))
     return f"{round((low + high) / 2, 1) + 0.0:+.1f} ± {(high - low) / 2:.1f}"
 
 
 def _time_of(begun: Sequence[Event], sample: Event) -> str:
-    """Before, during or after the faults, which last from the fault phase until all is healed."""
+    """Return "before", "during" or "after" the faults, which last from the fault phase until everything is healed."""
     phases = [event["phase"] for event in begun if event["time"] <= sample["time"]]
     if "settle" in phases or "final" in phases:
         return "after"
@@ -65,14 +64,14 @@ def _time_of(begun: Sequence[Event], sample: Event) -> str:
 
 
 def clock_picture(events: Sequence[Event]) -> str:
-    """The same through the run, as an SVG: a line for each node, the fault phase as a band."""
+    """Return an SVG chart with each node's offset as a line and the fault phase as a band."""
     starts = {event["phase"]: event["time"] / 1e9 for event in events if event["event"] == "phase"}
     bands = [Band("faults", starts["fault"], starts["settle"])] if {"fault", "settle"} <= starts.keys() else []
     return line_chart("Wall clocks of the nodes, as seen from the controller", "s", "ms ahead", _lines(events), bands)
 
 
 def _lines(events: Sequence[Event]) -> dict[str, list[tuple[float, float]]]:
-    """Node -> (second, ms ahead)."""
+    """Return each node's offsets as (second, ms ahead) points."""
     lines: dict[str, list[tuple[float, float]]] = {}
     for event in events:
         if event["event"] == "offset":

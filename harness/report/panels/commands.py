@@ -1,7 +1,6 @@
-"""Operators' commands as text: how each ended, and in a run's page what it said.
+"""The commands panel: the exit code and output of each operator command in a schedule, from `coverage.commands` in the results.
 
-Why it exists  commands and their output are somebody else's text: it must not move a cursor, end a code block or become a link.
-Relies on      `coverage.commands` in a run's results (harness.judge.commands).
+Commands and their output are untrusted text, which must not move the cursor, end a code block or become a link.
 """
 
 from __future__ import annotations
@@ -18,13 +17,13 @@ LINE = 200
 
 
 def panel(run: RunData) -> Iterable[Panel]:
-    """A line for each; their output has a section."""
+    """Yield a summary line for each command, and a section with their output."""
     if commands := run.results.coverage.get("commands"):
         yield Panel("Commands", list(in_short_lines(commands)), ["Nothing undoes them:", *in_full(commands, run.results.nodes)])
 
 
 def in_short_lines(commands: Sequence[Mapping[str, Any]]) -> Iterator[str]:
-    """A line for each command and node."""
+    """Yield a summary line for each command and node."""
     for command in commands:
         what = f"{called(command)} at {command['at_s']:g} s"
         if not command["nodes"]:
@@ -36,7 +35,7 @@ def in_short_lines(commands: Sequence[Mapping[str, Any]]) -> Iterator[str]:
 
 
 def in_full(commands: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> Iterator[str]:
-    """Each command with its output, for a code block, which only a line with less indentation could end."""
+    """Yield each command with its output, indented so that it cannot end the enclosing code block."""
     for command in commands:
         yield f"{command['at_s']:.1f} s  {called(command)}" + (f", which leaves: {_line(command['leaves'])}" if command["leaves"] else "")
         yield from (f"    $ {as_text(line)}" for line in command["run"].strip().splitlines())

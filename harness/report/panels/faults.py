@@ -1,7 +1,6 @@
-"""The panel about faults: which were made, which did not work, what none could reach, and what stays damaged.
+"""The faults panel: which faults were injected, which failed, what no fault could reach, and what stays damaged.
 
-Why it exists  a verdict is worth as much as what the system was exposed to.
-Relies on      `coverage` in results.json (checkers/coverage.py).
+A verdict is only as strong as what the system was exposed to. The data is `coverage` in results.json, from `coverage.py`.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from splitbrain.harness.words import printable
 
 
 def panel(run: RunData) -> Iterable[Panel]:
-    """One with all lines; files that stay damaged have a section."""
+    """Yield a panel with the fault coverage, and a section for files that stay damaged."""
     coverage, nodes = run.results.coverage, run.results.nodes
     if lines := [*_where(coverage), *_kinds(coverage), *_around(coverage), *_power(coverage)]:
         yield Panel("Faults", lines)
@@ -33,7 +32,7 @@ def _where(coverage: Mapping[str, Any]) -> Iterator[str]:
 
 def _kinds(coverage: Mapping[str, Any]) -> Iterator[str]:
     for kind, facts in (coverage.get("faults") or {}).items():
-        if kind == COMMAND and facts["asked"]:  # a panel of its own
+        if kind == COMMAND and facts["asked"]:  # commands have their own panel
             continue
         if not facts["possible"]:
             yield f"{kind}: cannot be made here: {facts['why']}"
@@ -65,6 +64,7 @@ def _around(coverage: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _power(coverage: Mapping[str, Any]) -> Iterator[str]:
+    """Yield figures on how likely the run was to expose a bug: ok operations during faults, contended keys and primary changes."""
     power: dict[str, Any] = coverage.get("power") or {}
     for kind, nodes in (power.get("ok_per_node_during") or {}).items():
         yield f"ok ops during {kind}: " + ", ".join(f"{node} {count}" for node, count in nodes.items())

@@ -1,7 +1,6 @@
-"""The panels of checkers' figures: a checker's module that has any declares REPORT(facts, in_full) -> lines.
+"""The panels for checkers' statistics, from `checkers.NAME.facts` in results.json.
 
-Why it exists  only a checker knows what its figures mean.
-Relies on      `checkers.NAME.facts` in results.json.
+Only a checker knows what its statistics mean, so its module declares REPORT(facts, in_full), which returns lines of text.
 """
 
 from __future__ import annotations
@@ -14,11 +13,11 @@ from splitbrain.harness.report.panel import Panel, RunData
 
 
 def panel(run: RunData) -> Iterable[Panel]:
-    """One for each checker that has figures: in full beside the verdict if it was asked for by name, so that it is the first."""
+    """Yield a panel for each checker that has statistics. The first checker is the one asked for by name, so its short form is complete."""
     checkers, reports = run.results.checkers, declared("checkers", "REPORT")
     asked = next(iter(checkers), "")
     for name, entry in checkers.items():
-        if lines := entry.get("report"):  # of a rule in a user's file
+        if lines := entry.get("report"):  # from a rule in a user's file
             yield Panel(name.rpartition("/")[2], lines, lines)
         elif name in reports and (facts := entry.get("facts")):
             with isolated(f"the report of the checker {name}", run.results.path) as failed:

@@ -1,8 +1,4 @@
-"""The messages between nodes around the first anomaly, of a run whose network was the harness.
-
-Why it exists  they show how an anomaly came about.
-Relies on      messages.jsonl in the run's folder; other runs have none.
-"""
+"""The messages panel: a diagram of the messages around the first anomaly, for runs that have a messages.jsonl."""
 
 from __future__ import annotations
 
@@ -13,6 +9,6 @@ from splitbrain.harness.report.panel import Panel, RunData
 
 
 def panel(run: RunData) -> Iterable[Panel]:
-    """One, if there is an anomaly to which messages belong."""
+    """Yield the diagram if some anomaly has related messages."""
     if run.folder is not None and run.results.valid is False and (lines := first_diagram(run.folder, run.results.anomalies)):
         yield Panel("Messages of the first anomaly", full=lines)

@@ -1,8 +1,4 @@
-"""The panel about operations: how many of each kind, and how they ended.
-
-Why it exists  a valid verdict from ten operations says little.
-Relies on      the checker `stats`.
-"""
+"""The operations panel: counts by operation and outcome, from the checker `stats`. A valid verdict on ten operations means little."""
 
 from __future__ import annotations
 
@@ -12,7 +8,7 @@ from splitbrain.harness.report.panel import Panel, RunData
 
 
 def panel(run: RunData) -> Iterable[Panel]:
-    """One line."""
+    """Yield a panel with one line of counts."""
     facts = run.results.checkers.get("stats", {}).get("facts") or {}
     if by_f := facts.get("by_f"):
         shown = "; ".join(f"{f} {c['ok']} ok, {c['fail']} fail, {c['info']} info" for f, c in by_f.items())

@@ -1,7 +1,6 @@
-"""The panel about replicas: whether they became equal again after each heal.
+"""The replicas panel: whether the replicas converged after each heal, from `convergence` in results.json.
 
-Why it exists  reads through a quorum may be right while replicas differ; users want to know both.
-Relies on      `convergence` in results.json (harness/replicas/convergence.py).
+Quorum reads may be correct while the replicas differ, and users want to know both.
 """
 
 from __future__ import annotations
@@ -12,11 +11,11 @@ from splitbrain.harness.report.panel import Panel, RunData
 
 
 def panel(run: RunData) -> Iterable[Panel]:
-    """Nothing of a run whose nodes could not show their data."""
+    """Yield the convergence summary and plots, unless the nodes could not dump their data."""
     if run.results.convergence:
         from splitbrain.harness.replicas.convergence import convergence_text  # imports asyncio, which a file's verdict does not need
 
-        told = run.results.convergence  # of older runs without the lines
+        told = run.results.convergence  # older runs lack the time series
         held = {node: _line(course) for node, course in (told.get("held") or {}).items()}
         if any(entries for line in held.values() for _, entries in line):
             yield Panel("Data on each node", plot=held, unit="entries")
