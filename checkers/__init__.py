@@ -1,7 +1,8 @@
-"""The checkers: pure functions from a history to a verdict; no I/O, no clock, no cluster.
+"""The checkers: pure functions from a history to a verdict, with no I/O, clock or cluster.
 
-A checker's description (`MODELS`, `RUNS`: harness/checker.py) is in the module that pyproject.toml names for it, and is read at every start
-of `splitbrain check`. So most checkers are packages: `__init__` has the description, and the code is loaded only when needed.
+Every start of `splitbrain check` reads each checker's description (`MODELS` and `RUNS`, see harness/checker.py) from the module that
+pyproject.toml names for it. To keep that fast, most checkers are packages: `__init__` holds the description, and the code is imported only
+when it is needed.
 """
 
 from __future__ import annotations
@@ -12,9 +13,9 @@ from typing import Any
 
 
 def late(package: str, rest: str = "", **files: str) -> Callable[[str], Any]:
-    """`__getattr__` of a checker's package: maps names to files, which are loaded on first use.
+    """Return a module-level `__getattr__` that imports a checker package's modules on first use.
 
-    rest: the file with all other names, if any.
+    `files` maps each exported name to the module that defines it. `rest`, if given, is the module that defines all other names.
     """
 
     def find(name: str) -> Any:

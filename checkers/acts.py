@@ -1,7 +1,8 @@
-"""A client op for special-purpose checkers: its request, its answer, and the two positions between which it took effect.
+"""`Act`, the view of a client operation that special-purpose checkers use: its invocation and completion in one record.
 
-Why it exists  all these checkers need the same few facts about an op; a history with independent keys has one object per key.
-Relies on      failed ops having no effect and observing nothing; an op with unknown outcome may take effect at any later moment, or never.
+These checkers all need the same few facts: the request, the response, and the two history positions between which the operation took
+effect. A failed operation has no effect and observes nothing. An operation with an unknown outcome may take effect at any later moment, or
+never. A history with independent keys has one object per key.
 """
 
 from __future__ import annotations
@@ -16,15 +17,17 @@ from splitbrain.harness.history.keys import has_named_key, keyed_by_tuples, refu
 from splitbrain.harness.judge.readings import remembered
 from splitbrain.harness.op import FAIL, INFO, OK, Op
 
-ASKING = frozenset({"read", "read-init", "generate", "dequeue", "drain", "inc"})
+ASKING = frozenset({"read", "read-init", "generate", "dequeue", "drain", "inc"})  # operations that request a value
 
 
 class Act(NamedTuple):
-    """One op. Positions in the history: `call`, and `ret`, NEVER if the outcome is unknown; times in ns.
+    """One client operation, from invocation to completion.
 
-    asked   the invocation's value
-    given   the completion's value for an ok op, else None
-    ext     the completion's `ext` for an ok op
+    call, ret     history positions of the invocation and the completion; `ret` is NEVER if the outcome is unknown
+    asked         the invocation's value
+    given         the completion's value if the operation succeeded, else None
+    ext           the completion's `ext` if the operation succeeded
+    began, ended  times in nanoseconds
     """
 
     f: str
@@ -41,7 +44,7 @@ class Act(NamedTuple):
 
     @property
     def ok(self) -> bool:
-        """Whether it certainly happened."""
+        """Whether the operation certainly took effect."""
         return self.outcome == OK
 
     @property
@@ -51,15 +54,17 @@ class Act(NamedTuple):
 
     @property
     def place(self) -> str:
-        """Its node, as text for a message."""
+        """The text " on NODE" for a message, or "" if the node is unknown."""
         return f" on {self.node}" if self.node else ""
 
 
 @remembered
 def acts_by_key(history: History) -> dict[Hashable, list[Act]]:
-    """The ops of each key by invocation; a history without keys has the single key None. Cost: O(n).
+    """Return the operations of each key in order of invocation, in O(n). A history without keys has the single key None.
 
-    Keys are in values {"key": k, "value": v}, or, as Jepsen's independent keys, in [k, v] if all requests for a value are [k, null].
+    Keys come from values of the form {"key": k, "value": v}. Jepsen's independent keys, [k, v], are recognised if every operation that
+    requests
+    a value is invoked with [k, null].
     """
     tuples = keyed_by_tuples(history.ops, ASKING)
     objects: dict[Hashable, list[Act]] = {}
@@ -74,7 +79,7 @@ def acts_by_key(history: History) -> dict[Hashable, list[Act]]:
 
 @remembered
 def acts(history: History) -> list[Act]:
-    """All ops by invocation, with unchanged values, for histories of a single object."""
+    """Return all operations in order of invocation, with their values unchanged. For histories of a single object."""
     return [
         _act(call, call.invoke.value, call.completion.value if call.completion is not None and call.outcome == OK else None)
         for call in history.calls()
@@ -112,23 +117,23 @@ def _keyed(op: Op, tuples: bool) -> tuple[Hashable, Any]:
 
 
 def strange(act: Act, what: str) -> HistoryError:
-    """The error for an op that the checker does not support."""
+    """Return the error to raise for an operation that the checker does not support."""
     at = act.ret if act.ok else act.call
     return HistoryError(f"op {at}: {what}", way_out="fix or remove that op, or select another model with --as")
 
 
 def whole(act: Act, value: Any) -> int:
-    """A value that must be a whole number. Raises: HistoryError naming the op."""
+    """Return the value if it is an integer; otherwise raise a HistoryError that names the operation."""
     if type(value) is not int:
         raise strange(act, f"{act.f} has {str(value)[:60]!r} instead of a whole number")
     return value
 
 
 def of_key(history: History, plain_key: Any) -> list[Act]:
-    """The ops of an anomaly's key, for verifying a witness."""
+    """Return the operations on an anomaly's key, for verifying a witness."""
     return acts_by_key(history).get(None if plain_key is None else ident(plain_key), [])
 
 
 def in_key(key: Hashable) -> str:
-    """The beginning of a message that names the key, if there are keys."""
+    """Return the prefix "KEY: " for a message, or "" if the history has no keys."""
     return "" if key is None else f"{show(key)}: "

@@ -1,6 +1,6 @@
-"""The names for `--as` of all registered checkers, which define them in their modules as MODELS.
+"""Collects the names that `--as` accepts from the `MODELS` of all registered checkers.
 
-Why it exists  lists of such names are registered in the group `splitbrain.models`; this is the one of the checkers.
+Tables of such names are registered in the entry point group `splitbrain.models`. This is the table for the checkers.
 """
 
 from __future__ import annotations

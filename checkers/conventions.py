@@ -1,9 +1,10 @@
-"""Assumptions about the initial value of registers and the meaning of a read of null, and how findings report them.
+"""Assumptions about a register's initial value and about reads of null, and hints for when an anomaly may be due to a wrong assumption.
 
-Why it exists  histories follow different conventions without saying so: a register starts as null or as 0; a read of null found null, or
-               its result was not recorded (as Knossos assumes, for which such a read is always right).
-Relies on      the ops that a finding quotes: a value that was read before it was written was there from the start, or is wrong.
-Source         knossos.model: "We don't know what the read was".
+Histories follow different conventions without saying so. A register starts as null or as 0. A read of null either found null or did not
+record its result. Knossos assumes the latter, so it accepts every such read (knossos.model: "We don't know what the read was").
+
+The hints come from the operations that an anomaly quotes: a value that was read before any write of it began is either the real initial
+value or an error.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ if TYPE_CHECKING:
 NIL = ("value", "unknown")
 NIL_HELP = "what a read of null means: value (it found null), or unknown (its result was not recorded, as Knossos assumes)"
 BLOCK = 4096  # ops processed at a time
-NEVER_WRITTEN = -(1 << 62)  # null among numbers, if it is not the initial value
+NEVER_WRITTEN = -(1 << 62)  # stands for null in an integer column when null is not the initial value
 READS = frozenset({"read", "get"})
 _UNKNOWN = Otherwise({"nil": "unknown"}, "assumes that a read of null found null; if its result was not recorded: -o nil=unknown")
 
@@ -40,13 +41,13 @@ _PAIRS = Otherwise({"keyed": "tuple"}, "assumes a single register; if every valu
 
 
 def refuse_nil(nil: Any) -> None:
-    """UsageError for an invalid value of `nil`."""
+    """Raise UsageError if the option `nil` has an invalid value."""
     if nil not in NIL:
         raise UsageError(f"nil is {nil!r}", way_out="value: it found null; unknown: its result was not recorded")
 
 
 def of_registers(history: History, verdict: Verdict, initial: Any, nil: str = "value", what: str = "a register") -> Iterator[Otherwise]:
-    """Alternative assumptions suggested by the findings: another initial value, or reads of null without result."""
+    """Yield other assumptions that might explain the anomalies: another initial value, unrecorded reads, or keyed values."""
     found = Counter(
         value
         for _, value in _found_first(history, verdict.anomalies, initial, nil if what == "a register" else "value")
@@ -67,7 +68,7 @@ def _quoted(history: History, anomaly: Anomaly) -> list[Op]:
 
 
 def of_several(history: History, verdict: Verdict, initial: Any) -> Iterator[Otherwise]:
-    """The same for an object with several registers: the initial value of those in the findings."""
+    """Yield other initial values that might explain the anomalies of an object with several registers."""
     found = {str(msgspec.json.decode(key)): msgspec.json.decode(value) for key, value in _found_first(history, verdict.anomalies)}
     if found:
         start = {**(initial or {}), **found}
@@ -76,11 +77,14 @@ def of_several(history: History, verdict: Verdict, initial: Any) -> Iterator[Oth
 
 
 def _found_first(history: History, anomalies: Sequence[Anomaly], initial: Any = None, nil: str = "value") -> list[tuple[str, str]]:
-    """(key, value), as JSON, of the first quoted read of a value whose write had not begun; None if more ops before it had found the
-    assumed initial value. Cost: the ops up to it."""
+    """Return the (key, value) pairs, as JSON, that a quoted read saw before any write of that value began.
+
+    These are the candidates for the real initial value. Return none if they are outnumbered by earlier reads that saw the assumed initial
+    value. The history is scanned only up to the last of these quoted reads.
+    """
     if history.txns is not None and (initial is None or type(initial) is int):
         return _found_first_by_columns(history.txns, anomalies, initial)
-    asked: dict[tuple[str, str], int] = {}  # (key, value) -> the first quoted completion that found it
+    asked: dict[tuple[str, str], int] = {}  # (key, value) -> index of the first quoted completion that read it
     for anomaly in anomalies:
         for op in _quoted(history, anomaly):
             for f, key, value in _micro(op, anomaly.key) if op.type == OK else ():
@@ -101,7 +105,7 @@ def _found_first(history: History, anomalies: Sequence[Anomaly], initial: Any = 
     if history.by_sessions:
         for pair, op in _writes_of(history, asked.copy(), keyed):
             if pair in asked and (op.index < asked[pair] or op.process != history.ops[asked[pair]].process):
-                del asked[pair]  # another session's write may have come first, wherever it stands in the file
+                del asked[pair]  # another session's write may have come first, wherever it is in the file
         if asked and (sessions := session_columns(history)) is not None:
             return list(asked) if known is None or _confirmed(sessions, initial, last) <= len(asked) else []
     while at <= last and asked:
@@ -119,7 +123,7 @@ def _found_first(history: History, anomalies: Sequence[Anomaly], initial: Any = 
 
 
 def _writes_of(history: History, pairs: Collection[tuple[str, str]], keyed: bool) -> Iterator[tuple[tuple[str, str], Op]]:
-    """The invocations that write one of these (key, value)."""
+    """Yield ((key, value), invocation) for each invocation that writes one of these pairs."""
     sessions = session_columns(history)
     for op in history.ops if sessions is None else sessions.writing([tuple(map(msgspec.json.decode, pair)) for pair in pairs]):
         if op.is_client and op.type == INVOKE:
@@ -127,10 +131,11 @@ def _writes_of(history: History, pairs: Collection[tuple[str, str]], keyed: bool
 
 
 def _confirmed(sessions: SessionColumns, initial: Any, last: int) -> int:
-    """How many reads before the op `last` found the assumed initial value in a key that nobody had begun to write."""
+    """Count the reads before index `last` that saw the assumed initial value of a key before any write of that key began."""
     import numpy as np
 
     size = sessions.size[: last // 2]
+    # Flatten the transactions: for each micro-op, `owner` is its transaction and `place` its row in the columns.
     owner = np.repeat(np.arange(len(size)), size)
     place = np.repeat(sessions.start[: len(size)] - (np.cumsum(size) - size), size) + np.arange(len(owner))
     write, key, found = sessions.write[place], sessions.key[place], sessions.holding(initial)[place]
@@ -141,7 +146,10 @@ def _confirmed(sessions: SessionColumns, initial: Any, last: int) -> int:
 
 
 def _not_written(columns: Columns, asked: Mapping[tuple[str, str], int], initial: int | None, nil: str) -> list[tuple[str, str]]:
-    """The same of registers in a large history. asked: (key, value) -> the row of the first quoted completion that found it."""
+    """Do what `_find_initial_candidates` does, for the columns of a large register history.
+
+    `asked` maps each (key, value) to the row of the first quoted completion that read it.
+    """
     import numpy as np
 
     reads = np.isin(columns.f, [number for number, f in enumerate(columns.fs) if f == "read"])
@@ -162,13 +170,15 @@ def _not_written(columns: Columns, asked: Mapping[tuple[str, str], int], initial
 
 
 def _found_first_by_columns(columns: TxnColumns, anomalies: Sequence[Anomaly], initial: int | None) -> list[tuple[str, str]]:
-    """The same of transactions of registers in a large history."""
+    """Do what `_find_initial_candidates` does, for the columns of a large history of register transactions."""
     import numpy as np
 
     quoted = np.array(list(dict.fromkeys(index for anomaly in anomalies for index in anomaly.ops)), np.int64)
+    # Find the successful transactions whose completions are quoted.
     by_done = np.argsort(columns.done)
     txns = by_done[np.searchsorted(columns.done, quoted, sorter=by_done).clip(max=len(by_done) - 1)]
     txns = txns[(columns.done[txns] == quoted) & (columns.outcome[txns] == TYPES.index(OK))]
+    # Flatten the transactions: for each micro-op, `owner` is its transaction and `place` its row. f == 0 is a read.
     owner = np.repeat(np.arange(len(columns.call)), columns.size)
     place = np.repeat(columns.first - (np.cumsum(columns.size) - columns.size), columns.size) + np.arange(len(owner))
     f, key, value = columns.f[place], columns.key[place], columns.value[place]
@@ -194,14 +204,14 @@ def _found_first_by_columns(columns: TxnColumns, anomalies: Sequence[Anomaly], i
 
 
 def _key_of(value: Any, keyed: bool) -> Any:
-    """The key in an op's value, if findings have keys."""
+    """Return the key in an operation's value, or None. A pair counts as [key, value] only if `keyed`."""
     if has_named_key(value):
         return value["key"]
     return value[0] if keyed and is_pair(value) else None
 
 
 def _micro(op: Op, key: Any) -> Iterator[tuple[str, str, str]]:
-    """(r or w, key, value as JSON) for a register's op, or for a transaction's micro-ops."""
+    """Yield ("r" or "w", key as JSON, value as JSON) for a register operation, or for each micro-op of a transaction."""
     if (
         isinstance(op.value, list)
         and op.value
@@ -222,7 +232,7 @@ def _json(value: Any) -> str:
 
 
 def _of(value: Any, key: Any) -> Any:
-    """An op's value without its key."""
+    """Return an operation's value without its key."""
     if has_named_key(value):
         return value.get("value")
     return value[1] if key is not None and is_pair(value) and value[0] == key else value
@@ -237,7 +247,7 @@ def _has_pairs(history: History, anomaly: Anomaly) -> bool:
 
 
 def without_nil(ops: Sequence[Op]) -> list[Op]:
-    """The same ops, with reads that returned null counted as failed, since their result is unknown."""
+    """Return the operations with every read of null marked as failed, because its result is unknown."""
     keys: dict[Any, Any] = {}
     kept = []
     for op in ops:
@@ -252,18 +262,18 @@ def without_nil(ops: Sequence[Op]) -> list[Op]:
 
 @remembered
 def noted(history: History, nil: str) -> History:
-    """The history interpreted according to `nil`."""
+    """Return the history as interpreted under the option `nil`."""
     return history if nil == "value" else History(without_nil(history.ops), history.header)
 
 
 def _nothing(given: Any, asked: Any) -> bool:
-    """Whether a read returned null; for Jepsen's tuples [key, null], which is also the request."""
+    """Return whether a read returned null. With Jepsen's tuples that is [key, null], the same as the request."""
     value = given.get("value") if has_named_key(given) else given
     return value is None or (is_pair(value) and value[1] is None and value == asked)
 
 
 def columns_without_nil(columns: Columns) -> Columns:
-    """The same for columns."""
+    """Return the columns with every read of null marked as failed."""
     import numpy as np
 
     reads = np.isin(columns.f, [number for number, f in enumerate(columns.fs) if f in READS])
@@ -272,7 +282,7 @@ def columns_without_nil(columns: Columns) -> Columns:
 
 
 def columns_starting_as(columns: Columns, initial: int) -> Columns:
-    """Columns with the initial value replaced by null, as elsewhere, and null by an ordinary value."""
+    """Return the columns with `initial` replaced by null and null by an ordinary value, for code that assumes a null start."""
     import numpy as np
 
     starts = ~columns.null & (columns.result == 0) & (columns.value == initial)

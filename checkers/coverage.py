@@ -1,15 +1,21 @@
 """Coverage: whether the run really tested what was requested, since a run that tested nothing must not be valid.
 
-Decides    whether enough ops succeeded in each required phase, and whether each requested kind of fault was both in place and exercised at
-           least once, and whether the conditions of workload and faults (harness.conditions) were met.
-Right      a verdict without successful ops, or without the requested faults, would be meaningless; so it is `unknown`, with the reason.
-Unknown    too few ok ops of an f; no final read on a node; a possible kind of fault never both in place and exercised (if only a random mix
-           drew it, the verdict just mentions it); no kind exercised at all; an operator's command that never succeeded; with
-           --require-faults also a kind that this cluster cannot make. A run that lost its cluster or some of its events. An essential
-           condition that was never met; other unmet ones are listed as not exercised.
-Rules out  nothing. A valid verdict shows how strong the test was: ok ops per node during each kind of fault, contended keys, primary
-           changes.
-Source     other tools' runs that were valid although nothing had been tested.
+It checks that enough operations succeeded in each required phase, that each requested kind of fault was at least once both verified
+(`in_place`) and exercised (it affected the system's traffic), and that the conditions declared by the workload and the faults were met (see
+`conditions.py`). Other tools have reported runs as valid in which nothing had been tested.
+
+The verdict is `unknown`, with the reason, if:
+
+- too few operations of some function succeeded, or a node has no final read;
+- a kind of fault that the cluster supports was never both verified and exercised (if only a random mix chose it, that is just mentioned);
+- no kind of fault was exercised at all;
+- an operator's command never succeeded;
+- with --require-faults, the cluster does not support a requested kind of fault;
+- the run lost its cluster or some of its events;
+- an essential condition was never met (other unmet conditions are listed as not exercised).
+
+It rules out no model. A valid verdict shows how strong the test was: successful operations per node during each kind of fault, contended
+keys, and changes of primary.
 """
 
 from __future__ import annotations
@@ -37,7 +43,7 @@ RUNS = frozenset({"load", "directed"})
 
 
 class Coverage:
-    """Judges runs, which know their phases; a bare file passes."""
+    """Checks runs, whose phases are known. A history file without a run always passes."""
 
     name: ClassVar[str] = "coverage"
 
@@ -50,7 +56,10 @@ class Coverage:
         import_module("numpy")
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"cluster": words, "faults": {kind: {"asked", "in_place", "exercised", "mechanism", ...}}, "power": {...}, ...}."""
+        """Return the verdict.
+
+        Facts: {"cluster": description, "faults": {kind: {"asked", "in_place", "exercised", "mechanism", ...}}, "power": {...}, ...}.
+        """
         if not context.is_run:
             return Verdict(True)
         intervals = fault_intervals(history)
@@ -67,7 +76,7 @@ class Coverage:
         for event in context.events:
             if event.get("event") == "apart":
                 facts["apart"] = event["nodes"]
-            if event.get("event") == "backends":  # faults choose these too
+            if event.get("event") == "backends":  # faults can select backends too
                 facts["apart"] = {node: why for node, why in facts.get("apart", {}).items() if node not in event["nodes"]}
         if moved := _moved(context):
             facts["primary_moved"] = moved
@@ -111,25 +120,26 @@ def _kind_facts(kind: str, asked: dict[str, Any], intervals: Sequence[FaultInter
 
 
 def _where(context: CheckContext) -> str:
-    """The cluster's own description."""
+    """Return the cluster's description of itself."""
     found = next((event for event in context.events if event.get("event") == "cluster"), {})
     return f"{found['cluster']}: {found['says']}" if "says" in found else str(found.get("cluster", ""))
 
 
 def _moved(context: CheckContext) -> dict[str, Any]:
-    """Who was the primary of a system that goes on after the run, and who is it now; {} if that is the same."""
+    """Return an attached system's primaries before and after the run, or {} if they are the same or the system is not attached."""
     attached = any(event.get("event") == "cluster" and event.get("mode") == "attached" for event in context.events)
     seen = [event["primaries"] for event in context.events if event.get("event") == "primary-changed"]
     return {"before": seen[0], "now": seen[-1]} if attached and seen and seen[0] != seen[-1] else {}
 
 
 def _killed(context: CheckContext) -> str:
-    """The phase in which a run was killed; "" if it came to its end."""
+    """Return the phase in which the run was killed, or "" if it finished."""
     begun = [str(event["phase"]) for event in context.events if event.get("event") == "phase"]
     return "" if not begun or "end" in begun else begun[-1]
 
 
 def _cut_short(context: CheckContext) -> Iterable[str]:
+    """Yield the reasons why the run or its record is incomplete."""
     if phase := _killed(context):
         yield f"the run was ended from outside, in its phase `{phase}`"
     for event in context.events:
@@ -140,16 +150,17 @@ def _cut_short(context: CheckContext) -> Iterable[str]:
 
 
 def _faults_missing(faults: dict[str, dict[str, Any]], context: CheckContext, declared: Declared | None) -> Iterable[str]:
+    """Yield a reason for each requested fault that the run did not test."""
     nodes = next((event["nodes"] for event in context.events if event.get("event") == "nodes"), ())
     for kind, facts in faults.items():
         if kind == COMMAND and facts["possible"]:
-            continue  # each is a step of its own, and counts by itself
+            continue  # each command is checked separately
         if not facts["possible"]:
             if context.require_faults:
                 yield f"{kind} cannot be made here ({facts['why']}), but --require-faults demands it"
             continue
         if facts["in_place"] and _killed(context):
-            continue  # whether it met any traffic is measured when it is healed
+            continue  # exercise is measured only when a fault is healed
         if not facts["exercised"] and not facts["drawn"]:
             why = f" ({facts['why']})" if facts["why"] else ""
             asked, in_place, exercised = (times(facts[name]) for name in ("asked", "in_place", "exercised"))
@@ -163,15 +174,15 @@ def _faults_missing(faults: dict[str, dict[str, Any]], context: CheckContext, de
 
 
 def _gaps(declared: Declared | None, intervals: Sequence[FaultInterval], history: History, context: CheckContext) -> list[Gap]:
-    """The conditions of workload and faults that the run did not meet."""
-    if _killed(context) or (declared is None and not context.requires):  # it is incomplete, or follows a script
+    """Return the conditions of the workload and the faults that the run did not meet."""
+    if _killed(context) or (declared is None and not context.requires):  # the run is incomplete, or follows a script
         return []
     declared = declared or assume_declared(context)
     return [*find_workload_gaps(declared.workload, history, context), *find_fault_gaps(declared, intervals, history, context)]
 
 
 def _power(intervals: Sequence[FaultInterval], history: History, context: CheckContext) -> dict[str, Any]:
-    """How strong the test was: ok ops per node during each kind of fault, keys used by several processes at once."""
+    """Measure the test's strength: successful operations per node during each kind of fault, contended keys, changes of primary."""
     import numpy as np
 
     outline, during = history.outline, {}
@@ -191,7 +202,7 @@ def _power(intervals: Sequence[FaultInterval], history: History, context: CheckC
 
 
 def _contended(history: History) -> int:
-    """Keys on which two processes had pending ops at the same time, at least one of them not a read."""
+    """Count the keys on which two processes had pending operations at the same time, at least one of them not a read."""
     outline = history.outline
     if history.lines is not None and history.txns is None:  # a set's run has no keys, so each f counts as one
         kinds = (outline.kind[outline.named(f) & (outline.process >= 0)] for f in outline.names if f != "read")
@@ -214,6 +225,7 @@ def _contended(history: History) -> int:
 
 
 def _keys(op: Op) -> tuple[list[str], bool]:
+    """Return the keys that an operation touches, and whether it writes."""
     if isinstance(op.value, dict) and "key" in op.value:
         return [str(op.value["key"])], op.f != "read"
     if op.f == "txn" and isinstance(op.value, list):

@@ -1,7 +1,7 @@
-"""Checks that enough operations of each kind succeeded, with and without faults, and says what would give more.
+"""Checks that enough operations of each kind succeeded, with and without faults, and suggests how to get more.
 
-Why it exists  a history in which almost nothing succeeded is valid under every model.
-Relies on      the workload's `requires`, and the outline of the history.
+A history in which almost nothing succeeded is valid under every model. The minimum counts come from the workload's `requires`, and are
+compared with the history's outline.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from splitbrain.harness.op import INVOKE, OK
 if TYPE_CHECKING:
     from splitbrain.harness.history.outline import Mask
 
-MOSTLY_FAILED = 10  # attempts for each success, from which the errors are named
+MOSTLY_FAILED = 10  # from this many attempts per success, the message quotes the last error
 
 
 def find_missing_ops(
     history: History, context: CheckContext, declared: Declared | None, intervals: Sequence[FaultInterval]
 ) -> Iterator[Gap]:
-    """The requirements that are not met. `declared` is None for a run of an earlier release, which keeps its rules."""
+    """Yield a gap for each unmet requirement. `declared` is None for a run by an earlier release, whose rules then apply."""
     parts = _divide(history, context, declared, intervals) if context.requires else []
     for require in context.requires:
         if require.where != "final":
@@ -35,7 +35,7 @@ def find_missing_ops(
 
 
 def mask_during(history: History, spans: Sequence[tuple[int, int]]) -> Mask:
-    """The lines whose time is in one of the spans, both ends included."""
+    """Return a mask of the lines whose time is in one of the spans, both ends included."""
     import numpy as np
 
     time = history.outline.time
@@ -47,7 +47,7 @@ def mask_during(history: History, spans: Sequence[tuple[int, int]]) -> Mask:
 def _divide(
     history: History, context: CheckContext, declared: Declared | None, intervals: Sequence[FaultInterval]
 ) -> list[tuple[Mask, str, str]]:
-    """The parts of the run that each need their successes: (lines, their description, what gives more)."""
+    """Split the run into the parts that each need successful operations. Return (mask of lines, description, hint) for each."""
     if declared is not None and (not context.faults or has_fixed_load(context)):
         return [(history.outline.process >= 0, "", MORE_LOAD)]
     inside = mask_during(history, [(phase.start, phase.end - 1) for phase in context.phases if phase.name == "fault"])
@@ -61,6 +61,7 @@ def _divide(
 
 
 def _find_shortage(history: History, require: Require, fixed_load: bool, part: Mask, where: str, hint: str) -> Gap | None:
+    """Return a gap if too few of the required operations succeeded in this part of the run."""
     outline = history.outline
     lines = outline.named(require.f) & part
     count = int((lines & outline.of_clients(OK)).sum())

@@ -1,10 +1,8 @@
 """Unhandled exceptions: the errors that left ops with unknown outcome, the most frequent first.
 
-Decides    nothing; it only shows. Ops that ended `info` are grouped by the class of their error, with a count and an example.
-Right      an error missing in the client's error table ends its op as `info`; many of one class suggest adding it.
-Unknown    no client op at all.
-Rules out  nothing.
-Source     Jepsen's unhandled-exceptions.
+This checker only reports, like Jepsen's unhandled-exceptions. It groups the operations that ended as `info` by the class of their error,
+with a count and an example. An error that is missing from the client's error table ends its operation as `info`, so a frequent class should
+probably be added to that table. The verdict is `unknown` if the history has no client operation.
 """
 
 from __future__ import annotations
@@ -48,7 +46,7 @@ def _text(op: Op) -> str:
 
 
 def class_of(error: Any) -> str:
-    """The class of an error: for a string the part before its first colon; for a list its first entry; for a map its class or type."""
+    """Return an error's class: the part of a string before the first colon, the first entry of a list, or a map's class or type."""
     if error is None:
         return "no error was recorded"
     if isinstance(error, list):

@@ -1,7 +1,7 @@
-"""Measures a workload's conditions in a history: whether operations overlapped, reads followed writes, final reads reached every node.
+"""Measures a workload's conditions in a history: whether operations overlapped, reads followed writes, and final reads reached every node.
 
-Why it exists  the coverage checker reports what a run did not exercise.
-Relies on      one pass over the operations that a condition names, which ends as soon as it has been met often enough.
+The coverage checker uses this to report what a run did not exercise. Each condition takes one pass over the operations that it names, and
+the pass stops as soon as the condition has been met often enough.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from splitbrain.harness.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.words import counted
 
 ENOUGH = 5  # a condition that was met less often is mentioned
-SAMPLE_LINES = 2000  # of a history whose workload declares nothing: its names of operations are taken from these
+SAMPLE_LINES = 2000  # if the workload declares no conditions, operation names are taken from this many invocations
 NEVER = 1 << 62
 MORE_LOAD = "a higher --rate or a longer --time-limit gives more"
 MORE_CLIENTS = "use more clients: --concurrency 2n"
@@ -26,19 +26,19 @@ MICRO_OPS = ("r", "w", "append", "send", "poll")
 
 
 class Gap(NamedTuple):
-    """Something that a run did not exercise, as a sentence with its hint."""
+    """Something that a run did not exercise, as a sentence with a hint. An essential gap makes the verdict `unknown`."""
 
     text: str
     essential: bool = False
 
 
 def describe_gap(text: str, hint: str, essential: bool = False) -> Gap:
-    """The gap, with the hint in parentheses if there is one."""
+    """Return a gap whose text ends with the hint in parentheses, if there is one."""
     return Gap(f"{text} ({hint})" if hint else text, essential)
 
 
 def find_workload_gaps(conditions: Sequence[WorkloadCondition] | None, history: History, context: CheckContext) -> Iterator[Gap]:
-    """The conditions that a run met rarely or never. None: the workload declares none, and the default ones apply."""
+    """Yield a gap for each condition that the run met rarely or never. If `conditions` is None, the defaults apply."""
     if conditions is None:
         sample = islice(history.where(history.outline.of_clients(INVOKE)), SAMPLE_LINES)
         conditions = default_conditions(_collect_names(sample))
@@ -65,24 +65,24 @@ def find_workload_gaps(conditions: Sequence[WorkloadCondition] | None, history: 
 
 
 def has_fixed_load(context: CheckContext) -> bool:
-    """Whether the run's command prescribes its load, however small, as Maelstrom's does."""
+    """Return whether the run's command prescribes its load, however small, as Maelstrom's does."""
     return any(event.get("event") == "fixed-load" for event in context.events)
 
 
 def final_start(context: CheckContext) -> int:
-    """When the final phase began; NEVER if the run has none."""
+    """Return the time at which the final phase began, or NEVER if the run has none."""
     return min((phase.start for phase in context.phases if phase.name == "final"), default=NEVER)
 
 
 def nodes_without_final(f: str, least: int, history: History, context: CheckContext) -> list[str]:
-    """The nodes on which `f` succeeded less often than `least` in the final phase."""
+    """Return the nodes on which `f` succeeded fewer than `least` times in the final phase."""
     outline = history.outline
     per_node = outline.counted(outline.node[outline.of_clients(OK) & outline.named(f) & (outline.time >= final_start(context))])
     return [node for node in context.nodes if per_node.get(node, 0) < least]
 
 
 def find_overlaps(ops: Iterable[Op], condition: Overlap) -> Iterator[Op]:
-    """The successful completions of operations that overlapped a conflicting one. Time is linear in the keys that operations name."""
+    """Yield the successful completions of operations that overlapped a conflicting one. Linear in the number of key accesses."""
     sides = (frozenset(condition.first), frozenset(condition.second or condition.first))
     # Two counters for each (key, side): operations begun, and operations ended. An operation overlapped one of the other side if more
     # of those had begun at its end than had ended at its beginning. Operations that were never sent are taken out of both.
@@ -108,7 +108,7 @@ def find_overlaps(ops: Iterable[Op], condition: Overlap) -> Iterator[Op]:
 
 
 def find_reads_after_writes(ops: Iterable[Op], condition: ReadAfterWrite, across_nodes: bool) -> Iterator[Op]:
-    """The successful completions of reads that began after a write of one of their keys was acknowledged."""
+    """Yield the successful completions of reads that began after a write of one of their keys was acknowledged."""
     written: dict[Any, set[str | None]] = {}  # key -> the nodes that acknowledged a write of it
     pending: dict[int | str, tuple[bool, list[Any]]] = {}  # process -> whether it follows a write, and the keys that it writes
     for op in ops:
@@ -127,7 +127,7 @@ def find_reads_after_writes(ops: Iterable[Op], condition: ReadAfterWrite, across
 
 
 def _accesses(op: Op, fields: Sequence[str]) -> list[tuple[Any, str]]:
-    """(key, name) for an invocation, or for each part of a transaction. Without `fields`, every key is None."""
+    """Return (key, name) for an invocation, or for each micro-op of a transaction. Without `fields`, every key is None."""
     value = op.value
     if isinstance(value, list) and value and all(isinstance(part, list) and part and part[0] in MICRO_OPS for part in value):
         parts = [(str(part[1]) if fields and len(part) > 1 else None, part[0]) for part in value]
@@ -137,7 +137,7 @@ def _accesses(op: Op, fields: Sequence[str]) -> list[tuple[Any, str]]:
 
 
 def _collect_names(invocations: Iterable[Op]) -> set[str]:
-    """The names of operations; of a transaction those of its parts."""
+    """Return the names of the operations; for a transaction, the names of its micro-ops."""
     found = set()
     for op in invocations:
         names = {name for _, name in _accesses(op, ())}
@@ -146,7 +146,7 @@ def _collect_names(invocations: Iterable[Op]) -> set[str]:
 
 
 def _select(history: History, first: Sequence[str], second: Sequence[str], before: int) -> Iterable[Op]:
-    """The clients' lines before a time that may have one of these names; none if one of the two kinds does not occur."""
+    """Return the client lines earlier than `before` that may have one of these names; none if either group of names does not occur."""
     outline = history.outline
     early = (outline.process >= 0) & (outline.time < before)
     masks = []

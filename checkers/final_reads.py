@@ -1,7 +1,7 @@
-"""Finds the final reads of a history file, by which replicas must have caught up under every model.
+"""Finds the final reads of a history file: the reads by which replicas must have caught up, under every model.
 
-Why it exists  a run knows its final phase. In a file, without this, data that a replica never got would pass for a stale read.
-Relies on      Maelstrom's and Jepsen's mark `:final? true`; or, if convergence is all that is promised, a pause before the last reads.
+A run knows its final phase, but a file does not. Without final reads, data that a replica never received would pass as a stale read. They
+are recognised by Maelstrom's and Jepsen's mark `:final? true` or, if only convergence is promised, by a pause before the last reads.
 """
 
 from __future__ import annotations
@@ -30,12 +30,15 @@ R = TypeVar("R", bound=Read)
 
 
 def is_eventual(expected: str) -> bool:
-    """Whether the promised model is eventual consistency, by any of its names."""
+    """Return whether the promised model is eventual consistency, under any of its names."""
     return table().names.get(expected.lower()) == "eventual-consistency"
 
 
 def find_final_reads(history: History, reads: Sequence[R], writes: Iterable[int], expected: str) -> list[R]:
-    """The last final read of each process, by invocation. reads: those of one object; writes: the positions of its other ops."""
+    """Return the last final read of each process, in order of invocation.
+
+    `reads` are the reads of one object, and `writes` the positions of its other operations.
+    """
     ordered = sorted(reads, key=lambda read: read.call)
     final = [read for read in ordered if isinstance(ext := history.ops[read.ret].ext, dict) and ext.get("final?") is True]
     if not final and is_eventual(expected) and (written := max(writes, default=None)) is not None:
@@ -44,7 +47,7 @@ def find_final_reads(history: History, reads: Sequence[R], writes: Iterable[int]
 
 
 def _keep_after_pause(history: History, reads: list[R], written: int) -> list[R]:
-    """The reads after the last pause; none if there is no pause."""
+    """Return the reads after the last pause, or none if there is no pause."""
     first, before = len(reads), history.ops[written].time
     for number, read in enumerate(reads):
         began = history.ops[read.call].time

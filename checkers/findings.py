@@ -1,8 +1,8 @@
-"""Turns findings into a verdict: which ones violate the promised model and which it allows, with eight witnesses of each type.
+"""Turns the findings of a special-purpose checker into a verdict.
 
-Why it exists  all special-purpose checkers share this: findings are compared with the expected model, all are counted, and few are reported
-               in full.
-Relies on      a finding that rules out no consistency model violating the workload's own rules, whatever the model.
+Each finding is compared with the promised model, which either forbids or allows it. All findings are counted, and up to eight of each type
+are reported with their witnesses. A finding that rules out no consistency model violates the workload's own rules, so it is an error under
+every model.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ STALE_OR_LOST = frozenset({"wrong-total", "negative-value", "nonmonotonic-value"
 
 
 class Findings:
-    """Collects findings; `severity` lists all types, the worst first; `harmless` ones are reported but violate nothing."""
+    """Collects findings. `severity` lists all their types, the worst first. Types in `harmless` are reported but violate nothing."""
 
     def __init__(self, expected: str, severity: Sequence[str], harmless: Sequence[str] = ()) -> None:
         self.expected, self.severity, self.harmless = expected, severity, harmless
@@ -36,8 +36,13 @@ class Findings:
     def add(
         self, type_: str, rules_out: Sequence[str], tell: Callable[[], Anomaly], *, always: bool = False, allowed: bool = False
     ) -> None:
-        """One finding; `rules_out`: the weakest models that it violates; `always`: it is an error under every model, like one that rules
-        out none; `allowed`: it is never an error; `tell` is called only for findings that are reported."""
+        """Record one finding.
+
+        rules_out  the weakest models that it violates
+        tell       builds the anomaly; called only if the finding is reported
+        always     it is an error under every model, like one that rules out none
+        allowed    it is never an error
+        """
         self.counts[type_] += 1
         self._models.update(rules_out)
         breaks = type_ not in self.harmless and not allowed and (always or not rules_out or self._promises(rules_out))
@@ -50,7 +55,11 @@ class Findings:
             shown.append(anomaly)
 
     def verdict(self, facts: dict[str, Any], unknown: str = "", said: str = "") -> Verdict:
-        """`unknown`: why the verdict is unknown if there is no violation; `said`: what a valid verdict does not cover."""
+        """Return the verdict.
+
+        `unknown`, if not empty, is why the verdict is unknown unless there is a violation. `said` is a note on what a valid verdict does
+        not cover.
+        """
         order = sorted(self.counts, key=lambda type_: (type_ not in self.broken, self.severity.index(type_)))
         anomalies = [anomaly for type_ in order for anomaly in self._of(type_)]
         counts = {type_: self.counts[type_] for type_ in order}
@@ -69,11 +78,11 @@ class Findings:
         return Verdict("unknown" if unknown else True, reason, anomalies, counts, violated, facts=facts)
 
     def _of(self, type_: str) -> list[Anomaly]:
-        """Those to report, violations first."""
+        """Return the anomalies of a type that are reported, violations first."""
         return [*self._shown.get((type_, True), ()), *self._shown.get((type_, False), ())][:SHOWN]
 
     def _promises(self, models: Sequence[str]) -> bool:
-        """Whether the expected model implies one of these; no name means the strictest."""
+        """Return whether the expected model implies one of these. If no model is expected, the strictest is assumed."""
         if not self.expected:
             return True
         if self._implied is None:
@@ -85,12 +94,12 @@ class Findings:
 
 
 def unordered(history: History) -> Verdict | None:
-    """For checkers that need real time: the verdict `unknown` if only the order within each session is known, else None."""
+    """Return the verdict `unknown` if the history has no real-time order, else None. For checkers that need real time."""
     reason = "only the order within each session is known, so real time proves nothing"
     return Verdict("unknown", reason=reason) if history.by_sessions else None
 
 
 @cache
 def broken_by(*types: str) -> tuple[str, ...]:
-    """The weakest models that these transaction anomalies rule out."""
+    """Return the weakest models that these transaction anomalies rule out."""
     return tuple(weakest(ruled_out(types)))

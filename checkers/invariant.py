@@ -1,9 +1,8 @@
 """An invariant: a user's own rule, written as a generator of violations.
 
-Why it exists  no consistency model knows that a seat has only one passenger. Users write such rules over plain ops; counting, reporting and
-               comparing findings with the promised model is the same for all rules.
-Relies on      the subclass listing its anomalies, the worst first, each with the weakest models that it violates. An anomaly without models
-               is an error under every model.
+No consistency model knows that a seat has only one passenger. Users write such rules over plain operations, and the base class counts the
+findings, reports them and compares them with the promised model. A subclass lists its anomalies, the worst first, each with the weakest
+models that it violates. An anomaly without models is an error under every model.
 
     class OneSeat(Invariant):
         name, anomalies = "one-seat", {"double-booking": ()}
@@ -14,7 +13,7 @@ Relies on      the subclass listing its anomalies, the worst first, each with th
                 if act.f == "book" and act.ok and (other := seats.setdefault(act.given, act)) is not act:
                     yield Anomaly("double-booking", f"#{other.call} and #{act.call} both have seat {act.given}", other.ops + act.ops)
 
-A file with such a class judges any history: `splitbrain check FILE --as ./rules.py:OneSeat`; a workload can list it among its checkers.
+A file with such a class checks any history: `splitbrain check FILE --as ./rules.py:OneSeat`. A workload can list it among its checkers.
 """
 
 from __future__ import annotations
@@ -30,29 +29,29 @@ from splitbrain.harness.verdict import Anomaly, AtEnd, Verdict
 
 
 class Invariant:
-    """Base class of rules; a complete checker."""
+    """Base class for a user's rules. A subclass that defines `name`, `anomalies` and `broken` is a complete checker."""
 
     name: ClassVar[str]
     anomalies: ClassVar[Mapping[str, Sequence[str]]]
 
     def broken(self, acts: Sequence[Act], context: CheckContext) -> Iterator[Anomaly]:
-        """Each anomaly, with the ops that prove it. `acts`: the clients' ops by invocation."""
+        """Yield each anomaly, with the operations that show it. `acts` are the client operations in order of invocation."""
         raise NotImplementedError
 
     def unseen(self, acts: Sequence[Act]) -> str:
-        """Why no violation could have been seen; "" if it could. By default: no op succeeded."""
+        """Return why the history could not have shown a violation, or "" if it could. By default the reason is that no op succeeded."""
         return "" if any(act.ok for act in acts) else "no op succeeded"
 
     def facts(self, acts: Sequence[Act]) -> dict[str, Any]:
-        """Figures for the report."""
+        """Return statistics for the report."""
         return {}
 
     def at_end(self, acts: Sequence[Act], context: CheckContext) -> list[AtEnd]:
-        """For a run, how much acknowledged data is still there at the end."""
+        """Return how much acknowledged data is still present at the end of a run."""
         return []
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Judge with `broken`."""
+        """Return the verdict on the anomalies that `broken` yields."""
         if (verdict := unordered(history)) is not None:
             return verdict
         found = acts(history)

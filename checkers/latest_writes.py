@@ -1,7 +1,8 @@
 """Checks whether each key's latest acknowledged write is still there at the end, and on which nodes.
 
-Why it exists  a lost write and a late one both appear as a stale read in a verdict on linearizability. The final reads distinguish them.
-Relies on      measured staleness (staleness.py): a final read misses the latest write only if an acknowledged write is certainly newer.
+In a verdict on linearizability, a lost write and a late one both appear as a stale read. The final reads tell them apart. This builds on
+the
+staleness measured by the `staleness` checker: a final read misses the latest write only if an acknowledged write is certainly newer.
 """
 
 from __future__ import annotations
@@ -18,9 +19,9 @@ from splitbrain.harness.verdict import AtEnd
 def latest_writes(
     behind: Sequence[Behind], written: Mapping[Hashable, tuple[int, int]], history: History, context: CheckContext
 ) -> list[AtEnd]:
-    """For runs with final reads. Keys without an answer from all nodes are left out.
+    """Return which latest writes survived, for a run with final reads. Keys that not all responding nodes returned are left out.
 
-    written: key -> positions of the invocation and the acknowledgement of the write that was acknowledged last.
+    `written` maps each key to the positions of the invocation and the acknowledgement of the write that was acknowledged last.
     """
     start = min((phase.start for phase in context.phases if phase.name == "final"), default=None)
     if start is None:

@@ -1,10 +1,9 @@
 """Log-file pattern: searches the nodes' logs for lines that should not be there.
 
-Decides    whether a line of the nodes' log files matches a pattern (a panic, a failed assertion): each match is a finding.
-Right      each line is searched with Python's regular expressions; a missing file has no match.
-Unknown    there are no logs, or none with the requested name; a history file without a run has no logs.
-Rules out  no consistency model; the finding is `log-pattern`.
-Source     Jepsen's log-file-pattern.
+Like Jepsen's log-file-pattern, it reports each line that matches a Python regular expression (a panic, a failed assertion) as the anomaly
+`log-pattern`, which rules out no consistency model. The verdict is `unknown` if there are no logs, or none with the requested name. A
+history
+file without a run has no logs.
 """
 
 from __future__ import annotations
@@ -26,13 +25,13 @@ DEFAULT = r"(?i)\bpanic(ked|:)|\bassert(ion)? (failed|failure)|\bSIGSEGV\b|segme
 
 
 def matches(lines: Iterable[str], pattern: str) -> Iterator[tuple[int, str]]:
-    """(number, text) of each line that matches; the first line is 1."""
+    """Yield (line number, text) for each line that matches. Lines are numbered from 1."""
     compiled = re.compile(pattern)
     return ((number, line) for number, line in enumerate(lines, 1) if compiled.search(line))
 
 
 class LogFilePattern:
-    """Judges the logs of a run, given in the context."""
+    """Checks the logs of a run, which it gets from the context."""
 
     name: ClassVar[str] = "log-file-pattern"
     options: ClassVar[dict[str, str]] = {
@@ -48,7 +47,7 @@ class LogFilePattern:
         self.pattern, self.file = pattern, file
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"files", "lines"}. counts: lines that match."""
+        """Return the verdict, with one finding per matching line. Facts: {"files", "lines"}."""
         findings = Findings("", [MATCH])
         facts = {"files": 0, "lines": 0}
         for node in context.logs:
@@ -68,5 +67,5 @@ class LogFilePattern:
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted line matches the quoted pattern. Whether it is in the file cannot be checked here, since a history has no logs."""
+    """Return whether the quoted line matches the quoted pattern. A history has no logs, so the file itself cannot be checked."""
     return re.search(anomaly.witness["pattern"], anomaly.witness["text"]) is not None

@@ -1,9 +1,10 @@
 """Consistency models: the implications between them, and the models that each anomaly rules out.
 
-Why it exists  every transaction checker reports the models that its anomalies rule out and those that still hold; the relations are in one
-               table (data/models.tsv), exported from Elle's public functions.
-Relies on      an anomaly ruling out a model if the model, or one that it implies, prohibits the anomaly or one that it implies.
-Limits         `linearizable` and ten others prohibit nothing in that table: a history of transactions can neither violate nor confirm them.
+Every transaction checker reports the models that its anomalies rule out and those that still hold. The relations are in one table
+(data/models.tsv), exported from Elle's public functions. An anomaly rules out a model if that model, or one that it implies, prohibits the
+anomaly or one that the anomaly implies.
+
+`linearizable` and ten other models prohibit nothing in that table, so a history of transactions can neither violate nor confirm them.
 """
 
 from __future__ import annotations
@@ -54,6 +55,8 @@ def table() -> Table:
 
 
 def _closed(edges: Mapping[str, Iterable[str]]) -> dict[str, frozenset[str]]:
+    """Return the reflexive and transitive closure of a graph."""
+
     def reach(start: str) -> frozenset[str]:
         found, waiting = {start}, [start]
         while waiting:
@@ -67,10 +70,7 @@ def _closed(edges: Mapping[str, Iterable[str]]) -> dict[str, frozenset[str]]:
 
 
 def model_named(name: str, *, transactions: bool = True) -> str:
-    """The model's canonical name; for transactions `causal` means causal-cerone.
-
-    Raises: UsageError for an unknown name.
-    """
+    """Return a model's canonical name, or raise UsageError if it is unknown. For transactions, `causal` means causal-cerone."""
     if transactions and name == "causal":
         return "causal-cerone"
     known = table().names
@@ -82,31 +82,31 @@ def model_named(name: str, *, transactions: bool = True) -> str:
 
 @cache
 def prohibited(model: str) -> frozenset[str]:
-    """All anomalies that a model prohibits."""
+    """Return all anomalies that a model prohibits."""
     relations = table()
     banned = frozenset().union(*(relations.direct[weaker] for weaker in relations.implies[model]))
     return frozenset(anomaly for anomaly, meaning in relations.meaning.items() if meaning & banned)
 
 
 def ruled_out(anomalies: Iterable[str]) -> frozenset[str]:
-    """All models that at least one of the anomalies rules out."""
+    """Return all models that at least one of the anomalies rules out."""
     found = frozenset(anomalies)
     return frozenset(model for model in table().implies if prohibited(model) & found)
 
 
 def implied(models: Iterable[str]) -> frozenset[str]:
-    """These models and all that they imply."""
+    """Return these models and all that they imply."""
     relations = table().implies
     return frozenset(weaker for model in models for weaker in relations[model])
 
 
 def weakest(models: Iterable[str]) -> list[str]:
-    """The models that imply none of the others, sorted by name."""
+    """Return the models that imply none of the others, sorted by name."""
     chosen, implies = frozenset(models), table().implies
     return sorted(model for model in chosen if not (implies[model] - {model}) & chosen)
 
 
 def strongest(models: Iterable[str]) -> list[str]:
-    """The models that none of the others implies, sorted by name."""
+    """Return the models that none of the others implies, sorted by name."""
     chosen, implies = frozenset(models), table().implies
     return sorted(model for model in chosen if not any(model in implies[other] for other in chosen - {model}))

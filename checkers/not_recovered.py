@@ -1,12 +1,12 @@
 """Not recovered: a node did not come back after everything was healed.
 
-Decides    whether every node served again after the heal, within the plan's timeout.
-Right      the run heals, resumes and restarts all nodes and waits until each is ready; the events name nodes that never are. A node whose
-           files were damaged by a fault may refuse to start: that is not a finding, but no proof of recovery either.
-Unknown    a run whose final heal did not complete, or left faults: a node that is still broken by a fault, or could not be started, need
-           not serve.
-Rules out  no consistency model; it is a finding about availability, `not-recovered`.
-Source     our own rule.
+At its end a run heals, resumes and restarts all nodes, and waits up to the plan's timeout until each serves again. Its events name the
+nodes
+that do not. Each is reported as `not-recovered`, an anomaly of availability that rules out no consistency model. A node whose files a fault
+damaged may refuse to start: that is no anomaly, though it does not show recovery either.
+
+The verdict is `unknown` if the final heal did not complete or left faults behind, because a node that is still affected by a fault, or that
+could not be started, need not serve.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class NotRecovered:
         self.options = options
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """One anomaly per node."""
+        """Return the verdict, with one anomaly per node that did not recover."""
         damaged = {node for event in context.events if event.get("event") == "may-exit" and event["for_good"] for node in event["nodes"]}
         anomalies = [
             Anomaly(
@@ -59,12 +59,12 @@ class NotRecovered:
 
 
 def _asked(op: Op) -> bool:
-    """Whether this is the completion of the final heal, which names the nodes that did not come back."""
+    """Return whether this is the completion of the final heal, which names the nodes that did not come back."""
     return op.process == NEMESIS and op.type != INVOKE and op.f == "heal" and isinstance(op.value, dict) and "not_recovered" in op.value
 
 
 def _still_broken(asked: list[Op], context: CheckContext, lost: list[str]) -> str:
-    """Description of faults, ours or another harness's, that remained after the final heal; "" if there were none."""
+    """Describe the faults, ours or another harness's, that remained after the final heal. Return "" if there were none."""
     evidence = (asked[-1].value.get("evidence") or {}) if asked else {}
     left = [str(why) for why in (*evidence.get("ours", ()), *evidence.get("others", ()))]
     healing = False

@@ -1,7 +1,8 @@
 """Measures whether a run's faults provoked what they are meant to: a failover, a recovery, progress, an interrupted operation.
 
-Why it exists  a partition that is healed before the election is in place and exercised, and still cannot show a stale leader.
-Relies on      the faults' intervals, the sightings of primaries, and the outline of the history.
+A partition that is healed before the election counts as verified and exercised, yet cannot show a stale leader. The evidence used here is
+the
+faults' intervals, the observed changes of primary, and the history's outline.
 """
 
 from __future__ import annotations
@@ -18,18 +19,18 @@ from splitbrain.harness.judge.intervals import FaultInterval, nodes_of
 from splitbrain.harness.op import OK
 
 SIGHTING_DELAY_S = 2.5  # a new primary is seen this late if another node does not answer
-LONG_ENOUGH_T = 2.0  # failover times that a fault must last, where no primary can be observed
+LONG_ENOUGH_T = 2.0  # if no primary can be observed, a fault must last this many failover times
 Faults = Mapping[str, Sequence[FaultInterval]]
 
 
 def assume_declared(context: CheckContext) -> Declared:
-    """The conditions of a run that recorded none: a failover, if its system had a primary and several nodes."""
+    """Return the conditions for a run that recorded none: a failover, if its system had a primary and several nodes."""
     elections = len(context.nodes) > 1 and any(event.get("event") == "primary-changed" for event in context.events)
     return Declared(faults={kind: [Failover()] for kind in ("partition", "kill", "pause", "stop")}, elections=elections)
 
 
 def find_fault_gaps(declared: Declared, intervals: Sequence[FaultInterval], history: History, context: CheckContext) -> Iterator[Gap]:
-    """What the faults did not provoke. Kinds that were never exercised are left out: the coverage checker reports those."""
+    """Yield what the faults did not provoke. Kinds that were never exercised are skipped; the coverage checker reports those."""
     faults: dict[str, list[FaultInterval]] = {}
     for interval in intervals:
         if interval.in_place and interval.exercised:
@@ -82,7 +83,7 @@ def _any_between(times: Sequence[int], start: int, end: int) -> bool:
 
 
 def _describe_unmet(goal: FaultCondition, kind: str, spans: Sequence[FaultInterval], history: History, context: CheckContext) -> str:
-    """The sentence for a condition on the clients' operations that no fault of this kind met; "" if one did."""
+    """Describe a condition on the clients' operations that no fault of this kind met. Return "" if one did."""
     import numpy as np
 
     outline = history.outline
@@ -97,7 +98,7 @@ def _describe_unmet(goal: FaultCondition, kind: str, spans: Sequence[FaultInterv
         np.maximum.at(last, outline.node[done], outline.time[done])
         latest = dict(zip(outline.names, last.tolist(), strict=True))
         for each in spans:
-            nodes = nodes_of(each.value).intersection(context.nodes) or context.nodes  # a node without clients shows through the others
+            nodes = nodes_of(each.value).intersection(context.nodes) or context.nodes  # for a node without clients, the other nodes count
             if any(latest.get(node, -1) > (each.end or NEVER) for node in nodes):
                 return ""
         return f"no operation succeeded on an affected node after a {kind} fault"

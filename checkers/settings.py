@@ -1,7 +1,6 @@
-"""Options that several checkers share; invalid values are refused.
+"""Validation of the options that several checkers share.
 
-Why it exists  an invalid option that silently becomes the default gives a verdict on another question than the user's.
-Relies on      nothing: each checker lists the options that it has.
+An invalid option that silently became the default would give a verdict on a different question than the user asked.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ FAILED_CAS = ("nothing", "observes")
 
 
 def refuse_nonsense(*, keyed: Any = "auto", failed_cas: Any = "nothing", budget: Any = 1) -> None:
-    """Raise UsageError for an invalid value of the option."""
+    """Raise UsageError if one of the options has an invalid value."""
     if keyed not in KEYED:
         raise UsageError(f"keyed is {keyed!r}", way_out="auto: keys are found by themselves; tuple: every value is [key, value]")
     if failed_cas not in FAILED_CAS:

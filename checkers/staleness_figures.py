@@ -1,8 +1,8 @@
 """The distribution of staleness: how many reads were how far behind, on which node and during which fault.
 
-Why it exists  one stale read only says that a store can be stale; a decision needs how often, how much, on which node and under which
-               fault.
-Relies on      the least figures, which hold whatever order overlapping writes took effect in: a read is behind only if it certainly was.
+One stale read only shows that a database can be stale. A decision needs how often, by how much, where and under which fault. A read counts
+as
+behind only if it certainly was, whatever order overlapping writes took effect in.
 """
 
 from __future__ import annotations
@@ -21,7 +21,11 @@ NO_FAULT = "no fault"
 
 
 class Behind(NamedTuple):
-    """How far behind a read was: least and greatest versions; least and greatest nanoseconds; the write that it saw (None: the start)."""
+    """The staleness of one read.
+
+    seen                   the write that it saw; None for the initial value
+    versions, nanoseconds  the least and the greatest amount by which it was behind
+    """
 
     key: Hashable
     read: Operation
@@ -31,12 +35,12 @@ class Behind(NamedTuple):
 
 
 def badness(one: Behind) -> tuple[int, int, int, int, int]:
-    """Sort key, the stalest first: certain figures before possible ones."""
+    """Return a sort key that puts the stalest read first, by certain values before possible ones."""
     return (-one.versions[0], -one.nanoseconds[0], -one.versions[1], -one.nanoseconds[1], one.read.call)
 
 
 def distribution(behind: Sequence[Behind], timed: bool) -> dict[str, Any]:
-    """{"reads", "behind": how many certainly were, "versions": {"least": quantiles, "most": quantiles}, "seconds": alike}."""
+    """Return {"reads", "behind": how many certainly were, "versions": {"least": quantiles, "most": quantiles}, "seconds": likewise}."""
     found: dict[str, Any] = {"reads": len(behind)}
     if not behind:
         return found
@@ -53,7 +57,7 @@ def _quantiles(figures: Iterable[float]) -> dict[str, float]:
 
 
 def grouped(pairs: Iterable[tuple[Any, Behind]], timed: bool) -> dict[str, Any]:
-    """The distribution of each group that has a name, the 8 groups with the stalest reads."""
+    """Return the distribution for each of the 8 named groups with the stalest reads."""
     groups: dict[str, list[Behind]] = {}
     for name, one in pairs:
         if name is not None:
@@ -63,13 +67,13 @@ def grouped(pairs: Iterable[tuple[Any, Behind]], timed: bool) -> dict[str, Any]:
 
 
 def by_fault(behind: Iterable[Behind], history: History) -> list[tuple[str, Behind]]:
-    """Each read with each kind of fault that was in place when it was invoked, or with none."""
+    """Pair each read with each kind of fault that was in effect when it was invoked, or with NO_FAULT."""
     intervals = [interval for interval in _intervals(history) if interval.in_place]
     return [(kind, one) for one in behind for kind in _kinds(intervals, one.read.call)] if intervals else []
 
 
 def before_faults(behind: Iterable[Behind], history: History) -> int:
-    """How many reads were behind before the first fault."""
+    """Count the reads that were behind before the first fault."""
     first = min((interval.first for interval in _intervals(history) if not interval.skipped), default=len(history))
     return sum(one.versions[0] > 0 and one.read.call < first for one in behind)
 
@@ -86,7 +90,10 @@ def _kinds(intervals: Sequence[FaultInterval], at: int) -> Iterable[str]:
 
 
 def histogram(figures: Iterable[float], bounds: Sequence[float]) -> list[list[Any]]:
-    """[[bound, how many], ..] without the empty end: a figure counts at the first bound that it does not exceed; null is beyond all."""
+    """Return [[bound, count], ...] without trailing empty buckets.
+
+    A value counts at the first bound that it does not exceed. The bound None is for values beyond all.
+    """
     counts = [0] * (len(bounds) + 1)
     for figure in figures:
         counts[next((at for at, bound in enumerate(bounds) if figure <= bound), len(bounds))] += 1

@@ -1,10 +1,11 @@
 """Stats: how many ops of each kind succeeded, failed, or have an unknown outcome.
 
-Decides    nothing about consistency; the verdict is `unknown` if a run has no client op, or an f that never succeeded.
-Right      an f with no ok op observed nothing, so every promise about it holds vacuously; other tools call that valid (or invalid).
-Unknown    no client op at all (also in a file without a run); in a run, an f without an ok; a file that no checker can judge (`unproved`).
-Rules out  nothing.
-Source     Jepsen's stats checker (its documentation says unknown, its code says false).
+This decides nothing about consistency. But a function that never succeeded observed nothing, so every promise about it holds vacuously, and
+other tools call that valid or invalid. The verdict here is `unknown` if a history has no client operation, if a function never succeeded in
+a
+run, or if no other checker can check a file (`unproved`).
+
+Source: Jepsen's stats checker, whose documentation says unknown in this case and whose code says false.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 
 
 class Stats:
-    """Counts of client ops by f and outcome."""
+    """Counts client operations by function and outcome. `unproved`, if given, is a reason for the verdict `unknown`."""
 
     name: ClassVar[str] = "stats"
 
@@ -43,8 +44,14 @@ class Stats:
         history.shared[Stats.name] = tally(history)
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"by_f": {f: {"ok", "fail", "info"}}, "ops": n, "errors": {text: n}}, the most frequent 8 errors; "ok_fraction": {f:
-        fraction of attempts}; for a run also "by_phase": {phase: {f: {"ok", "fail", "info"}}}."""
+        """Return the verdict, with these facts:
+
+        ops          the number of client operations
+        by_f         {f: {"ok", "fail", "info"}}
+        errors       {text: n} for the 8 most frequent errors
+        ok_fraction  {f: the fraction of attempts that succeeded}
+        by_phase     for a run, {phase: {f: {"ok", "fail", "info"}}}
+        """
         opened, by_f, errors = history.shared.get(self.name) or tally(history)
         for f, count in opened.items():
             ended = by_f.setdefault(f, Counter())
@@ -69,7 +76,7 @@ class Stats:
 
 
 def by_phase(ops: Sequence[Op], phases: Sequence[Phase]) -> dict[str, dict[str, dict[str, int]]]:
-    """Completions by phase, f and type."""
+    """Count the completions by phase, function and type."""
     counts: dict[str, dict[str, dict[str, int]]] = {phase.name: {} for phase in phases}
     starts = [phase.start for phase in phases]
     for op in ops:
@@ -88,7 +95,7 @@ def _by_phase(history: History, phases: Sequence[Phase]) -> dict[str, dict[str, 
 
 
 def _ended(outline: Outline, chosen: Mask) -> dict[str, Counter[str]]:
-    """Clients' completions among these lines, by f and type."""
+    """Count the client completions among the chosen lines, by function and type."""
     by_f: dict[str, Counter[str]] = {}
     for type_ in TYPES[1:]:
         for f, count in outline.counted(outline.f[chosen & outline.of_clients(type_)]).items():
@@ -100,7 +107,7 @@ Tally = tuple[Counter[str], dict[str, Counter[str]], Counter[str]]
 
 
 def tally(history: History) -> Tally:
-    """Invocations by f, completions by f and type, errors by text."""
+    """Count the invocations by function, the completions by function and type, and the errors by text."""
     if history.txns is not None:
         return _tally_txns(history.txns)
     if history.lines is not None:
@@ -126,7 +133,7 @@ def _tally(ops: Sequence[Op]) -> Tally:
 
 
 def _tally_outline(history: History) -> Tally:
-    """The same from a long run's outline."""
+    """Return the tally of a long run's outline."""
     outline = history.outline
     invoked, clients = outline.of_clients(INVOKE), outline.process >= 0
     errors = Counter(f"{op.type}: {str(op.error)[:120]}" for op in history.where(outline.erred & clients & ~invoked))
@@ -134,7 +141,7 @@ def _tally_outline(history: History) -> Tally:
 
 
 def _tally_columns(columns: Columns) -> Tally:
-    """The same from columns, which only clients' ops have."""
+    """Return the tally of columns, which hold only client operations."""
     import numpy as np
 
     shape = (len(columns.fs), len(TYPES))
@@ -153,7 +160,7 @@ def _shortened(texts: Counter[tuple[str, str]]) -> Counter[str]:
 
 
 def _tally_txns(txns: TxnColumns) -> Tally:
-    """The same from columns of transactions."""
+    """Return the tally of the columns of transactions."""
     import numpy as np
 
     invoked, *ended = np.bincount(txns.kind[txns.process >= 0], minlength=len(TYPES)).tolist()
@@ -161,7 +168,7 @@ def _tally_txns(txns: TxnColumns) -> Tally:
 
 
 def _tally_sessions(sessions: SessionColumns) -> Tally:
-    """The same from columns of sessions."""
+    """Return the tally of the columns of sessions."""
     ok, count = int(sessions.ok.sum()), len(sessions.ok)
     ended = Counter({type_: number for type_, number in (("ok", ok), ("fail", count - ok)) if number})
     errors = Counter({f"fail: {ABORTED_ERROR}": count - ok} if ok < count else {})

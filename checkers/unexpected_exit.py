@@ -1,11 +1,10 @@
 """Unexpected exit: a node's service ended without being stopped.
 
-Decides    whether every exit of a service was caused by the run.
-Right      a process that a fault or the teardown killed is not counted: the cluster records which exits it caused. Nor is one that ended
-           while its disk was dead or full, or after its files were damaged: a careful service stops then.
-Unknown    never.
-Rules out  no consistency model; the finding is called `unexpected-exit` (a panic, an assertion, an out-of-memory kill).
-Source     our own rule.
+Each such exit (a panic, a failed assertion, an out-of-memory kill) is reported as `unexpected-exit`, which rules out no consistency model.
+A
+process that a fault or the teardown killed does not count, since the cluster records the exits that it caused. Nor does one that exited
+while
+its disk was dead or full, or after its files were damaged, because a careful service stops then. The verdict is never `unknown`.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ class UnexpectedExit:
         self.options = options
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """One anomaly for each exit, the first 8 shown."""
+        """Return the verdict, with an anomaly for each of the first 8 exits."""
         exits = list(_unexpected(context.events))
         anomalies = [
             Anomaly(
@@ -44,8 +43,8 @@ class UnexpectedExit:
 
 
 def _unexpected(events: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
-    """Exits of nodes without a reason."""
-    may: dict[str, tuple[frozenset[str], bool]] = {}  # token of a fault -> its nodes, and whether its damage stays
+    """Yield the exit events that no fault excuses."""
+    may: dict[str, tuple[frozenset[str], bool]] = {}  # fault id -> its nodes, and whether its damage is permanent
     for event in events:
         if event.get("event") == "may-exit":
             may[event["token"]] = frozenset(event["nodes"]), bool(event["for_good"])

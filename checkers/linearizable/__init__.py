@@ -1,11 +1,15 @@
 """Linearizable registers: whether some order of a key's operations respects real time and explains every answer.
 
-Decides    per key, for read/write/cas registers (and string appends of key-value stores), whether the history is linearizable.
-Right      linearizability is local (Herlihy & Wing 1990, theorem 1): a history is linearizable exactly if each key's part is. Keys with
-           unique written values are decided by zones in O(n log n) (zones.py); all others by a complete search (search.py).
-Unknown    a key whose search exceeds its budget of configurations; never because of a time limit.
-Rules out  linearizable and strict-serializable.
-Source     Gibbons & Korach 1997 (zones); Lowe 2017 (just-in-time search); each shortcut is explained where it is used.
+This covers read/write/cas registers, and string appends in key-value stores. Linearizability is local (Herlihy & Wing 1990, theorem 1): a
+history is linearizable exactly if the operations on each key are. So each key is checked separately:
+
+- If its written values are unique, by the zone algorithm of Gibbons & Korach 1997, in O(n log n) (zones.py; fast.py for large histories).
+- Otherwise by a complete search, the just-in-time linearization of Lowe 2017 (search.py; frontier.py is the compiled version).
+
+window.py shrinks a violation to a few operations, and witness.py verifies those by brute force. A violation rules out linearizable and
+strict-serializable. The verdict is `unknown` if a key's search exceeds its budget of configurations, never because of a time limit.
+
+A *crashed* operation is one with an unknown outcome: it may take effect at any time after its invocation, or never.
 """
 
 from __future__ import annotations
@@ -16,7 +20,7 @@ from splitbrain.harness.history.seen import Seen
 
 
 def _is_register(seen: Seen) -> bool:
-    """Whether values are read as they were written; without writes, whether none is a list or a map."""
+    """Return whether the history looks like a register: values are read as written or, without writes, none is a list or a map."""
     if seen.fs == {"read"}:
         return not any(isinstance(value, list | dict) for value in seen.found)
     return (

@@ -1,10 +1,7 @@
-"""The register checker: first linearizability (strict.py); if that fails and a weaker model was promised, that model (weaker.py).
+"""The register checker. It checks linearizability first (strict.py) and, if that fails and a weaker model was promised, that model.
 
-Decides    see the package's docstring.
-Right      a linearizable history satisfies every weaker model.
-Unknown    keys whose search exceeds the budget of configurations.
-Rules out  linearizable, strict-serializable.
-Source     see zones.py and search.py.
+A linearizable history satisfies every weaker model, so the weaker checkers (weaker.py) often need not run. See the package's docstring for
+the algorithms.
 """
 
 from __future__ import annotations
@@ -24,7 +21,10 @@ from splitbrain.harness.verdict import Verdict
 
 
 class LinearizableRegister(Strict):
-    """Options: model register | cas-register | kv; keyed auto | tuple; initial (null; "" for kv); failed_cas nothing | observes; budget."""
+    """Checks registers against the promised model.
+
+    `model` is register, cas-register or kv; in a kv the initial value defaults to "". The other arguments are described in `options`.
+    """
 
     name: ClassVar[str] = "linearizable-register"
     demands: ClassVar[tuple[str, ...]] = ("versions", "one_order", "failed_cas")
@@ -57,9 +57,10 @@ class LinearizableRegister(Strict):
             checker_of("monotonic-reads", self.sessions, {})  # reports invalid values now
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"keys": n, "by_zones": n, "by_search": n}. Anomalies: one per key, at most 8, keys with the smallest window first.
+        """Return the verdict, with one anomaly per key: at most 8, those with the smallest window first.
 
-        If a weaker model is expected, a linearizable history is valid; any other is judged by that model's checker (weaker.py).
+        If a weaker model is expected, a linearizable history is valid, and any other goes to that model's checker (weaker.py).
+        Facts: {"keys": n, "by_zones": n, "by_search": n}.
         """
         model = model_of(context.expected)
         options = {
@@ -76,12 +77,12 @@ class LinearizableRegister(Strict):
         return judge(weaker, model, history, context, verdict)
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
-        """The assumptions about the initial value and reads of null."""
+        """Yield other assumptions, about the initial value or reads of null, that might explain the anomalies."""
         return of_registers(history, verdict, thaw(self.initial), self.nil)
 
     @staticmethod
     def compile_kernels(columns: Columns) -> None:
-        """Compile the kernels by judging a small history."""
+        """Compile the kernels by checking a small history."""
         from splitbrain.checkers.linearizable.compiled import compiled_search
         from splitbrain.checkers.linearizable.fast import sift
 

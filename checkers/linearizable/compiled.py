@@ -1,8 +1,7 @@
-"""The search for one key in compiled code: converts its operations to arrays, then makes the quick tries and the complete search as
-search.py does.
+"""Drives the compiled search of one key: converts its operations to arrays, then runs the same passes as search.py with frontier.py.
 
-Why it exists  histories with many clients and few values need millions of configurations; Python takes a minute for them.
-Relies on      frontier.py. It gives the same answers as search.py, or none if masks or counts do not fit into 62 bits.
+Histories with many clients and few values need millions of configurations, which take Python a minute. The answers are the same as those of
+search.py. The compiled search cannot be used for appends, or if its masks or counters do not fit into 62 bits.
 """
 
 from __future__ import annotations
@@ -17,13 +16,13 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-MOST = 62  # bits of a count
+MOST = 62  # for the counters of all kinds of crashed ops together
 SPEED = 30  # compiled code is this many times faster than Python
-NUMBER = {READ: 0, WRITE: 1, HELD: 1, CAS: 2, NOT: 3}
+NUMBER = {READ: 0, WRITE: 1, HELD: 1, CAS: 2, NOT: 3}  # the function codes of frontier.py
 
 
 class Arrays(NamedTuple):
-    """The arguments of frontier.explore, and the values by their numbers."""
+    """The arguments of `explore` in frontier.py. `values` maps the value numbers used in the arrays back to the values."""
 
     events: NDArray[np.int64]
     ops: NDArray[np.int64]
@@ -34,7 +33,7 @@ class Arrays(NamedTuple):
 
 
 def compiled_search(operations: Sequence[Operation], prepared: Prepared, initial: Any, budget: int) -> tuple[bool, Stuck | None]:
-    """(whether it could be used, the result of search.search). Raises OutOfBudget after SPEED times the budget."""
+    """Return (whether the compiled search is usable, the result as in search.py). Raise OutOfBudget after SPEEDUP times the budget."""
     _, kinds, events = prepared
     crashed = [-at - 1 for _, _, at in events if at < 0]
     shift = [0]
@@ -64,11 +63,13 @@ def compiled_search(operations: Sequence[Operation], prepared: Prepared, initial
         return _stuck(prepared, event, [*arrays.values, LOST], states)
 
     if len(crashed) > FEW:
+        # Without counter fields, crashed ops are never used up. If even that gets stuck, there is no linearization.
         answer, event, _, states = run([0] * len(shift), 0)
         if answer == STUCK:
             return True, told(event, states)
         for beam in BEAMS:
             answer, event, cut, states = run(shift, beam)
+            # A beam search is conclusive if it reaches the end, or if it never had to drop a configuration.
             if answer != STUCK or not cut:
                 return True, told(event, states) if answer == STUCK else None
     answer, event, _, states = run(shift, 0)
@@ -76,7 +77,7 @@ def compiled_search(operations: Sequence[Operation], prepared: Prepared, initial
 
 
 def _stuck(prepared: Prepared, event: int, values: list[Any], states: Any) -> Stuck:
-    """The point where every order gets stuck, in the form of search.py."""
+    """Return the `Stuck` record for an event. The pending operations are recovered by replaying the events before it."""
     live, kinds, events = prepared
     pending: dict[int, Operation] = {}
     there: dict[int, Operation] = {}
@@ -93,7 +94,7 @@ def _stuck(prepared: Prepared, event: int, values: list[Any], states: Any) -> St
 
 
 def _arrays(operations: Sequence[Operation], prepared: Prepared, initial: Any) -> Arrays | None:
-    """None if more ops are pending at once than a mask has bits."""
+    """Convert the operations to arrays. Return None if more operations are pending at once than a mask has bits."""
     import numpy as np
 
     from splitbrain.checkers.linearizable.frontier import CALL, CRASH, RETURN, SLOTS
@@ -111,6 +112,7 @@ def _arrays(operations: Sequence[Operation], prepared: Prepared, initial: Any) -
     classes: dict[tuple[str, Any, Any], int] = {}
     rows = np.zeros((len(live), 6), np.int64)
     lines = np.zeros((len(events), 3), np.int64)
+    # Each pending op holds a slot, its bit in the masks, from its call to its return.
     free, slot = list(range(SLOTS))[::-1], 0
     for line, (now, is_return, at) in enumerate(events):
         if at < 0:

@@ -1,17 +1,19 @@
-"""Crashed operations in the search: counts the ones of each kind that a configuration has used, and compares configurations by what they
-have left.
+"""Crashed operations in the search: counts how many of each kind a configuration has used, and compares configurations by what is left.
 
-Why it exists  a crashed op may act at any later time or never, so each doubles the number of configurations, unless redundant ones are
-               recognised.
-Relies on      crashed ops never having to act: a configuration with more of them left can do everything that one with fewer can.
+A crashed operation may take effect at any later time or never, so each one doubles the number of configurations unless the redundant ones
+are recognised. It never has to take effect, so a configuration with more of them left can do everything that one with fewer can. Three
+reductions follow:
 
-Right  - Symmetry: crashed ops with equal f and arguments are one kind with a count.
-       - Subsumption: used counts U are no worse than V if the ops left in U can do everything that those left in V can. A write of b can
-         replace a cas from any a to b, so this holds exactly if for each b and each set A of old values, U used no more writes of b and cas
-         from
-         A to b together than V did (Hall's theorem). Those sums are kept as fields of one integer, compared by one subtraction.
-       - A chain of crashed ops without a read in between is useless if a single op does the same: an op that is needed later can be
-         replaced by the chain then. (A write does more than a cas: pending writes can go unseen right before it.)
+- Symmetry. Crashed operations with equal function and arguments are one *kind*, with a count.
+- Subsumption. Used counts U are no worse than V if the operations left in U can do everything that those left in V can. A write of b can
+  replace a cas from any a to b. By Hall's theorem, U is therefore no worse exactly if, for each b and each set A of old values, U used no
+  more
+  writes of b and cas from A to b together than V did. These sums are bit fields of one integer, so one subtraction compares them all.
+- Shortest chains. A chain of crashed operations without a read in between is useless if a single operation does the same: should that
+  operation be needed later, the chain can replace it. (A write does more than a cas: pending writes can go unobserved right before it.)
+
+Example: `write 2` and `cas 1->2` have both crashed, and a read of 2 must be explained from state 1. The configuration that used the cas
+subsumes the one that used the write, because the write that it has left works from any state.
 """
 
 from __future__ import annotations
@@ -23,15 +25,25 @@ from typing import Any
 
 from splitbrain.checkers.linearizable.operations import CAS, WRITE, Operation
 
-Uses = int  # crashed ops used: fields of `Crashed.width` bits, first those to compare, then the count of each kind
-EXACT = 6  # with more kinds of cas to one value, a write counts as a separate kind, and fewer configurations are recognised as redundant
+Uses = int  # crashed ops used, in fields of `width` bits: first the sums that are compared, then the count of each kind
+EXACT = 6  # with more kinds of cas to one value, each kind is compared separately, which prunes less
 
 
 class Crashed:
-    """The kinds, the chains of them that lead from a state to a value, and antichains of uses."""
+    """The kinds of crashed operations of one search, and the layout of their counters in a `Uses` integer.
+
+    available     kind -> how many have been invoked so far
+    increment     kind -> what using one adds to a `Uses`
+    counts_shift  the bit at which the counts per kind begin
+    guard         the top bit of each compared field
+    truncated     whether the beam limit dropped a configuration
+    """
 
     def __init__(self, kinds: Sequence[Operation], most: int, *, boundless: bool = False, beam: int = 0) -> None:
-        """most: the number of crashed ops of all kinds. boundless: ops are never used up. beam: maximum length of antichains."""
+        """Lay out the counters for `most` crashed operations in all.
+
+        If `boundless`, operations are never used up. `beam`, unless 0, limits the number of configurations kept per state.
+        """
         self.beam, self.cut = beam, False
         self.kinds, self.available = kinds, [0] * len(kinds)
         self.writes = [(op.a, kind) for kind, op in enumerate(kinds) if op.f == WRITE]
@@ -52,33 +64,36 @@ class Crashed:
         self.guard = sum(1 << field * self.width + self.width - 1 for field in range(len(compared)))
 
     def _compared(self) -> list[tuple[int, ...]]:
-        """The sets of kinds whose sums are compared."""
+        """Return the sets of kinds whose sums of used operations are compared."""
         sets: list[tuple[int, ...]] = []
         grouped: set[int] = set()
         for value, write in self.writes:
             cas = [kind for (_, new), kind in self.cas_of.items() if new == value]
             if cas and len(cas) <= EXACT:
+                # Hall's condition: the write together with each subset of the cas to the same value.
                 sets += [(write, *some) for size in range(len(cas) + 1) for some in combinations(cas, size)]
                 grouped.update([write, *cas])
         return sets + [(kind,) for kind in range(len(self.kinds)) if kind not in grouped]
 
     def left(self, used: Uses) -> list[bool]:
-        """For each kind, whether one is left."""
+        """Return for each kind whether an unused operation is left."""
         counts, field = used >> self.counts, (1 << self.width) - 1
         return [(counts >> kind * self.width) & field < count for kind, count in enumerate(self.available)]
 
     def table(self) -> Table:
-        """An empty table of configurations."""
+        """Return an empty table of configurations."""
         return Table(self)
 
     def leads(self, value: Any, strings: bool) -> bool:
-        """Whether a crashed op may need a value."""
+        """Return whether a crashed operation may depend on the register holding this value."""
         return value in self.cas or (strings and bool(self.kinds))
 
     def chains(self, state: Any, used: Uses, unseen: bool) -> list[tuple[Any, Uses, bool]]:
-        """(value, uses afterwards, whether a write was among them): a cas, a write, or several in a row, that lead from the state to it.
+        """Return (value, uses afterwards, whether a write was used) for each useful chain of crashed operations from the state.
 
-        unseen: some pending write may take effect unobserved right before a write, so that even a chain back to the same state is useful.
+        A chain is a cas or a write, followed by any number of cas. `unseen` means that a pending write could take effect unobserved right
+        before a
+        write, so that even a chain back to the same state is useful.
         """
         left = self.left(used)
 
@@ -97,26 +112,31 @@ class Crashed:
             path, after, wrote = paths.popleft()
             found.append((path[-1], after, wrote))
             for value, kind in self.cas.get(path[-1], ()):
+                # Skip a cas that revisits a value, is used up, or leads to a value that a single write could have set.
                 if value in path[wrote and unseen :] or not left[kind] or (wrote and free(self.write_of.get(value))):
                     continue
+                # Skip it also if a cas from an earlier value of the chain is a shortcut.
                 if not any(free(self.cas_of.get((earlier, value))) for earlier in path[wrote:-1]):
                     paths.append(((*path, value), after + self.one[kind], wrote))
         return found
 
 
 class Table:
-    """Configurations without redundant ones for the same state: (state, acted, content, used)."""
+    """A set of configurations (state, applied, satisfied, used) in which none subsumes another one with the same state."""
 
     def __init__(self, crashed: Crashed) -> None:
         self.crashed = crashed
         self.of_state: dict[Any, list[tuple[Any, int, int, Uses]]] = {}
 
     def keep(self, config: tuple[Any, int, int, Uses]) -> bool:
-        """Add one; False if there is one at least as good: more ops content, fewer acted, no more crashed ops used."""
+        """Add a configuration and drop those that it subsumes. Return False if it is subsumed itself, or the beam is full.
+
+        A configuration subsumes another if its satisfied ops are a superset, its applied ops a subset, and it used no more crashed ops.
+        """
         _, acted, content, used = config
         chain = self.of_state.setdefault(config[0], [])
         guard = self.crashed.guard
-        guarded = used | guard  # a field's guard survives the subtraction exactly if nothing was borrowed: it was no less
+        guarded = used | guard  # a field's guard bit survives a subtraction exactly if that field is at least the subtracted one
         for _, did, there, spent in chain:
             if not content & ~there and not did & ~acted and (guarded - spent) & guard == guard:
                 return False
@@ -128,9 +148,9 @@ class Table:
         return True
 
     def holds(self, config: tuple[Any, int, int, Uses]) -> bool:
-        """Whether it is still in the table."""
+        """Return whether the configuration is still in the table."""
         return config in self.of_state[config[0]]
 
     def all(self) -> list[tuple[Any, int, int, Uses]]:
-        """All of them."""
+        """Return all configurations."""
         return [config for chain in self.of_state.values() for config in chain]

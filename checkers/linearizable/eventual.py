@@ -1,9 +1,9 @@
 """Shows that a run's registers are eventually consistent, after they were found not to be linearizable.
 
-Decides    valid if every read returned the initial value or one that had been written by then, and each key's final reads agree on a value
-           that no acknowledged write came after.
-Right      reads were then only stale, and the replicas converged without losing a write.
-Unknown    everything else. It never says invalid: last-write-wins by clocks may converge on an older write.
+The verdict is valid if every read returned the initial value or one that had been written by then, and each key's final reads agree on a
+value that no acknowledged write came after. Reads were then only stale, and the replicas converged without losing a write.
+
+In every other case the verdict is `unknown`. It is never invalid, because last-write-wins by clocks may converge on an older write.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ UNDECIDED = "this checker cannot decide whether it is eventual-consistency"
 
 
 class EventualRegister:
-    """The options are those of the register checker."""
+    """Checks registers for eventual consistency. It takes the options of the register checker."""
 
     name: ClassVar[str] = "eventual-register"
 
@@ -30,7 +30,7 @@ class EventualRegister:
         self.initial = freeze(options["initial"])
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Valid, or unknown with the first read that stands in the way."""
+        """Return a valid verdict, or `unknown` with the first read that prevents one."""
         start = next((phase.start for phase in context.phases if phase.name == "final"), None)
         if start is None or self.options["register"] == "kv":
             return Verdict("unknown", reason=f"it is not shown to be linearizable, and without a run's final reads {UNDECIDED}")
@@ -48,7 +48,7 @@ class EventualRegister:
         return Verdict(True)
 
     def _find_unwritten(self, operations: Sequence[Operation]) -> str:
-        """An operation that saw a value before any write of it began."""
+        """Describe an operation that saw a value before any write of it began; return "" if there is none."""
         first_written = {self.initial: -1}
         for op in operations:
             if op.f in (WRITE, CAS):
@@ -59,7 +59,7 @@ class EventualRegister:
         return ""
 
     def _find_unsettled(self, operations: Sequence[Operation], final: Sequence[Operation]) -> str:
-        """Final reads that differ, or that show a value which an acknowledged write should have replaced."""
+        """Describe final reads that differ, or that show a value which an acknowledged write should have replaced; else return ""."""
         if not final:
             return ""
         if other := next((read for read in final if read.a != final[0].a), None):

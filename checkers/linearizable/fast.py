@@ -1,11 +1,12 @@
-"""The fast path: computes the zones of all keys at once from columns, for a large history of unique integers.
+"""The fast path for large histories of unique integers: computes the zones of all keys at once from columns.
 
-Why it exists  it checks a million ops in a fraction of a second; plain Python takes half a minute.
-Relies on      the same rules as zones.py, without cas. It only finds the values that violate them; the rest of the package explains these,
-               and judges every unusual history (a value written twice, ops that do not pair).
+It checks a million operations in a fraction of a second, where plain Python takes half a minute. It applies the rules of zones.py, without
+cas, but only as a prefilter that finds the values that violate them. The rest of the package explains those, and checks every unusual
+history
+(a value written twice, invocations and completions that do not pair up).
 
-Right          what zones.py finds wrong with a key is wrong with two of its values, or with one read, and it finds the first in an order
-               that does not depend on other values: so it finds the same if it sees all such values and nothing else.
+The prefilter does not change the result. Each conflict that zones.py finds involves two values or one read, and it reports the first one in
+an order that does not depend on other values. So it finds the same conflict when it sees only the values that are in some conflict.
 """
 
 from __future__ import annotations
@@ -19,13 +20,18 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-MOST = 1 << 31  # positions and keys fit into one integer together
-GROUP = 1 << 16  # lines; keys are judged in groups of about so many, side by side, whose tables fit into a core's cache
+MOST = 1 << 31  # so that a position and a key fit into one 64-bit integer
+GROUP = 1 << 16  # keys are checked in parallel, in groups of about this many lines, whose tables fit a core's cache
 
 
 class Sifted(NamedTuple):
-    """keys: number of keys with relevant ops; bad: numbers of those that are not linearizable; observed: whether any read succeeded; ops:
-    positions of all ops on values that prove it."""
+    """The result of the prefilter.
+
+    keys      the number of keys with relevant operations
+    bad       the numbers of the keys that are not linearizable
+    observed  whether any read succeeded
+    ops       the positions of all operations on the conflicting values
+    """
 
     keys: int
     bad: NDArray[np.int64]
@@ -34,7 +40,7 @@ class Sifted(NamedTuple):
 
 
 class _Group(NamedTuple):
-    """Of a group of keys: how many have relevant ops, whether any read succeeded, the invocations of ops that prove a violation."""
+    """The result for one group of keys. `keys` and `observed` are as in `Prefiltered`; `begun` has the invocations of conflicting ops."""
 
     keys: int
     observed: bool
@@ -42,7 +48,7 @@ class _Group(NamedTuple):
 
 
 def sift(columns: Columns, keyed: str = "auto") -> Sifted | None:
-    """The keys that are not linearizable, or None if the rest of the package must decide. Registers start as null."""
+    """Find the keys that are not linearizable. Return None if the plain checker must decide. Registers are assumed to start as null."""
     import numpy as np
 
     from splitbrain.checkers.linearizable.kernels import count_calls, gather
@@ -50,11 +56,13 @@ def sift(columns: Columns, keyed: str = "auto") -> Sifted | None:
     count = len(columns.kind)
     if count >= MOST or not set(columns.fs) <= {"read", "write"} or columns.result.any() or not _keys_are_plain(columns, keyed):
         return None
+    # There are 2**bits groups, and the low bits of a key's number select its group.
     bits = max(1, min(columns.keys, count // GROUP)).bit_length() - 1
     calls = np.zeros(1 << bits, np.int64)
     partner, _ = both(columns.pair, lambda: count_calls(columns.kind, columns.key, calls), count)
     if partner is None:
         return None
+    # `ops` has one array per field (call, ret, key, value, null, write). Group n occupies begins[n]:ends[n] of each.
     begins = np.cumsum(calls) - calls
     ends, ops = begins.copy(), [np.empty(calls.sum(), dtype) for dtype in ("i8", "i8", "i8", "i8", "?", "?")]
     writing = columns.fs.index("write") if "write" in columns.fs else -1
@@ -79,7 +87,7 @@ def _judged(
     keys: int, call: NDArray[np.int64], ret: NDArray[np.int64], key: NDArray[np.int64], value: NDArray[np.int64],
     null: NDArray[np.bool_], write: NDArray[np.bool_],
 ) -> _Group | None:  # fmt: skip
-    """The ops of a group whose keys are numbers below `keys`; None if they are unusual."""
+    """Check the operations of one group, whose keys are numbered below `keys`. Return None if they are unusual."""
     import numpy as np
 
     from splitbrain.checkers.linearizable.kernels import clusters
@@ -94,12 +102,12 @@ def _judged(
     if zones < 0:
         return None
     wrong[of_zone[_compare(low[:zones], high[:zones], forward[:zones], of_key[:zones])]] = True
-    wrong[-1] = True  # the cluster of reads of what was never written
+    wrong[-1] = True  # reads of values that were never written have cluster -1
     return _Group(int(np.count_nonzero(np.bincount(key))), writes < len(call), call[wrong[of_op]])
 
 
 def _keys_are_plain(columns: Columns, keyed: str) -> bool:
-    """Whether the columns have the same keys as the general reader would find."""
+    """Return whether the columns have the same keys as the general reader would find."""
     if not columns.pairs:
         return keyed == "auto"
     reads = columns.fs.index("read") if "read" in columns.fs else -1
@@ -108,15 +116,17 @@ def _keys_are_plain(columns: Columns, keyed: str) -> bool:
 
 
 def _compare(low: NDArray[np.int64], high: NDArray[np.int64], forward: NDArray[np.bool_], key: NDArray[np.int64]) -> NDArray[np.int64]:
-    """Two forward zones of a key that overlap, and a backward zone with the forward one around it, for all keys."""
+    """Return the zones that conflict: overlapping forward zones of a key, and backward zones with the forward zone around them."""
     import numpy as np
 
+    # One sort key orders the zones by key, then by start. The + 1 is for the initial value, whose zone starts at -1.
     at = (key << 32) + low + 1
     first = np.flatnonzero(forward)
     first = first[np.argsort(at[first])]
     starts, ends, keys = at[first], high[first], key[first]
     overlap = np.flatnonzero((keys[1:] == keys[:-1]) & (low[first][1:] < ends[:-1]))
     back = np.flatnonzero(~forward)
+    # Compare each backward zone with the last forward zone that starts before it.
     outer = np.searchsorted(starts, at[back], side="right") - 1
     back, outer = back[outer >= 0], outer[outer >= 0]
     inside = (keys[outer] == key[back]) & (high[back] < ends[outer])

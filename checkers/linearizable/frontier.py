@@ -1,17 +1,42 @@
-"""The compiled search: the same as search.py, for histories with so many configurations that Python takes too long.
+"""The linearizability search of search.py as numba kernels. It takes a second where Python takes a minute.
 
-Why it exists  it takes a second where Python takes a minute, and keeps fewer configurations.
-Relies on      numba's cache, as kernels.py.
+Read search.py first: it has the idea, the invariant, an example and the source. A configuration is the same here: a state, a mask of the
+pending operations that were *applied*, a mask of those that are *satisfied*, and counters of the crashed operations used. So are the
+reductions:
 
-A configuration is a state, the pending writes and cas whose effect an op has observed, the pending ops that are content, and the crashed
-ops used. A read or refusal is content once it has been right; a cas once it has acted; a write once it has acted or could have acted
-unseen: right before another write, or in a state that is its own value. So the search need not decide early which writes went unseen; this
-is checked when a write returns, and until then it may still act. It leaves out more than search.py:
-- A write acts only right before an op that observes its value (a read, a cas, a refusal), or at its return. If another write follows it, it
-  went unseen; and until its value is observed, it can wait.
-- Of two configurations with one state the one in which more ops are content, fewer have acted and fewer crashed ops are used can do all
-  that the other can: a content write that has not acted may act once more.
-- Of pending ops with equal f and arguments, equally content, the one that returns first acts first: each could take the other's place.
+- A write is applied only right before an operation that observes its value (a read, a cas, a failed cas), or at its own return.
+- Of two configurations with the same state, the one with more operations satisfied, fewer applied and no more crashed ones used subsumes
+  the
+  other.
+- Of pending operations with equal function and arguments that are equally satisfied, the one that returns first is applied first.
+
+Crashed operations are applied one at a time, and their counters are compared kind by kind.
+
+Values are numbered from 0. The extra state `len(last)` stands for all values that no later operation needs. compiled.py builds the input:
+
+    events   one row per event: CALL, RETURN or CRASH; the op (for CRASH, the kind of crashed op); the position in the history
+    ops      one row per completed op: F, A, B, SLOT (its bit in the masks), CLASS (shared by equal ops), RET (position of its return)
+    last     value -> the last position at which an op may observe it
+    crashed  one row per kind of crashed op: F, A, B
+    shift    kind -> the bit of `used` at which its counter begins, and one more entry for the end; a kind with no bits is unlimited
+
+The working arrays are:
+
+    match      state -> mask of the pending reads and failed cas that are legal in it
+    waits      state -> mask of the pending cas that expect it
+    same       state -> mask of the pending writes of that value
+    leads      state -> whether some kind of crashed cas expects it
+    pending    the first `count` entries are the pending writes and cas, in order of return
+    available  kind -> how many crashed ops of it have been invoked so far
+    tried      class of equal ops, satisfied or not -> the last expansion (`turn`) in which one of them was tried
+    front      the frontier: the configurations after the previous return
+
+A table of configurations is three arrays. `rows` holds the configurations, linked through NEXT into one list per state. `heads` has the
+first row of each list, and `meta` has SIZE and TRUNCATED. There are two tables: `*_r` has the configurations *reached* while handling a
+return,
+which are still to be expanded, and `*_a` those that have *arrived*, in which the returning operation is satisfied.
+
+The compiled code is cached, as in kernels.py.
 """
 
 from __future__ import annotations
@@ -22,25 +47,27 @@ from splitbrain.harness.compiled.kernels import njit
 
 READ, WRITE, CAS, NOT = 0, 1, 2, 3
 CALL, RETURN, CRASH = 0, 1, 2
-FOUND, STUCK, SPENT = 0, 1, 2
+FOUND, STUCK, SPENT = 0, 1, 2  # results: there is a linearization, there is none, the budget ran out
 SLOTS = 62  # bits of a mask
 STATE, ACTED, CONTENT, USED, NEXT, ALIVE = 0, 1, 2, 3, 4, 5  # columns of a configuration
 F, A, B, SLOT, CLASS, RET = 0, 1, 2, 3, 4, 5  # columns of an op
-SIZE, CUT = 0, 1  # of a table's `note`: how many rows, whether an antichain was cut short
-# Arguments are plain numbers and whole arrays: a row taken out of an array costs as much as all that is done with it.
+SIZE, CUT = 0, 1  # entries of a table's `meta`: the number of rows, and whether the beam limit dropped a configuration
+# The kernels pass plain numbers and whole arrays, because slicing a row out of an array costs as much as all the work on that row.
 
 
 @njit(cache=True, nogil=True)
 def _keep(heads, rows, note, state, acted, content, used, guard, beam):  # type: ignore[no-untyped-def]
-    """Add a configuration to the antichain of its state, unless there is one at least as good. heads: first row of each state's chain."""
+    """Add a configuration to a table and unlink those that it subsumes, unless it is subsumed itself or the beam is full."""
     alike, before = 0, -1
     at = heads[state]
     while at >= 0:
         following = rows[at, NEXT]
         there, did, spent = rows[at, CONTENT], rows[at, ACTED], rows[at, USED]
+        # `guard` has the top bit of each counter. All survive the subtraction exactly if no subtracted counter is larger.
         if content & ~there == 0 and did & ~acted == 0 and ((used | guard) - spent) & guard == guard:
             return
         if there & ~content == 0 and acted & ~did == 0 and ((spent | guard) - used) & guard == guard:
+            # The row is only marked, not reused, because `explore` is iterating over the rows as its work queue.
             rows[at, ALIVE] = 0
             if before < 0:
                 heads[state] = following
@@ -62,7 +89,7 @@ def _keep(heads, rows, note, state, acted, content, used, guard, beam):  # type:
 
 @njit(cache=True, nogil=True)
 def _room(rows, note, more):  # type: ignore[no-untyped-def]
-    """The rows, with room for some more."""
+    """Return the rows, copied into a larger array if there is no room for `more` new ones."""
     size = note[SIZE]
     if size + more <= len(rows):
         return rows
@@ -82,7 +109,7 @@ def _clear(heads, rows, note):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def _call(ops, at, bit, match, waits, same, pending, count):  # type: ignore[no-untyped-def]
-    """Mark an op as pending; returns the number of pending writes and cas."""
+    """Mark an operation as pending. Return the new number of pending writes and cas."""
     f, a = ops[at, F], ops[at, A]
     if f == READ:
         match[a] |= bit
@@ -95,6 +122,7 @@ def _call(ops, at, bit, match, waits, same, pending, count):  # type: ignore[no-
             waits[a] |= bit
         else:
             same[a] |= bit
+        # Insert it so that `pending` stays in order of return.
         place = count
         while place > 0 and ops[pending[place - 1], RET] > ops[at, RET]:
             pending[place] = pending[place - 1]
@@ -106,7 +134,7 @@ def _call(ops, at, bit, match, waits, same, pending, count):  # type: ignore[no-
 
 @njit(cache=True, nogil=True)
 def _returned(ops, at, bit, match, waits, same, pending, count):  # type: ignore[no-untyped-def]
-    """Mark an op as returned; returns the number of pending writes and cas."""
+    """Mark an operation as returned. Return the new number of pending writes and cas."""
     f, a = ops[at, F], ops[at, A]
     if f == READ:
         match[a] &= ~bit
@@ -128,11 +156,13 @@ def _returned(ops, at, bit, match, waits, same, pending, count):  # type: ignore
 @njit(cache=True, nogil=True)
 def _enter(state, acted, content, used, was_content, now, bit, guard, beam, last, match, same,  # type: ignore[no-untyped-def]
            heads_r, rows_r, note_r, heads_a, rows_a, note_a):  # fmt: skip
-    """Add a configuration, with all ops content that can be. It has arrived when the op that returns (bit) is content.
+    """Mark every operation that the state satisfies, then add the configuration to the reached table, the arrived table, or both.
 
-    was_content: it was so before the last step; then nothing is gained by arriving again before it has acted. A write that has not acted
-    may still do so: such a configuration goes on as well.
+    It has arrived if the returning operation (`bit`) is satisfied. If that was already so before the last step (`was_content`), arriving
+    again gains nothing until the operation is applied. A satisfied write may still be applied, so such a configuration is also expanded
+    further.
     """
+    # Merge all values that no later op needs into one state.
     if state < len(last) and last[state] < now:
         state = len(last)
     content |= match[state] | (same[state] & ~acted)
@@ -146,12 +176,13 @@ def _enter(state, acted, content, used, was_content, now, bit, guard, beam, last
 
 @njit(cache=True, nogil=True)
 def _useful(state, acted, content, used, k, unseen, shift, crashed, available, match, waits, leads):  # type: ignore[no-untyped-def]
-    """The state after a crashed op of a kind, if it may act and a later op may observe that; -1 if not.
+    """Return the state after a crashed operation of kind `k`, or -1 if it cannot be applied or no operation could observe the result.
 
-    A write of the current value changes nothing, except that pending writes may have gone unseen right before it.
+    A write of the current value is useful only because pending writes (`unseen`) may go unobserved right before it.
     """
     if available[k] == 0 or (crashed[k, F] == CAS and crashed[k, A] != state):
         return np.int64(-1)
+    # Has this configuration used up all that have been invoked?
     if shift[k + 1] > shift[k] and ((used >> shift[k]) & ((np.int64(1) << (shift[k + 1] - shift[k])) - 1)) >= available[k]:
         return np.int64(-1)
     to = crashed[k, B] if crashed[k, F] == CAS else crashed[k, A]
@@ -165,12 +196,18 @@ def _useful(state, acted, content, used, k, unseen, shift, crashed, available, m
 @njit(cache=True, nogil=True)
 def _follow(done, turn, target, now, bit, unseen, guard, beam, shift, last, match, waits, same,  # type: ignore[no-untyped-def]
             leads, ops, pending, count, tried, crashed, available, heads_r, rows_r, note_r, heads_a, rows_a, note_a):  # fmt: skip
-    """Add all configurations that follow from one by one op. unseen: all pending writes, which may act right before another write."""
+    """Add all successors of reached row `done`: each applies one more pending or crashed operation.
+
+    `target` is the returning operation. `unseen` is the mask of all pending writes, which may take effect unobserved right before another
+    write.
+    """
     state, acted, content, used = rows_r[done, STATE], rows_r[done, ACTED], rows_r[done, CONTENT], rows_r[done, USED]
     was = content & bit != 0
     for p in range(count):
         at = pending[p]
         mine, f = np.int64(1) << ops[at, SLOT], ops[at, F]
+        # Of equal, equally satisfied ops only the first is tried. `pending` is sorted, so that is the one that returns
+        # first.
         kind = 2 * ops[at, CLASS] + (f == WRITE and content & mine != 0)
         if acted & mine or tried[kind] == turn:
             continue
@@ -181,6 +218,7 @@ def _follow(done, turn, target, now, bit, unseen, guard, beam, shift, last, matc
                        heads_r, rows_r, note_r, heads_a, rows_a, note_a)  # fmt: skip
             continue
         to = ops[at, A]
+        # Apply a write only at its own return, or if another op needs its value.
         if at == target or match[to] & ~content or waits[to] & ~acted or leads[to]:
             _enter(to, acted | mine, content | unseen, used, was, now, bit, guard, beam, last, match, same,
                    heads_r, rows_r, note_r, heads_a, rows_a, note_a)  # fmt: skip
@@ -195,12 +233,10 @@ def _follow(done, turn, target, now, bit, unseen, guard, beam, shift, last, matc
 
 @njit(cache=True, nogil=True)
 def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: ignore[no-untyped-def]
-    """Whether the events have a linearization.
+    """Search for a linearization of the events. The module's docstring describes the arguments.
 
-    events: kind, op (or kind of crashed ops), position. ops: f, a, b, slot, class of equal ops, position of the return. last: for each
-    value the last position at which an op observes it. crashed: f, a, b of each kind. shift: where the count of each kind begins in `used`,
-    and where the last one ends; a kind without a field there is unlimited.
-    Returns (FOUND | STUCK | SPENT, event, configurations, whether the beam cut something, states before the event).
+    Return (FOUND, STUCK or SPENT; the event; configurations expanded; whether the beam dropped any; if STUCK, the states possible before
+    it).
     """
     values, kinds = len(last), len(crashed)
     guard = np.int64(0)
@@ -234,6 +270,7 @@ def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: 
             if front[i, ALIVE] == 1:
                 _enter(front[i, STATE], front[i, ACTED], front[i, CONTENT], front[i, USED], False, now, bit, guard, beam, last, match, same,
                        heads_r, rows_r, note_r, heads_a, rows_a, note_a)  # fmt: skip
+        # The reached table is also the work queue: expanding a row appends its successors.
         done = 0
         while done < note_r[SIZE]:
             content_read = (ops[at, F] == READ or ops[at, F] == NOT) and rows_r[done, CONTENT] & bit
@@ -249,6 +286,7 @@ def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: 
             for i in range(many):
                 states[front[i, STATE]] |= front[i, ALIVE] == 1
             return STUCK, e, spent, note_r[CUT] + note_a[CUT], states
+        # The arrived configurations are the new frontier.
         many = note_a[SIZE]
         front = rows_a[:many].copy()
         _clear(heads_r, rows_r, note_r)

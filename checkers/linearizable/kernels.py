@@ -1,7 +1,11 @@
-"""The compiled part of fast.py: gathers the relevant ops, and each written value's cluster.
+"""The kernels of fast.py: they group the relevant operations by key, and compute the zone of each written value (see zones.py).
 
-Why it exists  both are loops with state, which numpy cannot express.
-Relies on      numba's cache: compiled once (`splitbrain prepare --kernels`), loaded in a tenth of a second afterwards.
+Both are loops with state, which numpy cannot express. They are compiled once (`splitbrain prepare --kernels`), and then load from the cache
+in a tenth of a second.
+
+`kind`, `f`, `key`, `value` and `null` are columns with one entry per line of the history. `kind` is 0 for invoke, 1 for ok, 2 for fail and
+3
+for info. `partner` has the line of each invocation's completion, or -1.
 """
 
 from __future__ import annotations
@@ -15,20 +19,25 @@ NEVER = 1 << 40  # the return position of an op that never returned, greater tha
 
 @njit(cache=True, nogil=True, _nrt=False)
 def count_calls(kind, key, calls):  # type: ignore[no-untyped-def]
-    """The invocations of each group of keys; a key's group is its last bits."""
+    """Count into `calls` the invocations in each group of keys. The low bits of a key select its group."""
     for i in range(len(kind)):
         calls[key[i] & (len(calls) - 1)] += kind[i] == 0
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def gather(kind, f, writes, key, value, null, partner, bits, at, call, ret, keys, values, nulls, write):  # type: ignore[no-untyped-def]
-    """The relevant ops of each group in order of invocation: call, return (NEVER: unknown), key without the group's bits, value written or
-    read. at: where each group begins, afterwards where it ends. writes: the number of the writing f."""
+    """Copy the relevant operations of each group into the output arrays, in order of invocation.
+
+    `writes` is the code of the write function. `at` has the start of each group in the output, and is advanced to its end. The output is
+    `call`,
+    `ret` (NEVER if unknown), `keys` (without the group's bits), `values` and `nulls` (what was written or read), and `write`.
+    """
     for i in range(len(kind)):
         if kind[i] != 0:
             continue
         done, writing = partner[i], f[i] == writes
         outcome = kind[done] if done >= 0 else 3
+        # Failed ops and crashed reads neither change nor observe anything.
         if outcome == 2 or (outcome == 3 and not writing):
             continue
         seen, group = i if writing else done, key[i] & (len(at) - 1)
@@ -40,7 +49,10 @@ def gather(kind, f, writes, key, value, null, partner, bits, at, call, ret, keys
 
 @njit(cache=True, nogil=True, _nrt=False)
 def slot(table, key, value, of_key, of_value):  # type: ignore[no-untyped-def]
-    """The slot of (key, value), or a free one for it."""
+    """Return the slot of (key, value) in an open-addressing hash table, or the free slot where it belongs.
+
+    `table` holds row numbers of `of_key` and `of_value`, or -1 in a free slot. Its size is a power of two.
+    """
     mask = len(table) - 1
     hashed = (np.uint64(key) * np.uint64(0x9E3779B97F4A7C15)) ^ (np.uint64(value >> 3) * np.uint64(0xC2B2AE3D27D4EB4F))
     slot = (np.int64((hashed ^ (hashed >> np.uint64(29))) & np.uint64(mask)) + (value & 7)) & mask  # neighbours share a cache line
@@ -51,9 +63,18 @@ def slot(table, key, value, of_key, of_value):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def clusters(call, ret, key, value, null, write, writes, table, keys, low, high, forward, zone_key, of_zone, of_op, wrong):  # type: ignore[no-untyped-def]
-    """Zones of all values that were observed or acknowledged; returns their number, or -1 if unusual.
-    of_zone, of_op: their clusters, the initial values' last, -1 for a read of a value that was never written; wrong:
-    clusters with a read that ended too early."""
+    """Compute the zones of all values that were observed or acknowledged. Return their number, or -1 if a write is null or a duplicate.
+
+    The first six arguments are the output of `gather`. Clusters are numbered in the order of their `writes` writes, followed by one cluster
+    for
+    the initial value of each of the `keys` keys. `table` is an empty hash table. The output is:
+
+        low, high, forward, zone_key  zone -> its bounds, whether it is a forward zone, its key
+        of_zone                       zone -> its cluster
+        of_op                         op -> its cluster, or -1 for a read of a value that was never written
+        wrong                         cluster -> whether one of its reads returned before its write was invoked
+    """
+    # For each cluster: the earliest return, the latest call, and the call of its write.
     least, most = np.full(writes + keys, NEVER, np.int64), np.full(writes + keys, -1, np.int64)
     begin = np.full(writes + keys, -1, np.int64)
     of_key, of_value = np.empty(writes + keys, np.int64), np.zeros(writes + keys, np.int64)

@@ -1,7 +1,7 @@
-"""A history's register operations, key by key: intervals in positions of the history, arguments, outcomes.
+"""Converts a history to the register operations of each key.
 
-Why it exists  all criteria use the same small records, and only this file interprets the format of values.
-Relies on      positions being real-time order; an op that never completed, or completed `info`, never returns (INFINITY).
+All the register algorithms use the same small `Operation` record, and only this module interprets the format of values. Positions in the
+history are taken as real-time order. An operation that never completed, or completed as `info`, never returns: its `ret` is INFINITY.
 """
 
 from __future__ import annotations
@@ -18,12 +18,20 @@ from splitbrain.harness.op import FAIL, OK, Op
 INFINITY = 1 << 62
 LATER = INFINITY - 1  # it returned, but after the examined part of the history
 READ, WRITE, CAS, APPEND, NOT, HELD = "read", "write", "cas", "append", "not", "held"
-ASKING = frozenset({"read", "get"})
+ASKING = frozenset({"read", "get"})  # operations that request a value
 _NAMES = {"read": READ, "write": WRITE, "cas": CAS, "get": READ, "put": WRITE, "append": APPEND}
 
 
 class Operation(NamedTuple):
-    """One operation on one key: `a` is the value read or written, or cas's old value; `b` cas's new one. `not` read any value but `a`."""
+    """One operation on one key.
+
+    f          READ, WRITE, CAS or APPEND; NOT is a failed cas, which saw any value but `a`; HELD is a read that starts a window (window.py)
+    and
+               sets the register to the value that it returned
+    a          the value read or written, or the old value of a cas
+    b          the new value of a cas
+    call, ret  the positions between which it took effect
+    """
 
     f: str
     a: Any
@@ -39,7 +47,7 @@ class Operation(NamedTuple):
         return self.ret >= LATER
 
     def text(self) -> str:
-        """As text: `process 3 wrote 7 (#12-#15)`."""
+        """Return a description such as `process 3 wrote 7 (#12-#15)`."""
         if self.call < 0:
             return f"the register started as {show(self.a)}"
         where = f"#{self.index}" + (f"-#{self.done}" if self.done >= 0 else "")
@@ -61,13 +69,13 @@ class Operation(NamedTuple):
 
 
 def show(value: Any) -> str:
-    """A value as text; long ones are shortened in the middle."""
+    """Format a frozen value for a message. A long one is shortened in the middle."""
     text = "null" if value is None else repr(thaw(value))
     return text if len(text) <= 60 else f"{text[:40]}…{text[-15:]} ({len(text)} characters)"
 
 
 def freeze(value: Any) -> Any:
-    """A hashable replacement that distinguishes types (1, True and 1.0 are three values)."""
+    """Return a hashable form of a value that keeps types apart: 1, True and 1.0 are three values."""
     if isinstance(value, list):
         return ("[", *map(freeze, value))
     if isinstance(value, dict):
@@ -76,7 +84,7 @@ def freeze(value: Any) -> Any:
 
 
 def thaw(value: Any) -> Any:
-    """The value that was frozen."""
+    """Return the original of a frozen value."""
     if not isinstance(value, tuple):
         return value
     kind, *items = value
@@ -87,10 +95,11 @@ def thaw(value: Any) -> Any:
 
 @remembered
 def by_key(history: History, keyed: str, failed_cas: str, model: str) -> dict[Any, list[Operation]]:
-    """Operations of each key in order of invocation; key None for a history without keys.
+    """Return the operations of each key in order of invocation. A history without keys has the single key None.
 
-    Dropped: failed ops (they had no effect, and observe nothing unless failed_cas is "observes"), reads that returned nothing.
-    Raises HistoryError naming the op whose value does not fit its f.
+    Reads without a result are dropped. So are failed operations, which had no effect, except for a failed cas if `failed_cas` is
+    "observes".
+    Raises HistoryError for an operation whose value does not fit its function.
     """
     keys: dict[Any, list[Operation]] = {}
     tuples = keyed == "tuple" or (keyed == "auto" and keyed_by_tuples(history.ops, ASKING))
@@ -141,7 +150,7 @@ def _operation(call: Call, tuples: bool, failed_cas: str, model: str) -> tuple[A
 
 
 def split_key(op: Op, value: Any, tuples: bool) -> tuple[Any, Any]:
-    """(key, the rest) of an op's value; key None for one without."""
+    """Split an operation's value into (key, rest). The key is None if there is none."""
     if isinstance(value, dict) and "key" in value:
         return value["key"], value.get("value")
     if not tuples:
@@ -152,7 +161,7 @@ def split_key(op: Op, value: Any, tuples: bool) -> tuple[Any, Any]:
 
 
 def unique_values(operations: Iterable[Operation], initial: Any) -> bool:
-    """True if all written values are unique and differ from the initial one, and there are only read, write and cas."""
+    """Return whether there are only reads, writes and cas, and all written values are unique and differ from the initial one."""
     seen = {initial}
     for op in operations:
         if op.f == READ:

@@ -1,7 +1,6 @@
-"""Input and results of the search for one key, both in Python (search.py) and in compiled code (compiled.py).
+"""The input and the results of the search of one key, shared by the Python version (search.py) and the compiled one (compiled.py).
 
-Why it exists  both process the same events, and callers need not know which of them gave the answer.
-Relies on      only the operations. Useless crashed ops are already left out here.
+Both process the same events, so callers need not know which one answered. Crashed operations that cannot matter are already dropped here.
 """
 
 from __future__ import annotations
@@ -12,13 +11,14 @@ from typing import Any, NamedTuple
 from splitbrain.checkers.linearizable.operations import APPEND, CAS, HELD, INFINITY, NOT, READ, WRITE, Operation
 
 FEW = 6  # up to this many crashed ops the complete search is fast
-BEAMS = (8, 32)  # configurations kept per state in further quick tries
-# Live ops, kinds of crashed ops (one example each), and the events in order: (position, is a return, live op or -1 - kind).
+BEAMS = (8, 32)  # configurations kept per state in the beam searches
+# The completed ops, one example of each kind of crashed op, and the events in order. An event is (position, whether it is a return, index
+# of the completed op); the call of a crashed op has -1 - kind as its index.
 Prepared = tuple[list[Operation], list[Operation], list[tuple[int, bool, int]]]
 
 
 class _Lost:
-    """The state of a register whose value no later op needs."""
+    """The state that stands for every value that no later operation needs."""
 
     def __repr__(self) -> str:
         return "a value that no later operation needs"
@@ -28,7 +28,7 @@ LOST = _Lost()
 
 
 class Stuck(NamedTuple):
-    """No order explains the return of `op`: the states that were possible before it, and the ops pending then."""
+    """The point where the search fails: no order explains the return of `op`. It has the states possible before, and the other pending ops."""
 
     op: Operation
     states: list[Any]
@@ -36,11 +36,11 @@ class Stuck(NamedTuple):
 
 
 class OutOfBudget(Exception):
-    """More configurations than the budget allows."""
+    """The search needs more configurations than its budget allows."""
 
 
 def step(state: Any, op: Operation) -> tuple[bool, Any]:
-    """(whether the op can act in the state, the state afterwards)."""
+    """Return (whether the operation is legal in the state, the state afterwards)."""
     if op.f == READ:
         return state == op.a, state
     if op.f in (WRITE, HELD):
@@ -54,9 +54,11 @@ def step(state: Any, op: Operation) -> tuple[bool, Any]:
 
 
 def prepare(operations: Sequence[Operation]) -> Prepared:
-    """Live ops, kinds of crashed ops (one example each), and the events in order: (position, is a return, live op or -1 - kind)."""
+    """Return the completed operations, one example of each kind of crashed operation, and the events in order. See `Prepared`."""
     keep_all = any(op.f in (NOT, APPEND) for op in operations)
     crashed = [op for op in operations if op.crashed and op.f not in (READ, NOT) and not (op.f == CAS and op.a == op.b)]
+    # Drop crashed ops whose value nothing reads or compares. Dropping a cas can make others useless, so repeat. Failed
+    # cas and appends can observe any value, so with those all are kept.
     while not keep_all:
         asked = {op.a for op in operations if op.f in (READ, CAS) and not op.crashed} | {op.a for op in crashed if op.f == CAS}
         useful = [op for op in crashed if (op.b if op.f == CAS else op.a) in asked]
@@ -80,7 +82,7 @@ def prepare(operations: Sequence[Operation]) -> Prepared:
 
 
 def last_asked(operations: Sequence[Operation]) -> dict[Any, int]:
-    """For each value the last position at which an op that needs it may act."""
+    """Return for each value the last position at which an operation that needs it may take effect."""
     last: dict[Any, int] = {}
     for op in operations:
         if op.f in (READ, CAS, NOT):

@@ -1,25 +1,43 @@
-"""Complete search for the linearizability of one key with any values; crashed operations are counted by kind.
+"""Complete search for a linearization of one key's operations, with any values.
 
-Decides    whether the operations on one key have a linearization.
-Right      just-in-time linearization keeps every configuration that some order allows; on a return only those remain in which the op has
-           acted. A configuration is a state, the pending writes and cas that have acted and were observed, the pending ops that are
-           "content", and the crashed ops used. A read or refusal is content once it has been right; a cas (or an append) once it has acted;
-           a write once it has acted or could have acted unobserved: right before another write, or in a state that is its own value. So the
-           search need not decide early which writes were unobserved: that is checked when a write returns, and until then it may still act.
-           These reductions lose no solution:
-           - a pending read that matches the state acts at once: it changes nothing, so acting earlier prevents nothing;
-           - a write acts only right before an op that needs its value (a read, a cas, a refusal, an append), or at its return: if another
-             write follows, it was unobserved; and until its value is needed, it can wait. The same applies to a crashed write or cas;
-           - of two configurations with one state, the one in which more ops are content, fewer have acted and no more crashed ops are used
-             (crashed.py) can do everything the other can: a content write that has not acted may still act;
-           - of identical pending ops that are equally content, the one that returns first acts first;
-           - all states that no later op reads or compares (for strings also as a prefix) are merged into one state, LOST: only a write
-             leaves it, and does so in the same way from each of them.
-           With many crashed ops two quick tries come first, which may already decide: if there is no order even with an unlimited number of
-           each crashed op, there is none; if keeping only a few configurations per state reaches the end, there is one. If Python does not
-           decide soon, compiled code continues in the same way (compiled.py).
-Unknown    more configurations than the budget.
-Source     Lowe, Testing for linearizability, CCPE 2017; subsumption and symmetry are our own, checked against brute force.
+The idea is just-in-time linearization. Walk through the calls and returns in real-time order, and keep a *frontier* of configurations. A
+call only makes its operation pending. At a return, apply pending operations in every useful order until the returning one is accounted for.
+
+A configuration is the register's state, the pending operations that were *applied* (they changed the state), the pending operations that
+are
+*satisfied* (they could return now), and the crashed operations used (crashed.py). A read or a failed cas is satisfied once the state has
+matched it. A cas or an append is satisfied once it is applied. A write is satisfied once it is applied or could have taken effect
+unobserved:
+right before another write, or while the register held the same value. It may still be applied until it returns, so the search need not
+decide early which writes went unobserved.
+
+Invariant: after each return, every legal order of the history so far ends in a configuration that is in the frontier or is subsumed by one
+there. So the history is linearizable exactly if the frontier never becomes empty.
+
+Example, with the states in the frontier after each return:
+
+    write 1  |-------|                        {1, 2}  write 2 may come before it, after it, or still be to come
+    write 2     |--------|                    {1, 2}
+    read 1                  |---|             {1}
+    read 2                         |---|      {}      not linearizable
+
+These reductions lose no solution:
+
+- A pending read that matches the state is satisfied at once. It changes nothing, so this prevents nothing.
+- A write is applied only right before an operation that needs its value (a read, a cas, a failed cas, an append), or at its own return. If
+  another write follows it, it was unobserved, and until its value is needed it can wait. The same holds for a crashed write or cas.
+- Of two configurations with the same state, the one with more operations satisfied, fewer applied and no more crashed ones used subsumes
+  the
+  other: it can do everything that the other can.
+- Of identical pending operations that are equally satisfied, the one that returns first is applied first.
+- All states that no later operation reads or compares (for strings, not even as a prefix) are merged into one, `LOST`. Only a write leaves
+  such a state, and it does so in the same way from each.
+
+With many crashed operations, two cheap passes come first. If there is no order even with an unlimited supply of each crashed operation,
+there is none. If a beam search, which keeps only a few configurations per state, reaches the end, there is one. If Python does not decide
+soon, the compiled version takes over (compiled.py). The search gives up when it exceeds its budget of configurations.
+
+Source: Lowe, Testing for linearizability, CCPE 2017. Subsumption and symmetry are our own, and are checked against brute force.
 """
 
 from __future__ import annotations
@@ -33,14 +51,14 @@ from splitbrain.checkers.linearizable.operations import APPEND, HELD, NOT, READ,
 from splitbrain.checkers.linearizable.prepared import BEAMS, FEW, LOST, OutOfBudget, Prepared, Stuck, last_asked, prepare, step
 
 QUICK = 40_000  # configurations tried in Python before loading the compiled code, which takes half a second
-WRITING = (WRITE, HELD)  # ops that may be unobserved, and hide others
-Config = tuple[Any, int, int, Uses]  # state, mask of pending ops that have acted, mask of those that are content, uses
+WRITING = (WRITE, HELD)  # ops that overwrite any state, so they may go unobserved and may hide other writes
+Config = tuple[Any, int, int, Uses]  # state, mask of applied pending ops, mask of satisfied pending ops, crashed ops used
 
 
 def search(operations: Sequence[Operation], initial: Any, budget: int = 2_000_000, *, exact: bool = False) -> Stuck | None:
-    """None if there is a linearization, else the point where every order gets stuck. Raises OutOfBudget.
+    """Return None if there is a linearization, else the point where every order gets stuck. Raise OutOfBudget if the budget runs out.
 
-    exact: do not merge states, so that `Stuck.states` are the real ones; for a few operations.
+    With `exact`, states are not merged, so that `Stuck.states` are the real values. Use that only for a few operations.
     """
     prepared = prepare(operations)
     if exact or budget <= QUICK:
@@ -55,6 +73,7 @@ def search(operations: Sequence[Operation], initial: Any, budget: int = 2_000_00
 
 
 def _in_python(operations: Sequence[Operation], prepared: Prepared, initial: Any, budget: int, exact: bool) -> Stuck | None:
+    """Run the cheap passes, if there are many crashed operations, and then the complete search. All passes share the budget."""
     _, kinds, events = prepared
     crashed = sum(at < 0 for _, _, at in events)
     strings = any(op.f == APPEND for op in operations)
@@ -68,6 +87,7 @@ def _in_python(operations: Sequence[Operation], prepared: Prepared, initial: Any
         for beam in BEAMS:
             narrow = _Search(Crashed(kinds, crashed, beam=beam), demand, strings, budget)
             stuck = _run(prepared, narrow, initial)
+            # A beam search is conclusive if it reaches the end, or if it never had to drop a configuration.
             if stuck is None or not narrow.crashed.cut:
                 return stuck
             budget = narrow.budget
@@ -75,17 +95,20 @@ def _in_python(operations: Sequence[Operation], prepared: Prepared, initial: Any
 
 
 def _run(prepared: Prepared, searching: _Search, initial: Any) -> Stuck | None:
+    """Make one pass over the events. Return the point where the frontier becomes empty, or None."""
     live, kinds, events = prepared
     bit_of: dict[int, int] = {}
     free_bits: list[int] = []
     bits = 0
     frontier: list[Config] = [(initial, 0, 0, 0)]
     for now, is_return, at in events:
+        # A crashed op never returns, so it needs no bit: one more of its kind is available from now on.
         if at < 0:
             searching.crashed.available[-at - 1] += 1
             continue
         op = live[at]
         if not is_return:
+            # Reuse the bits of returned ops, so that masks are only as wide as the concurrency.
             if free_bits:
                 bit = free_bits.pop()
             else:
@@ -106,7 +129,7 @@ def _run(prepared: Prepared, searching: _Search, initial: Any) -> Stuck | None:
 
 
 class _Demand:
-    """Up to which position of the history a state may still be needed."""
+    """Knows the last position in the history at which each state may still be needed."""
 
     def __init__(self, operations: Sequence[Operation]) -> None:
         self.appends = any(op.f == APPEND for op in operations)
@@ -116,7 +139,7 @@ class _Demand:
         self.known: dict[Any, int] = {} if self.appends else self.last
 
     def canonical(self, state: Any, now: int) -> Any:
-        """The state, or LOST if no op that has yet to return needs it."""
+        """Return the state, or `LOST` if no operation that has yet to return needs it."""
         if state is LOST:
             return LOST
         until = self.known.get(state)
@@ -127,6 +150,7 @@ class _Demand:
     def _until(self, state: Any) -> int:
         until = self.last.get(state, -1)
         if self.appends and isinstance(state, str):
+            # Appends can extend the state, so it is needed as long as any string that it is a prefix of. Those sort together.
             at = bisect_left(self.texts, state)
             while at < len(self.texts) and self.texts[at].startswith(state):
                 until = max(until, self.last[self.texts[at]])
@@ -135,7 +159,7 @@ class _Demand:
 
 
 class _Search:
-    """The pending ops, and the steps between configurations."""
+    """One pass of the search: its pending operations, its remaining budget, and the transitions between configurations."""
 
     def __init__(self, crashed: Crashed, demand: _Demand | None, strings: bool, budget: int) -> None:
         self.crashed, self.demand, self.budget = crashed, demand, budget
@@ -143,21 +167,23 @@ class _Search:
         self.strings = strings
 
     def act(self, frontier: list[Config], bit: int, now: int) -> list[Config]:
-        """All configurations in which the op of `bit` has acted (or was unobserved), reached by letting pending ops act; its bit is
-        freed."""
+        """Return the frontier after the operation with this bit returns at `now`. The bit is cleared in all its configurations."""
         self._sort()
         demand, crashed, target = self.demand, self.crashed, self.pending[bit]
+        # `reached` has the configurations to expand. `arrived` has those in which the returning op is satisfied.
         reached, arrived = crashed.table(), crashed.table()
         waiting: list[Config] = []
 
         def enter(state: Any, acted: int, content: int, used: Uses, was: bool) -> None:
-            """Add a configuration, unless there is one at least as good. was: the op of `bit` was content before the last step."""
+            """Add a configuration unless it is subsumed. `was_satisfied`: the returning op was satisfied before the last step."""
             if demand is not None:
                 state = demand.canonical(state, now)
             content |= self._pleased(state, acted)
             if content & bit:
+                # If it was satisfied already, the predecessor has arrived, and this step can wait for a later return.
                 if not was or acted & bit:
                     arrived.keep((state, acted & ~bit, content & ~bit, used))
+                # Only a write that is satisfied but not yet applied can still lead to something new.
                 if acted & bit or target.f not in WRITING:
                     return
             if reached.keep((state, acted, content, used)):
@@ -165,9 +191,9 @@ class _Search:
 
         for config in frontier:
             enter(*config, False)
-        for config in waiting:  # grows
+        for config in waiting:  # `enter` appends to this list
             if not reached.holds(config):
-                continue  # a better one was found since
+                continue  # it has been subsumed since
             self.budget -= 1
             if self.budget < 0:
                 raise OutOfBudget
@@ -177,7 +203,7 @@ class _Search:
         return arrived.all()
 
     def _sort(self) -> None:
-        """The pending ops by kind; writes and cas in order of return."""
+        """Group the pending operations by what they do. Those that change the state are sorted by their return."""
         self.quiet = [(bit, op) for bit, op in self.pending.items() if op.f in (READ, NOT)]
         changing = sorted((op.ret, bit) for bit, op in self.pending.items() if op.f not in (READ, NOT))
         self.changing = [(bit, self.pending[bit]) for _, bit in changing]
@@ -186,7 +212,7 @@ class _Search:
         self.pleased: dict[Any, tuple[int, int]] = {}
 
     def _pleased(self, state: Any, acted: int) -> int:
-        """The ops that are content in a state: reads and refusals that are right, and writes of the same value that have not acted."""
+        """Return the mask of operations that a state satisfies: matching reads and failed cas, and unapplied writes of that value."""
         found = self.pleased.get(state)
         if found is None:
             right = sum(bit for bit, op in self.quiet if step(state, op)[0])
@@ -194,20 +220,21 @@ class _Search:
         return found[0] | (found[1] & ~acted)
 
     def _looked_at(self, state: Any, acted: int, content: int) -> bool:
-        """Whether a pending op needs a state: a read or refusal that it makes content, a cas from it, an append."""
+        """Return whether a pending operation needs a state: an unsatisfied read or failed cas that matches, a cas from it, an append."""
         self._pleased(state, 0)
         if self.pleased[state][0] & ~content:
             return True
         return any(not acted & bit and step(state, op)[0] for bit, op in self.looking)
 
     def _following(self, config: Config, bit: int) -> list[Config]:
-        """The states reached by one more op, or by several crashed ones in a row."""
+        """Return the configurations reached by applying one more pending operation, or a chain of crashed ones."""
         state, acted, content, used = config
         found: list[Config] = []
         tried: set[tuple[Any, ...]] = set()
         for mine, op in self.changing:
             if acted & mine:
                 continue
+            # Of identical, equally satisfied ops, try only the one that returns first.
             kind = (op.f, op.a, op.b, content & mine)
             if kind in tried:
                 continue
@@ -217,6 +244,7 @@ class _Search:
                 if legal:
                     found.append((after, acted | mine, content | mine, used))
             elif mine == bit or self._looked_at(after, acted, content) or self.crashed.leads(after, self.strings):
+                # Every other pending write may have taken effect unobserved right before this one, so all become satisfied.
                 found.append((after, acted | mine, content | self.writes, used))
         for after, using, wrote in self._crashed_steps(state, used, unseen=bool(self.writes & ~content)):
             if self.strings or self._looked_at(after, acted, content):
@@ -224,7 +252,10 @@ class _Search:
         return found
 
     def _crashed_steps(self, state: Any, used: Uses, *, unseen: bool) -> list[tuple[Any, Uses, bool]]:
-        """(value, uses, whether a write was among them) after crashed ops. unseen: a write of the current value is useful as well."""
+        """Return (state, uses, whether a write was used) for each step by crashed operations.
+
+        `unseen` means that a pending write is not yet satisfied, so that even a write of the current value is useful.
+        """
         if not self.crashed.kinds:
             return []
         if not self.strings:

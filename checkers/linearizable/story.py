@@ -1,8 +1,7 @@
 """Explains a violation in sentences that a person can check against the history.
 
-Why it exists  "not linearizable" does not explain anything; the message must say which process read which value, and what had been
-               acknowledged before.
-Relies on      one sentence for each rule, which names every operation that it needs.
+"Not linearizable" explains nothing. A message must say which process read which value, and what had been acknowledged before. There is one
+sentence for each rule, and it names every operation that the rule needs.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ TOLD = 14  # maximum number of operations in a sentence; the witness has them al
 
 
 def tell_conflict(found: Conflict, operations: Sequence[Operation]) -> tuple[str, str | None]:
-    """(message, kind) of a conflict of zones."""
+    """Return the message and the kind of anomaly for a conflict between zones."""
     ops = found.ops
     if found.rule == "unwritten":
         never = f"{show(ops[0].a)} was never written (or only by a write that certainly failed)"
@@ -44,7 +43,7 @@ def tell_conflict(found: Conflict, operations: Sequence[Operation]) -> tuple[str
 
 
 def _evidence(ops: Sequence[Operation], start: int) -> str:
-    """The evidence that the crashed ops among them happened."""
+    """Return clauses that cite ops[start:], the operations that show that the crashed ones took effect."""
     return "".join(f"; {op.text()}, so that change did happen" for op in ops[start:])
 
 
@@ -67,7 +66,7 @@ def _tell_zones(found: Conflict) -> str:
 
 
 def _stale_story(found: Conflict) -> str | None:
-    """A short message for the most common case: a newer value was seen or acknowledged, then a later read returned an older one."""
+    """Return a short message for the most common case, or None: a read returned an old value after a newer one was seen or acknowledged."""
     reads = [op for op in found.ops if op.f == READ]
     writes: dict[Any, Operation] = {op.written: op for op in found.ops if op.f != READ}
     for read in sorted(reads, key=lambda op: op.call):
@@ -92,7 +91,7 @@ def _stale_story(found: Conflict) -> str | None:
 
 
 def _kind(ops: Sequence[Operation]) -> str | None:
-    """stale-read if a read returned a value that had certainly been replaced before it began."""
+    """Return "stale-read" if a read returned a value that had certainly been replaced before it began, else None."""
     writes = {op.written: op for op in ops if op.f != READ}
     for read in ops:
         if read.f != READ:
@@ -111,7 +110,7 @@ def _value(op: Operation) -> str:
 
 
 def tell_stuck(stuck: Stuck, window: Sequence[Operation], operations: Sequence[Operation], initial: Any) -> tuple[str, str | None]:
-    """(message, kind) of a search that got stuck, on the smallest window of a key's operations."""
+    """Return the message and the kind of anomaly for a search that got stuck on a window of a key's operations."""
     held = next((op for op in window if op.f == HELD), None)
     told = [op.text() for op in window if op is not held]
     if len(told) > TOLD:
@@ -125,7 +124,7 @@ def tell_stuck(stuck: Stuck, window: Sequence[Operation], operations: Sequence[O
 
 
 def next_ops(stuck: Stuck) -> list[dict[str, Any]]:
-    """For the op that had to act and all others pending then: the states in which each could act, and why not in the others."""
+    """List, for the stuck operation and all other pending ones, the states in which each is legal, and why it is not in the others."""
     told = []
     for op in [stuck.op, *stuck.pending]:
         possible = [f"is {show(state)}" for state in stuck.states if step(state, op)[0]]
@@ -136,7 +135,7 @@ def next_ops(stuck: Stuck) -> list[dict[str, Any]]:
 
 
 def _because(stuck: Stuck) -> str:
-    """Why neither the op nor any pending one can act."""
+    """Return a clause on why neither the stuck operation nor any pending one can take effect."""
     needs = [op for op in stuck.pending if op.f == CAS and not any(step(state, op)[0] for state in stuck.states)]
     helpless = "".join(f", and {op.text()} needs {show(op.a)}" for op in needs[:2])
     if stuck.op.f == NOT:
@@ -145,7 +144,7 @@ def _because(stuck: Stuck) -> str:
 
 
 def _stuck_kind(stuck: Stuck, operations: Sequence[Operation], initial: Any) -> str | None:
-    """The kind of the read that no order explains; None if it is not a read, or if the kind is uncertain."""
+    """Return the kind of anomaly of the read that no order explains; None if the operation is not a read or the kind is uncertain."""
     read = stuck.op
     if read.f != READ:
         return None

@@ -1,7 +1,7 @@
-"""Linearizability of registers: each key by the cheapest complete criterion, anomalies with the smallest window that proves them.
+"""Checks registers for linearizability, each key with the cheapest complete algorithm, and reports violations on small windows.
 
-Why it exists  the register checker tries this first, whatever was promised; session guarantees use it if they cannot decide by themselves.
-Relies on      zones for unique values without observing failures; the search for everything else.
+The register checker tries this first, whatever was promised. The session guarantees use it when they cannot decide by themselves. Zones
+apply if the written values are unique and no failed cas counts as an observation. Everything else goes to the search.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ RULED_OUT = ["linearizable", "strict-serializable"]
 
 
 class Strict:
-    """Decides only linearizability; the arguments are the options of the register checker."""
+    """Checks linearizability only. The arguments are the options of the register checker."""
 
     def __init__(
         self,
@@ -45,7 +45,7 @@ class Strict:
         self.initial = "" if model == "kv" and initial is None else freeze(initial)
 
     def strictly(self, history: History) -> Verdict:
-        """The verdict, whatever was promised."""
+        """Return the verdict on linearizability, whatever was promised."""
         if history.by_sessions:
             return Verdict("unknown", reason="only the order within each session is known, so real time proves nothing")
         sifted = self._sift(history)
@@ -57,7 +57,9 @@ class Strict:
         return self._check(noted(history, self.nil))
 
     def _sift(self, history: History) -> tuple[History, int, bool] | None:
-        """(the ops that show which keys are not linearizable, number of keys, whether any read succeeded); None if arrays do not do."""
+        """Run the fast path. Return (a history of the conflicting ops, the number of keys, whether any read succeeded), or None if it
+        cannot.
+        """
         initial = self.initial
         if history.columns is None or not (initial is None or type(initial) is int) or self.keyed == "tuple":
             return None
@@ -70,7 +72,7 @@ class Strict:
         return noted(History(history.columns.ops(sifted.ops)), self.nil), sifted.keys, sifted.observed
 
     def _check(self, history: History, *, observed: bool = False) -> Verdict:
-        """observed: whether it is already known that a read succeeded."""
+        """Check each key. `observed` says that a read is already known to have succeeded."""
         keys = by_key(history, self.keyed, self.failed_cas, self.model)
         bad: list[tuple[Any, Anomaly]] = []
         spent: list[Any] = []
@@ -130,20 +132,20 @@ class Strict:
 
 
 def _answers(history: History, keys: Mapping[Any, Sequence[Operation]]) -> bool:
-    """Whether any client got information: from a successful read or cas, or a refused cas (which may mean little)."""
+    """Return whether any client observed something: by a successful read or cas, or by a failed cas (which may mean little)."""
     told = any(op.f in (READ, NOT) or (op.f == CAS and not op.crashed) for ops in keys.values() for op in ops)
     return told or any(op.f == CAS and op.type == FAIL for op in history.ops)
 
 
 def _relaxed(ops: Sequence[Operation], operations: Sequence[Operation]) -> list[Operation]:
-    """A cas whose old value's writer is not among the ops counts as a write, which is a weaker condition and needs no further ops."""
+    """Return the operations to quote. A cas whose old value was written by none of them becomes a write, which needs no further ops."""
     absent = {op.written for op in operations if op.f != READ} - {op.written for op in ops if op.f != READ}
     ops = [op for op in ops if op.call >= 0]
     return [op._replace(f=WRITE, a=op.b, b=None) if op.f == CAS and op.a in absent else op for op in ops]
 
 
 def _again(window: Sequence[Operation], initial: Any, stuck: Stuck) -> Stuck:
-    """The point where the window gets stuck, with the real states if they are cheap to find."""
+    """Search the window again and return where it gets stuck, with the real states if they are cheap to find."""
     for exact in (True, False):
         try:
             again = search(window, initial, TELLING, exact=exact)

@@ -1,7 +1,6 @@
-"""Selects the checker for registers that promise a weaker model than linearizability.
+"""Selects and runs the checker for registers that promise a weaker model than linearizability.
 
-Why it exists  a linearizable history satisfies all these models, so their checkers run only if it is not linearizable, or undecided.
-Relies on      the table of models for names, and the models' own checkers.
+A linearizable history satisfies all these models, so their checkers run only if it is not linearizable, or if that is undecided.
 """
 
 from __future__ import annotations
@@ -19,15 +18,17 @@ STRICT = frozenset({"linearizable", "strict-serializable"})
 
 
 def model_of(expected: str) -> str:
-    """The model's canonical name; no name means linearizable."""
+    """Return the model's canonical name. An empty name means linearizable."""
     if not expected or expected in STRICT:
         return expected or "linearizable"
     return model_named(expected, transactions=False)
 
 
 def checker_of(model: str, sessions: Mapping[str, Any], options: Mapping[str, Any]) -> Checker | None:
-    """The checker for a model of single objects, None if there is none. sessions: the options `versions`, `one_order`, if a model has
-    them."""
+    """Return the checker for a model of single objects, or None if there is none.
+
+    `sessions` has the options `versions` and `one_order`, which go to the checkers that take them.
+    """
     from splitbrain.checkers.sequential.checker import CausalRegister, PramRegister, SequentialRegister
     from splitbrain.checkers.sessions.checker import MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads
 
@@ -45,7 +46,7 @@ def checker_of(model: str, sessions: Mapping[str, Any], options: Mapping[str, An
 
 
 def judge(checker: Checker | None, model: str, history: History, context: CheckContext, strict: Verdict) -> Verdict:
-    """The verdict on the weaker model; `strict` is that on linearizability, not valid."""
+    """Return the verdict on the weaker model. `strict` is the verdict on linearizability, which is invalid or unknown."""
     broken = sum(strict.counts.values())
     facts = {**strict.facts, **({"nonlinearizable": broken} if broken else {})}
     allowed = f"it is not linearizable ({broken} keys)" if broken else ""

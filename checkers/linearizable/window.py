@@ -1,8 +1,7 @@
-"""Finds a small window: as few operations as possible that still have no linearization, so that a person can check them by hand.
+"""Shrinks a violation to a small *window*: a few operations that still have no linearization, so that a person can check them by hand.
 
-Why it exists  nobody can check a violation in 10,000 operations, but five are easy.
-Relies on      leaving out only operations that cannot cause the violation by their absence; witness.py has the reasons, and verifies every
-               window.
+Nobody can check a violation in 10,000 operations, but five are easy. An operation is dropped only if its absence cannot cause a violation.
+witness.py lists those cases, and verifies every window.
 """
 
 from __future__ import annotations
@@ -16,12 +15,16 @@ from splitbrain.checkers.linearizable.search import search
 TRIES = 400  # maximum number of searches
 ANCHORS = 24  # number of reads tried as the start of the window
 EFFORT = 40_000  # total budget of configurations
-SMALL = 6
+SMALL = 6  # a window of up to this many ops skips the coarse steps
 
 
 def smallest(operations: Sequence[Operation], stuck: Stuck, initial: object) -> list[Operation]:
-    """Operations of one key that have no linearization; the search of all of them got stuck at `stuck`. Cost: bounded by EFFORT."""
+    """Return a few of a key's operations that have no linearization. `stuck` is where the search of all of them got stuck.
+
+    The cost is bounded by MAX_CONFIGS.
+    """
     end = stuck.op.ret
+    # Cut the history at the failing return. Ops that are pending then count as crashed, so pending reads are dropped.
     window = [op if op.ret <= end else op._replace(ret=LATER) for op in operations if op.call < end]
     window = [op for op in window if op.f not in (READ, NOT) or not op.crashed]
     effort = _Effort(initial)
@@ -34,13 +37,13 @@ def smallest(operations: Sequence[Operation], stuck: Stuck, initial: object) -> 
 
 
 class _Effort:
-    """Searches within the remaining budget."""
+    """Runs searches on candidate windows within one shared budget."""
 
     def __init__(self, initial: object) -> None:
         self.initial, self.left, self.tries = initial, EFFORT, TRIES
 
     def fails(self, window: Sequence[Operation]) -> bool:
-        """True if the window certainly has no linearization."""
+        """Return True if the window certainly has no linearization."""
         cost = len(window) + 1
         if self.left < cost or not self.tries:
             return False
@@ -54,7 +57,7 @@ class _Effort:
 
 
 def _of_few_values(window: list[Operation], stuck: Stuck, effort: _Effort) -> list[Operation]:
-    """Only ops that need one of a few values, and all writes; a cas that needs another value counts as a write, which is weaker."""
+    """Try to keep only the writes and the operations that need one of a few values. A cas from another value is relaxed to a write."""
     near: list[object] = [stuck.op.a, *stuck.states, *(op.a for op in stuck.pending if op.f in (READ, CAS))]
     values = list(dict.fromkeys(near))
     for count in sorted({1, 2, len(values)}):
@@ -69,7 +72,7 @@ def _of_few_values(window: list[Operation], stuck: Stuck, effort: _Effort) -> li
 
 
 def _demand_less(window: list[Operation], keep: Operation, effort: _Effort) -> list[Operation]:
-    """Replace each cas by a write if possible, so that the writes it needed can be left out."""
+    """Relax each cas to a write where the violation remains, so that the writes that it needed can be dropped."""
     for i, op in enumerate(window):
         if op.f == CAS and op.index != keep.index:
             part = [*window[:i], _as_write(op), *window[i + 1 :]]
@@ -83,8 +86,10 @@ def _as_write(op: Operation) -> Operation:
 
 
 def _anchored(window: list[Operation], stuck: Operation, effort: _Effort) -> list[Operation] | None:
-    """A window that begins at a late read: at some moment during it the register held the value it returned, so earlier ops do not
-    matter."""
+    """Try to start the window at a late read, the anchor. Return None if no anchor works.
+
+    At some moment during that read the register held the value that it returned, so earlier operations do not matter.
+    """
     reads = sorted((op for op in window if op.f == READ and op.ret < stuck.call), key=lambda op: -op.call)
     back = 0
     for _ in range(ANCHORS):
@@ -94,7 +99,7 @@ def _anchored(window: list[Operation], stuck: Operation, effort: _Effort) -> lis
         part = [op for op in window if op.ret > anchor.call and (op.f not in (READ, NOT) or op.call > anchor.ret)]
         back += 1 + back // 3
         if any(op.f == CAS and op.call < anchor.ret for op in part):
-            continue  # it may have acted before or after the anchor, so it can be neither kept nor left out
+            continue  # the cas may be before or after the anchor, so it can be neither kept nor dropped
         part = sorted([*part, anchor._replace(f=HELD)], key=lambda op: op.call)
         if effort.fails(part):
             return part
@@ -102,7 +107,7 @@ def _anchored(window: list[Operation], stuck: Operation, effort: _Effort) -> lis
 
 
 def removable(op: Operation, rest: Sequence[Operation]) -> bool:
-    """True if no remaining op could have observed the op's effect."""
+    """Return whether none of the remaining operations could have observed this one's effect."""
     if op.f in (READ, NOT):
         return True
     if op.f == HELD or any(other.f == NOT for other in rest):
@@ -113,14 +118,14 @@ def removable(op: Operation, rest: Sequence[Operation]) -> bool:
 
 
 def _shows(op: Operation, text: object) -> bool:
-    """Whether a string may result from the op: it contains the appended text, or begins with the written one."""
+    """Return whether a string may result from the operation: it contains the appended text, or begins with the written one."""
     if not isinstance(text, str) or not isinstance(op.written, str):
         return True
     return op.written in text if op.f == APPEND else text.startswith(op.written)
 
 
 def _leave_out(window: list[Operation], keep: Operation, effort: _Effort) -> list[Operation]:
-    """Leave out ops if possible, first in halving chunks, then one by one; `keep` (where the search got stuck) stays."""
+    """Drop operations while the violation remains, in chunks of halving size. `keep`, where the search got stuck, always stays."""
     chunk = len(window)
     while effort.left and effort.tries:
         loose = [op for i, op in enumerate(window) if op.index != keep.index and removable(op, window[:i] + window[i + 1 :])]

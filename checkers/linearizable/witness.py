@@ -1,18 +1,18 @@
 """Verifies a witness by brute force on only the quoted operations.
 
-Why it exists  this small function must confirm every violation independently: the quoted operations are in the history, they have no order,
-               and none of the omitted operations could give them one.
-Relies on      nothing of zones.py, search.py or window.py: it tries every order. Operations are read as operations.py reads them.
+This confirms a violation independently: the quoted operations are in the history, they have no legal order, and no omitted operation could
+give them one. It shares nothing with zones.py, search.py or window.py, only the parsing in operations.py.
 
-Right  These ops may be left out of a history with an order, so that the rest still has one:
-       - all that was called after the last return that is quoted; and a return may be forgotten, as if the op were still open;
-       - reads and refused cas; if no refusal is quoted, writes and cas whose value no quoted op reads or compares;
-       - of strings that are appended to, if neither a cas nor a refusal is quoted: an append of what stands in no quoted read, a write of
-         what no quoted read begins with: between it and the next write there is no quoted read. Where all appends were left out so, what
-         is left is a register;
-       - all that returned before one completed read was called, if that read is quoted as `held` (at a moment within it the register had
-         that value, whoever wrote it) and all other quoted reads, cas and refusals were called after it had returned.
-       A cas may be quoted as a write of its new value: that demands less.
+If a history has a legal order, it still has one after omitting any of these:
+
+- Everything invoked after the last quoted return. A return may also be omitted, as if the operation were still pending.
+- Reads and failed cas. If no failed cas is quoted, also writes and cas whose value no quoted operation reads or compares.
+- For strings with appends, if no cas (successful or failed) is quoted: an append whose text is in no quoted read, and a write whose text no
+  quoted read begins with. No quoted read can lie between it and the next write. If that omits all appends, the rest is a plain register.
+- Everything that returned before one completed read was invoked, if that read is quoted as `held` and all other quoted reads and cas were
+  invoked after it returned. At some moment during that read the register held its value, whoever wrote it.
+
+A cas may be quoted as a write of its new value, which is a weaker condition.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ MOST = 500_000  # maximum number of (remaining ops, state) pairs
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted operations are in the history, have no order, and no omitted one matters.
+    """Return True if the quoted operations are in the history, have no legal order, and no omitted operation matters.
 
-    Raises ValueError if there are too many orders; up to 14 operations there never are.
+    Raises TooManyOrders if there are too many orders to try, which never happens with up to 14 operations.
     """
     witness = anomaly.witness
     keys = by_key(history, witness["keyed"], witness["failed_cas"], witness["model"])
@@ -44,7 +44,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
 
 def _quoted(recorded: Mapping[int, Operation], quote: Mapping[str, Any]) -> Operation | None:
-    """The operation as quoted, if the history has it or a stronger one."""
+    """Return the operation as quoted, or None if the history has neither it nor a stronger form of it."""
     op = recorded.get(quote["call"])
     if op is None:
         return None
@@ -58,6 +58,7 @@ def _quoted(recorded: Mapping[int, Operation], quote: Mapping[str, Any]) -> Oper
 
 
 def _rest_does_not_matter(recorded: Sequence[Operation], quoted: Sequence[Operation]) -> bool:
+    """Return whether the rules in the module's docstring allow every omission."""
     held = [op for op in quoted if op.f == HELD]
     begin = held[0].call if held else -1
     if len(held) > 1 or (held and any(op.f in (READ, CAS, NOT) and op.call < held[0].ret for op in quoted)):
@@ -80,7 +81,7 @@ def _rest_does_not_matter(recorded: Sequence[Operation], quoted: Sequence[Operat
 
 
 def _some_order(ops: Sequence[Operation], initial: Any) -> bool:
-    """Whether any order of the ops is legal; pending ones need not act."""
+    """Return whether some order of the operations is legal. Crashed ones need not take effect."""
     dead: set[tuple[frozenset[int], Any]] = set()
 
     def complete(left: frozenset[int], state: Any) -> bool:

@@ -1,15 +1,25 @@
-"""Zones: decides linearizability of a register with unique written values in O(n log n).
+"""The zone algorithm: decides in O(n log n) whether a register with unique written values is linearizable.
 
-Decides    whether the operations on one key have a linearization; if not, returns a few of them that already have none.
-Right      with unique values each read belongs to one write: its cluster. A cluster's operations are contiguous, since another write in
-           between would change the value for good. f = the earliest return in a cluster, s = the latest call. If f < s the
-           value was certainly in the register throughout [f, s] (a forward zone); else all of the cluster can happen at one point of
-           [s, f] (backward). A linearization exists exactly if no two forward zones overlap and no backward zone lies inside a forward one.
-           A successful cas from v to v' puts the cluster of v directly before that of v': such chains are one cluster with a fixed inner
-           order.
-Crashed    a crashed write or cas whose value was observed happened (and never returned); one whose value was not observed can be treated as
-           never having happened: in any order it is followed by a write, which does not need it.
-Source     Gibbons & Korach, Testing shared memories, SIAM J. Comput. 1997; the extension for cas is ours, checked against brute force.
+With unique values each read belongs to one write, and together they form a *cluster*. In any linearization the operations of a cluster are
+contiguous, because another write in between would replace the value for good. Let f be the earliest return in a cluster and s its latest
+call:
+
+- If f < s, the register certainly held the value throughout [f, s]. This is a *forward zone*.
+- Otherwise the whole cluster can take effect at any single point of [s, f]. This is a *backward zone*.
+
+Given that no read returns before its write is invoked, a linearization exists exactly if no two forward zones overlap and no backward zone
+lies inside a forward one. For example:
+
+    write 1 [0, 1], read 1 [4, 5]    forward zone [1, 4]
+    write 2 [2, 3]                   backward zone [2, 3], inside it: the read is stale
+
+A successful cas from v to w puts the cluster of v directly before that of w. Such a *chain* is treated as one cluster with a fixed inner
+order.
+
+A crashed write or cas whose value was observed took effect, and never returned. One whose value was not observed can be treated as never
+having happened: in any order it is followed by a write, which does not need it.
+
+Source: Gibbons & Korach, Testing shared memories, SIAM J. Comput. 1997. The extension to cas is ours, and is checked against brute force.
 """
 
 from __future__ import annotations
@@ -36,21 +46,21 @@ class Conflict(NamedTuple):
 class _Zone(NamedTuple):
     low: int
     high: int
-    ops: list[Operation]  # of the whole super-cluster, in chain order
+    ops: list[Operation]  # of the whole chain, in chain order
     least: Operation  # with the earliest return
     most: Operation  # with the latest call
 
 
 def conflict(operations: Sequence[Operation], initial: Any) -> Conflict | None:
-    """None if the operations are linearizable, else why not. Requires `operations.unique_values`."""
+    """Return a few operations that have no linearization, or None if there is one. The written values must be unique (`unique_values`)."""
     found = _conflict(operations, initial)
     return found and found._replace(ops=_with_evidence(found.ops, operations))
 
 
 def _with_evidence(ops: list[Operation], operations: Sequence[Operation]) -> list[Operation]:
-    """The ops, with a completed op for each crashed one that saw its value and so proves that it happened."""
+    """Return the operations, adding for each crashed one an operation that saw its value and so shows that it took effect."""
     needed = list(ops)
-    for op in needed:  # grows
+    for op in needed:  # the list grows, because an added cas may have crashed too
         if op.crashed and op.f != READ and not any(other.f in (READ, CAS) and other.a == op.written for other in needed):
             seen = [other for other in operations if other.f in (READ, CAS) and other.a == op.written]
             if seen:
@@ -73,6 +83,7 @@ def _conflict(operations: Sequence[Operation], initial: Any) -> Conflict | None:
                 return Conflict("unwritten", [op])
             observers.setdefault(op.a, []).append(op)
     observed = _really_observed(observers, writer)
+    # For each value: its cluster, the write first, and the one cas that replaces it, if any.
     groups: dict[Any, list[Operation]] = {}
     following: dict[Any, Operation] = {}
     for value, write in writer.items():
@@ -94,7 +105,7 @@ def _conflict(operations: Sequence[Operation], initial: Any) -> Conflict | None:
 
 
 def _really_observed(observers: dict[Any, list[Operation]], writer: dict[Any, Operation]) -> set[Any]:
-    """Values seen by a read or by a cas that certainly happened (completed, or its own new value was seen)."""
+    """Return the values seen by a read, or by a cas that certainly took effect: it completed, or its own new value was seen."""
     observed: set[Any] = set()
     waiting = [op for ops in observers.values() for op in ops if not op.crashed]
     while waiting:
@@ -110,6 +121,7 @@ def _really_observed(observers: dict[Any, list[Operation]], writer: dict[Any, Op
 def _zones(
     groups: dict[Any, list[Operation]], following: dict[Any, Operation], writer: dict[Any, Operation], initial: Any
 ) -> Conflict | None:
+    """Link the clusters into chains, check the order within each chain, and compare the zones of the chains."""
     zones = []
     used = 0
     for value, group in groups.items():
@@ -126,13 +138,14 @@ def _zones(
         ops = [op for members in chain for op in members]
         least, most = min(ops, key=lambda op: op.ret), max(ops, key=lambda op: op.call)
         zones.append(_Zone(min(least.ret, most.call), max(least.ret, most.call), ops, least, most))
+    # A cluster that no chain reached does not lead back to a write, so there is a cycle of cas.
     if used < len(groups):
         return Conflict("cycle", _circle([group[0] for group in groups.values()], writer))
     return _compare(zones)
 
 
 def _circle(writes: Sequence[Operation], writer: dict[Any, Operation]) -> list[Operation]:
-    """Cas that form a cycle, the earliest call first."""
+    """Return cas operations that form a cycle, starting with the earliest call."""
     rooted: set[Any] = set()
     for op in writes:
         path: dict[Any, Operation] = {}
@@ -149,7 +162,7 @@ def _circle(writes: Sequence[Operation], writer: dict[Any, Operation]) -> list[O
 
 
 def _inner_order(chain: list[list[Operation]]) -> Conflict | None:
-    """Within a chain the order is fixed: no op of a later group may return before an op of an earlier one is called."""
+    """Return a conflict if an operation returned before one that must precede it in the chain was invoked."""
     if len(chain) == 1:
         return None
     latest: Operation | None = None
@@ -160,6 +173,7 @@ def _inner_order(chain: list[list[Operation]]) -> Conflict | None:
         for op in group:
             if latest is None or op.call > latest.call:
                 latest = op
+        # The cas that starts this cluster must also follow every op of the previous one.
         if i and group[0].ret < max(member.call for member in chain[i - 1]):
             worst = max(chain[i - 1], key=lambda member: member.call)
             return Conflict("order", _links(chain[: i + 1], {worst, group[0]}))
@@ -167,13 +181,14 @@ def _inner_order(chain: list[list[Operation]]) -> Conflict | None:
 
 
 def _links(chain: list[list[Operation]], wanted: set[Operation]) -> list[Operation]:
-    """These ops with all writes and cas of the chain between them, in chain order."""
+    """Return the wanted operations and all writes and cas of the chain between them, in chain order."""
     touched = [i for i, group in enumerate(chain) if wanted & set(group)]
     between = chain[touched[0] : touched[-1] + 1]
     return [op for group in between for op in group if op is group[0] or op in wanted]
 
 
 def _compare(zones: list[_Zone]) -> Conflict | None:
+    """Return a conflict if two forward zones overlap or a backward zone lies inside a forward one."""
     forward = sorted((zone for zone in zones if zone.least.ret < zone.most.call), key=lambda zone: zone.low)
     for before, after in pairwise(forward):
         if after.low < before.high:
@@ -182,6 +197,7 @@ def _compare(zones: list[_Zone]) -> Conflict | None:
     for zone in zones:
         if zone.least.ret < zone.most.call:
             continue
+        # The forward zones are disjoint, so only the last one that starts before this zone can contain it.
         at = bisect_right(lows, zone.low) - 1
         if at >= 0 and zone.high < forward[at].high:
             outer = forward[at]
@@ -190,7 +206,7 @@ def _compare(zones: list[_Zone]) -> Conflict | None:
 
 
 def _prove(zone: _Zone) -> list[Operation]:
-    """The fewest ops of a super-cluster with the same zone: its extremes, and the writes and cas that connect them."""
+    """Return the fewest operations of a chain that have the same zone: its two extremes, and the writes and cas that connect them."""
     if zone.ops[0] is not None and all(op.f != CAS for op in zone.ops):
         return list(dict.fromkeys([zone.ops[0], zone.least, zone.most]))
     chain: list[list[Operation]] = []

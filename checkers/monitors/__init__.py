@@ -1,10 +1,16 @@
 """Monitors: decide linearizability of queues, stacks, priority queues and sets with unique values in O(n log n), whatever the concurrency.
 
-Decides    per key, whether there is one order of an object's operations that respects real time and explains every answer.
-Right      with unique values each remove and read belongs to one add; each object's rule, and why it is right, is in its file's docstring.
-Unknown    keys with repeated values that the search does not decide; histories in which nothing was observed.
-Rules out  linearizable and strict-serializable.
-Source     Henzinger, Sezgin & Vafeiadis 2013; Lee & Mathur 2025; our own extensions are checked against brute force.
+With unique values, each remove and each read belongs to one add, so no search over orders is needed. Start with table.py, which reduces a
+history to a few bounds per value. queue.py, stack.py, priority_queue.py and set_object.py each state one object's rule and why it is right.
+crashed.py handles removes with an unknown outcome, and fast.py runs the same rules on arrays.
+
+In this package a *look* is an operation that observes a value without changing anything (peek, contains), a *hole* is a remove or peek that
+found the object empty, and a *missing* operation is a crashed remove: one whose outcome, and therefore whose value, is unknown.
+
+Each key is checked separately. A violation rules out linearizable and strict-serializable. Keys with repeated values go to the complete
+search. The verdict is `unknown` if that runs out of budget, or if nothing was observed.
+
+Sources: Henzinger, Sezgin & Vafeiadis 2013; Lee & Mathur 2025. Our own extensions are checked against brute force.
 """
 
 from __future__ import annotations

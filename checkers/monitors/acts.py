@@ -1,8 +1,7 @@
-"""The operations on each object of a history: adds, removes and looks (reads that change nothing), as intervals of positions.
+"""Converts a history to the adds, removes and peeks on each object, as intervals of positions.
 
-Why it exists  queues, stacks, priority queues and sets differ only in the names of their operations; only this file interprets the format
-               of values.
-Relies on      positions being real-time order; an op that never completed, or completed `info`, never returns (INFINITY).
+Queues, stacks, priority queues and sets differ here only in the names of their operations, and only this module interprets the format of
+values. Positions are taken as real-time order. An operation that never completed, or completed as `info`, never returns (INFINITY).
 """
 
 from __future__ import annotations
@@ -42,12 +41,14 @@ NOUN = {"queue": "queue", "stack": "stack", "priority-queue": "priority queue", 
 
 
 class Act(NamedTuple):
-    """One relevant operation.
+    """One operation on a container or a set.
 
-    kind    ADD, REMOVE, PEEK (of `value`), EMPTY (a remove or a peek that found nothing), MISSING (a remove with unknown outcome: it may
-    have removed anything), for a set also CONTAINS
-    result  for a set: the answer (True: it was added, removed, there; False: it was not), None if unknown
-    done    index of the completion, -1 if there is none
+    kind    ADD, REMOVE or PEEK of `value`; EMPTY for a remove or peek that found nothing; MISSING for a crashed remove, which may have
+    removed
+            any value; for a set also CONTAINS
+    result  for a set, the answer: True if the element was added, removed or present, False if it was not, None if unknown
+    index   the index of the invocation
+    done    the index of the completion, or -1
     """
 
     kind: str
@@ -65,7 +66,7 @@ class Act(NamedTuple):
         return self.ret == INFINITY
 
     def operation(self, names: Mapping[str, str]) -> Operation:
-        """The act in the form of the complete search; names: aliases of f -> the search's names."""
+        """Convert it for the complete search. `names` maps aliases of `f` to the names that the search uses."""
         from splitbrain.checkers.objects.operations import UNKNOWN, Operation
 
         argument = self.value if self.kind == ADD else None
@@ -73,7 +74,7 @@ class Act(NamedTuple):
         return Operation(names.get(self.f, self.f), argument, result, self.call, self.ret, self.index, self.done, self.process)
 
     def text(self) -> str:
-        """As text: `process 3 dequeued 7 (#12-#15)`."""
+        """Return a description such as `process 3: dequeue 7 (#12-#15)`."""
         where = f"#{self.index}" + (f"-#{self.done}" if self.done >= 0 else "")
         what = f"{self.f} {show(self.value)}"
         if self.kind == EMPTY:
@@ -88,10 +89,10 @@ class Act(NamedTuple):
 
 @remembered
 def acts_by_key(history: History, object_: str, keyed: str) -> dict[Any, list[Act]]:
-    """The relevant operations of each key in order of invocation; key None for a history without keys.
+    """Return the operations of each key in order of invocation. A history without keys has the single key None.
 
-    Dropped: failed ops (they had no effect, and observe nothing) and looks that returned nothing.
-    Raises HistoryError naming the op whose name or value does not fit the object.
+    Failed operations, which had no effect and observed nothing, are dropped, and so are reads without a result.
+    Raises HistoryError for an operation whose name or value does not fit the object.
     """
     names = NAMES[object_]
     asking = {name for name, kind in names.items() if kind in (REMOVE, PEEK)}
@@ -112,7 +113,7 @@ def acts_by_key(history: History, object_: str, keyed: str) -> dict[Any, list[Ac
 
 
 def _answer(call: Call, key: Any, tuples: bool) -> Any:
-    """The completion's value without its key."""
+    """Return the completion's value without its key."""
     done = call.completion
     assert done is not None
     if not (tuples or (isinstance(done.value, dict) and "key" in done.value)):
@@ -124,7 +125,7 @@ def _answer(call: Call, key: Any, tuples: bool) -> Any:
 
 
 def _container(call: Call, kind: str, tuples: bool) -> tuple[Any, Act | None]:
-    """An op of a queue, stack or priority queue."""
+    """Return (key, operation or None) for a call on a queue, stack or priority queue."""
     op, done, outcome = call.invoke, call.completion, call.outcome
     key, value = split_key(op, op.value, tuples)
     if outcome == FAIL or (outcome != OK and kind == PEEK):
@@ -143,7 +144,10 @@ def _container(call: Call, kind: str, tuples: bool) -> tuple[Any, Act | None]:
 
 
 def _member(call: Call, kind: str, tuples: bool) -> tuple[Any, Act | None]:
-    """An op of a set; the element is in the invocation, the answer is true, false, [element, answer], or missing."""
+    """Return (key, operation or None) for a call on a set.
+
+    The element is in the invocation. The answer is true, false, [element, answer], or absent.
+    """
     op, done, outcome = call.invoke, call.completion, call.outcome
     key, value = split_key(op, op.value, tuples)
     if outcome == FAIL or (outcome != OK and kind == CONTAINS):

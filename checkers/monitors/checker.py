@@ -1,11 +1,7 @@
-"""The checkers of queues, stacks, priority queues and sets: each key is judged by its object's monitor, or by the complete search if values
-repeat.
+"""The checkers of queues, stacks, priority queues and sets.
 
-Decides    linearizability of one object per key; see queue.py, stack.py, priority_queue.py, set_object.py.
-Right      linearizability is local (Herlihy & Wing 1990, theorem 1): a history is linearizable exactly if each key's part is.
-Unknown    a history in which nothing was observed; a key that the search does not decide within its budget of configurations.
-Rules out  linearizable, strict-serializable.
-Source     see the files of the objects.
+Linearizability is local (Herlihy & Wing 1990, theorem 1), so each key is checked separately: by its object's monitor (queue.py, stack.py,
+priority_queue.py, set_object.py) or, if values repeat, by the complete search.
 """
 
 from __future__ import annotations
@@ -39,8 +35,14 @@ RULED_OUT = ["linearizable", "strict-serializable"]
 
 
 class _Judged(NamedTuple):
-    """The results for a history's parts: anomalies, undecided keys, number of keys, number of parts decided by search, whether anything was
-    observed."""
+    """The results for all parts of a history.
+
+    bad       the anomalies
+    spent     the keys on which the search ran out of budget
+    keys      the number of keys
+    searched  the number of parts that went to the complete search
+    seen      whether anything was observed
+    """
 
     bad: list[Anomaly]
     spent: list[Any]
@@ -50,7 +52,7 @@ class _Judged(NamedTuple):
 
 
 class Monitor:
-    """The common part of the four checkers. Options: keyed auto | tuple; budget (configurations of a search)."""
+    """Base class of the four checkers."""
 
     name: ClassVar[str]
     object_: ClassVar[str]
@@ -65,20 +67,24 @@ class Monitor:
         self.keyed, self.budget = keyed, budget
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"keys": n, "by_monitor": n, "by_search": n}. Anomalies: one per key (for a set, per element), at most 8."""
+        """Return the verdict, with one anomaly per key (for a set, per element), at most 8.
+
+        Facts: {"keys": n, "by_monitor": n, "by_search": n}.
+        """
         if history.by_sessions:
             return Verdict("unknown", reason="only the order within each session is known, so real time proves nothing")
         sifted = None if history.columns is None else self.sift(history.columns)
         if sifted is not None and history.columns is not None:
             left = History(history.columns.ops(sifted.left))
             judged = self._judge_all(acts_by_key(left, self.object_, "tuple" if history.columns.pairs else self.keyed))
+            # If the plain rules confirm fewer conflicts than the fast path found, check the whole history instead.
             if len(judged.bad) + len(judged.spent) >= sifted.conflicts:
                 return self._verdict(judged._replace(keys=sifted.keys, seen=sifted.seen), context)
         return self._verdict(self._judge_all(acts_by_key(history, self.object_, self.keyed)), context)
 
     @staticmethod
     def compile_kernels(columns: Columns) -> None:
-        """Compile the kernels of all objects by judging small histories."""
+        """Compile the kernels of all objects by checking small histories."""
         from splitbrain.checkers.monitors.small import compile_all
 
         compile_all()
@@ -95,7 +101,7 @@ class Monitor:
                 compile_all()
 
     def sift(self, columns: Columns) -> Sifted | None:
-        """What the fast path leaves to judge, or None if it does not apply."""
+        """Run the fast path. Return the operations that remain to be checked, or None if it does not apply."""
         from splitbrain.checkers.monitors.fast import sift_container
 
         return sift_container(columns, self.object_, NAMES[self.object_], self.keyed, self.smallest_first)
@@ -133,23 +139,23 @@ class Monitor:
         return Verdict(True, holds=["linearizable"], facts=facts)
 
     def observes(self, act: Act) -> bool:
-        """Whether an act shows something about the content."""
+        """Return whether an operation shows something about the object's content."""
         return act.kind not in (ADD, MISSING)
 
     def parts(self, acts: list[Act]) -> list[list[Act]]:
-        """The parts of one key that are judged separately."""
+        """Split the operations of one key into the parts that are checked separately."""
         return [acts]
 
     def by_monitor(self, acts: Sequence[Act]) -> bool:
-        """Whether the monitor decides these acts."""
+        """Return whether the monitor can decide these operations, without the complete search."""
         return unique(acts)
 
     def rule(self) -> Rule:
-        """The object's rule."""
+        """Return the object's rule."""
         raise NotImplementedError
 
     def judge(self, key: Any, acts: Sequence[Act]) -> Anomaly | None:
-        """The anomaly of a part, by the monitor. Raises Undecided."""
+        """Check a part with the monitor, and return its anomaly or None. Raises Undecided."""
         rule = self.rule()
         try:
             found = decide(acts, rule)
@@ -170,7 +176,7 @@ class Monitor:
         return self.anomaly(key, again, window, acts)
 
     def search(self, key: Any, acts: Sequence[Act]) -> Anomaly | None:
-        """The anomaly of a part, by the complete search. Raises Undecided."""
+        """Check a part with the complete search, and return its anomaly or None. Raises Undecided."""
         from splitbrain.checkers.objects.checker import judge_object
         from splitbrain.checkers.objects.models import make_model
         from splitbrain.checkers.objects.search import OutOfBudget
@@ -184,7 +190,7 @@ class Monitor:
             raise Undecided from None
 
     def anomaly(self, key: Any, found: Found, window: Sequence[Act], acts: Sequence[Act]) -> Anomaly:
-        """The anomaly of a conflict on its smallest window."""
+        """Build the anomaly for a conflict and its window."""
         indices = sorted({index for act in window for index in (act.index, act.done) if index >= 0})
         until = found.until if found.until >= 0 else max(act.ret for act in window if not act.crashed)
         crashed = [act for act in acts if act.kind == MISSING and act.call < until]
@@ -199,7 +205,7 @@ class Monitor:
 
 
 class _Rule:
-    """The rule of an object's file."""
+    """A `Rule` made of the two functions in an object's module."""
 
     def __init__(self, conflict: Callable[[Table], Found | None], fronts: Callable[[Table], tuple[list[int], list[Front]]]) -> None:
         self.conflict, self.fronts = conflict, fronts
@@ -239,7 +245,7 @@ class PriorityQueue(Monitor):
         self.smallest_first = first == "smallest"
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
-        """The assumption about which value comes first."""
+        """Yield the opposite assumption about which value comes first."""
         yield smallest_first(self.smallest_first, "first=smallest", "first=largest")
 
     def rule(self) -> Rule:

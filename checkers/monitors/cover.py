@@ -1,7 +1,9 @@
-"""Finds uncovered gaps, the moments at which an object may have been empty, and the fewest values that cover a range of gaps.
+"""Interval covering: finds the gaps at which an object may have been empty, and the fewest values that cover a range of gaps.
 
-Why it exists  an "empty" answer needs a moment at which no value is certainly inside; if there is none, a few values prove that.
-Relies on      plain loops over sequences of integers: the same functions run as Python on lists and compiled on arrays.
+A value *covers* the gaps of its critical interval, [inside, leaving), in which it was certainly in the object (see table.py). An "empty"
+answer needs a gap that no value covers. If there is none, a few covering values are the witness.
+
+`next_free` is a plain loop over integers, so that it runs both as Python on lists and compiled on arrays.
 """
 
 from __future__ import annotations
@@ -12,7 +14,7 @@ from typing import Any, NamedTuple, Protocol
 
 
 class Ends(Protocol):
-    """Integers by number: a list or an array."""
+    """A list or an array of integers."""
 
     def __getitem__(self, at: int, /) -> Any: ...
 
@@ -20,11 +22,12 @@ class Ends(Protocol):
 
 
 def next_free(inside: Sequence[int], leaving: Sequence[int], free: MutableSequence[int]) -> None:
-    """Fill free[g] with the first gap from g on that no [inside, leaving) covers; the last entry, one past all gaps, stays itself.
+    """Set free[g] to the first gap from g on that no value covers, in O(gaps + values).
 
-    free: zeros, one more than there are gaps. Cost: O(gaps + values).
+    `free` must start as zeros, with one entry more than there are gaps. That last entry points to itself and means "none".
     """
     gaps = len(free) - 1
+    # `free` is used three times: for the changes in coverage, then for their running sum, then for the result.
     for row in range(len(inside)):
         if inside[row] < leaving[row]:
             free[inside[row]] += 1
@@ -42,9 +45,10 @@ def next_free(inside: Sequence[int], leaving: Sequence[int], free: MutableSequen
 
 
 class Reach(NamedTuple):
-    """Of some rows, the one that covers a gap and lasts longest.
+    """An index that finds, among some rows, the one that covers a gap and lasts longest.
 
-    begins  where their critical intervals begin, in order; best: of all up to each, the row that lasts longest
+    begins  the starts of their critical intervals, sorted
+    best    for each prefix of `begins`, the row that lasts longest
     """
 
     begins: Ends
@@ -52,7 +56,7 @@ class Reach(NamedTuple):
     leaving: Ends
 
     def at(self, gap: int) -> int:
-        """The row; -1 if none covers the gap. Cost: O(log rows)."""
+        """Return the row that covers the gap and lasts longest, or -1 if none covers it. O(log rows)."""
         place = bisect_right(self.begins, gap) - 1
         if place < 0 or self.leaving[self.best[place]] <= gap:
             return -1
@@ -60,7 +64,7 @@ class Reach(NamedTuple):
 
 
 def reach_of(rows: Iterable[int], inside: Sequence[int], leaving: Sequence[int]) -> Reach:
-    """Cost: O(rows log rows)."""
+    """Build the index of these rows, in O(rows log rows)."""
     ordered = sorted(rows, key=lambda row: inside[row])
     best: list[int] = []
     for row in ordered:
@@ -69,9 +73,9 @@ def reach_of(rows: Iterable[int], inside: Sequence[int], leaving: Sequence[int])
 
 
 def fewest(begin: int, end: int, reach: Reach) -> list[int] | None:
-    """The fewest rows whose critical intervals cover the gaps [begin, end) together, from left to right; None if none do.
+    """Return the fewest rows that together cover the gaps [begin, end), from left to right, or None if they cannot be covered.
 
-    The one that covers a gap and lasts longest: none that covers it is ever better.
+    Greedy choice is optimal: of the rows that cover a gap, none is better than the one that lasts longest.
     """
     chosen = []
     while begin < end:
@@ -86,13 +90,13 @@ def fewest(begin: int, end: int, reach: Reach) -> list[int] | None:
 def closed(
     start: int, windows: Callable[[int], Iterable[tuple[int, int]]], cover: Callable[[int, int, int], list[int] | None]
 ) -> list[int]:
-    """Rows that are stuck by themselves, among them `start`: each has a window that others of them cover.
+    """Return a set of rows, including `start`, that block each other: each has a window that others in the set cover completely.
 
-    windows: the gaps in which each act of a row must be; cover: the fewest other rows that cover gaps, if any do.
+    `windows` yields the range of gaps of each operation on a row. `cover` returns the fewest other rows that cover a range, or None.
     """
     chosen = {start: None}
     waiting = [start]
-    for row in waiting:  # grows
+    for row in waiting:  # the loop appends to this list
         covers = (cover(begin, end, row) for begin, end in windows(row))
         found = next(found for found in covers if found is not None)
         waiting += [other for other in found if other not in chosen]

@@ -1,13 +1,14 @@
-"""Removes with unknown outcome: each may have removed any value that no other op removed, at any later time, or never have acted.
+"""Handles crashed removes. Each may have removed, at any later time, any value that no other operation removed, or may have done nothing.
 
-Why it exists  a monitor for unique values must know which remove took which value, which is unknown for these.
-Right      - If there is an order without them, there is one: they need not have acted.
-           - If there is none even if every value without a remove may leave at any time after the first of them was called, there is none:
-             that allows more than they do.
-           - If more values must have left by some moment than of them were called before it (deadlines.py), there is no order.
-           - If giving them to the values that must have left, by their deadlines, makes an order, there is one.
-           - Else values in the way are given to them one by one; then all choices are tried, if there are few. Otherwise the complete
-             search decides.
+A monitor must know which remove took which value, so `decide_with_crashes` tries these steps in turn:
+
+1. If there is an order without the crashed removes, the history has one: they need not have taken effect.
+2. Let every value without a known remove leave at any time after the first crashed remove was invoked. That allows more than the crashed
+   removes do, so if there is still no order, the history has none.
+3. If more values must have left by some moment than crashed removes were invoked before it (deadlines.py), there is no order.
+4. If assigning the crashed removes to the values that must have left, in order of their deadlines, gives an order, there is one.
+5. Assign them one by one to the values that are in a conflict.
+6. Try all assignments, if there are few. Otherwise the complete search must decide.
 """
 
 from __future__ import annotations
@@ -20,26 +21,26 @@ from splitbrain.checkers.monitors.acts import ADD, EMPTY, PEEK, REMOVE, Act
 from splitbrain.checkers.monitors.deadlines import Front, overdue, pressing
 from splitbrain.checkers.monitors.table import Found, Table, found_in, tabulate
 
-CHOICES = 3000  # ways to give values to removes that are all tried
-EFFORT = 3_000_000  # budget in acts for giving values one by one
+CHOICES = 3000  # all assignments of values to crashed removes are tried only up to this many
+EFFORT = 3_000_000  # budget for step 5, in operations examined
 
 
 class Rule(Protocol):
-    """An object's rule."""
+    """The rule of one kind of object. Calling it with a table returns a conflict, or None if there is an order."""
 
     def __call__(self, table: Table, /) -> Found | None: ...
 
     def fronts(self, table: Table, /) -> tuple[list[int], list[Front]]:
-        """The events that set deadlines for values; see deadlines.py."""
+        """Return a key for each row, and the events that set deadlines for values; see deadlines.py."""
         ...
 
 
 class Undecided(Exception):
-    """Which values the removes of unknown outcome took is not decided here."""
+    """The monitor cannot decide which values the crashed removes took, or a search ran out of budget."""
 
 
 def decide(acts: Sequence[Act], rule: Rule) -> Found | None:
-    """None if the acts (unique values) have an order, else why not. Raises Undecided."""
+    """Return a conflict, or None if the operations have an order. The values must be unique. Raises Undecided."""
     table = tabulate(acts)
     found = table if isinstance(table, Found) else rule(table)
     if found is None or isinstance(table, Found) or not table.missing:
@@ -64,7 +65,7 @@ def decide(acts: Sequence[Act], rule: Rule) -> Found | None:
 
 
 def _crowded(table: Table, late: Sequence[int], pressed: Sequence[Front]) -> Found:
-    """The values that had to share too few removes, and what they had to leave before."""
+    """Build the conflict for values that must share too few crashed removes, with the operations that set their deadlines."""
     due = []
     for row, front in zip(late, pressed, strict=True):
         pair = found_in(table, "", "", [row] if front.row < 0 else [row, front.row], [front.hole] if front.hole >= 0 else [])
@@ -77,7 +78,10 @@ def _crowded(table: Table, late: Sequence[int], pressed: Sequence[Front]) -> Fou
 
 
 def whatever(acts: Sequence[Act], missing: Act | None, rule: Rule) -> Found | None:
-    """Why the acts have no order even if any value may have been removed from the call of `missing` on (None: if none may)."""
+    """Return a conflict that remains even if any value may vanish once the crashed remove `missing` is invoked, or None.
+
+    If `missing` is None, no value may vanish.
+    """
     table = tabulate(acts)
     if isinstance(table, Found) or missing is None:
         return table if isinstance(table, Found) else rule(table)
@@ -86,18 +90,19 @@ def whatever(acts: Sequence[Act], missing: Act | None, rule: Rule) -> Found | No
 
 
 def _loose(table: Table) -> list[Any]:
-    """The values without a known remove."""
+    """Return the values without a known remove."""
     return [add.value for add, remove in zip(table.adds, table.removes, strict=True) if remove is None]
 
 
 def _with(acts: Sequence[Act], chosen: dict[Any, Act], rule: Rule) -> Found | None:
+    """Apply the rule, assuming that each value in `chosen` was taken by the given crashed remove."""
     removed = {value: act._replace(kind=REMOVE, value=value) for value, act in chosen.items()}
     table = tabulate(acts, removed)
     return table if isinstance(table, Found) else rule(table)
 
 
 def _real(found: Found, acts: Sequence[Act]) -> Found:
-    """The conflict with the acts as they are in the history."""
+    """Return the conflict with its operations as they are in the history, without the assumed removes."""
     values = {act.value for act in found.acts if act.kind == ADD}
     holes = {act.index for act in found.acts if act.kind == EMPTY}
     kinds = (ADD, REMOVE, PEEK)
@@ -105,7 +110,7 @@ def _real(found: Found, acts: Sequence[Act]) -> Found:
 
 
 def _given(acts: Sequence[Act], missing: Sequence[Act], rule: Rule) -> bool:
-    """Whether giving the values in the way to the removes, the latest that is early enough first, leads to an order."""
+    """Return whether a greedy assignment finds an order: it gives a value in each conflict the latest free remove that is early enough."""
     chosen: dict[Any, Act] = {}
     for _ in range(min(4 * len(missing), EFFORT // len(acts))):
         found = _with(acts, chosen, rule)
@@ -115,6 +120,7 @@ def _given(acts: Sequence[Act], missing: Sequence[Act], rule: Rule) -> bool:
         removed = {act.value for act in acts if act.kind == REMOVE}
         used = {act.index for act in chosen.values()}
         for value in dict.fromkeys(act.value for act in found.acts if act.kind == ADD and act.value not in removed):
+            # A value that has a remove and is still in a conflict needs an earlier one.
             before = chosen[value].call if value in chosen else until
             fit = [act for act in missing if act.call < before and act.index not in used]
             if fit:
@@ -126,7 +132,7 @@ def _given(acts: Sequence[Act], missing: Sequence[Act], rule: Rule) -> bool:
 
 
 def _choices(values: Sequence[Any], missing: Sequence[Act]) -> Iterator[dict[Any, Act]]:
-    """Every way to give each remove one of the values or none, no value to two."""
+    """Yield every assignment of a value, or none, to each crashed remove, with no value assigned twice."""
     if not missing:
         yield {}
         return

@@ -1,13 +1,20 @@
-"""Deadlines for values without a known remove: when each must have left if the history has an order at all.
+"""Deadlines for values without a known remove: by when each must have left, if the history has an order at all.
 
-Why it exists  removes with unknown outcome may have taken them; comparing their calls with the deadlines decides most histories with
-               crashes.
-Relies on      necessary conditions alone: x left before y did something, if x was certainly inside and in front of y then.
-               - Queue: y was added after x was inside: x left before the first remove or look of y returned.
-               - Priority queue: y goes after x, and all of a remove or look of y came after x was inside: x left before that returned.
-               - Stack: y was inside before x's push was called, and all of the pop or a look of y came after x was inside: likewise.
-               - An answer "empty" whose op was called after x was inside: x left before it returned.
-               So if more values have a deadline up to some moment than removes of unknown outcome were called before it, there is no order.
+Crashed removes may have taken these values. Comparing their invocations with the deadlines decides most histories with crashes: if more
+values
+have a deadline up to some moment than crashed removes were invoked before it, there is no order.
+
+Only necessary conditions are used. If x was certainly inside and ahead of y when y was removed or seen, x must have left before:
+
+- Queue: y was added after x was inside. Then x left before the first remove or peek of y returned.
+- Priority queue: y ranks after x, and a remove or peek of y began after x was inside. Then x left before that operation returned.
+- Stack: y was inside before x was pushed, and a pop or peek of y began after x was inside. Then x left before that operation returned.
+- Any object: an operation that found it empty began after x was inside. Then x left before that operation returned.
+
+All four have one form, a `Front`: each object gives its values integer keys such that "x is ahead of y" is a comparison of keys.
+
+Example: 1, 2 and 3 are enqueued in turn, and a dequeue returns 3. Its return is the deadline of both 1 and 2, so two crashed dequeues must
+have been invoked before it.
 """
 
 from __future__ import annotations
@@ -27,13 +34,14 @@ def earliest(
     tree: MutableSequence[int],
     found: MutableSequence[int],
 ) -> None:
-    """Fill found with the deadline of each x.
+    """Fill `found` with the deadline of each value x, in O((values + fronts) log gaps).
 
-    keys, inside       of x, in order of keys: from when it is certainly inside
-    before, at, until  of what y did, in order of `before`: each x with a greater key that was inside at `at` left before `until`
-    tree, found        all `never`; the tree has one more entry than there are gaps
-    Cost: O((x + y) log gaps).
+    keys, inside       one entry per value, sorted by key; `inside` is the rank from which it is certainly inside
+    before, at, until  one entry per front y, sorted by `before`; see `Front`
+    tree, found        both filled with the rank that means "never"; `tree` has one entry more than there are gaps
     """
+    # Sweep the values by key, inserting each front once its `before` is below the key. `tree` is a Fenwick tree of the
+    # smallest `until`, indexed by `at` in reverse, so that a prefix query covers the fronts with at >= inside[x].
     size, y = len(tree), 0
     for x in range(len(keys)):
         while y < len(before) and before[y] < keys[x]:
@@ -49,10 +57,11 @@ def earliest(
 
 
 def matching(deadlines: Sequence[int], calls: Sequence[int]) -> tuple[list[int], int]:
-    """(x in order of their deadlines, how many of them the removes serve in that order); less than all: the next x comes too late.
+    """Match values to crashed removes. Return (the values in order of deadline, how many of them get a remove in time).
 
-    deadlines: of all that have one; calls: of the removes of unknown outcome, in order. The k-th to leave gets the k-th remove: if that one
-    was called too late, the first k values have to share k - 1 removes.
+    `calls` are the invocations of the crashed removes, sorted. The k-th value to leave gets the k-th remove. If that one was invoked too
+    late, the
+    first k values must share k - 1 removes.
     """
     order = sorted(range(len(deadlines)), key=lambda x: (deadlines[x], x))
     for served, x in enumerate(order):
@@ -62,7 +71,10 @@ def matching(deadlines: Sequence[int], calls: Sequence[int]) -> tuple[list[int],
 
 
 class Front(NamedTuple):
-    """What y did, or an answer "empty" (row -1): each x with a key greater than `before`, inside at `at`, has left before `until`."""
+    """An event that sets deadlines: every value with a key above `before` that was inside by rank `at` must have left before `until`.
+
+    The event is a remove or peek of the value in `row` or, if `row` is -1, the "empty" answer with the number `hole`.
+    """
 
     before: int
     at: int
@@ -72,9 +84,9 @@ class Front(NamedTuple):
 
 
 def overdue(table: Table, keys: Sequence[int], fronts: Sequence[Front]) -> tuple[dict[int, int], list[int]]:
-    """({row: number of the remove of unknown outcome that may have taken it}, rows that come too late: with too few removes for them).
+    """Match the crashed removes to the values that have no known remove but must have left.
 
-    Of the values that nobody is known to have removed, and that must have left.
+    Return ({row: number of its crashed remove}, []) on success, else ({}, the rows that must share too few removes).
     """
     rows = sorted((row for row, remove in enumerate(table.removes) if remove is None), key=lambda row: (keys[row], row))
     fronts = sorted(fronts)
@@ -88,7 +100,7 @@ def overdue(table: Table, keys: Sequence[int], fronts: Sequence[Front]) -> tuple
 
 
 def pressing(table: Table, keys: Sequence[int], fronts: Sequence[Front], rows: Sequence[int]) -> list[Front]:
-    """Of each row the front that sets its deadline."""
+    """Return for each row the front that sets its deadline."""
     found = []
     for row in rows:
         mine = [front for front in fronts if front.before < keys[row] and front.at >= table.inside[row]]
@@ -97,5 +109,5 @@ def pressing(table: Table, keys: Sequence[int], fronts: Sequence[Front], rows: S
 
 
 def holes_of(table: Table) -> list[Front]:
-    """The answers "empty": nothing may be inside."""
+    """Return a front for each "empty" answer. These apply to values of every key."""
     return [Front(-1, call, ret, -1, hole) for hole, (call, ret, _) in enumerate(table.holes)]

@@ -1,8 +1,11 @@
-"""The fast path: the monitors on columns, for large histories of integers.
+"""The fast path for large histories of integers: the monitors on columns.
 
-Why it exists  it checks a million ops in a fraction of a second; plain Python takes half a minute.
-Relies on      the same rules as for small histories, compiled. It only finds the few ops without an order; the rest of the package explains
-               them, and judges every unusual history (a value added twice, ops that do not pair).
+It checks a million operations in a fraction of a second, where plain Python takes half a minute. It applies the same rules, compiled, but
+only
+as a prefilter that finds the few operations without an order. The rest of the package, the *plain* path, explains those, and checks every
+unusual history (a value added twice, invocations and completions that do not pair up).
+
+In `columns.kind`, 0 is invoke, 1 ok, 2 fail and 3 info. `partner` has the line of each invocation's completion, or -1.
 """
 
 from __future__ import annotations
@@ -21,12 +24,17 @@ if TYPE_CHECKING:
     Numbers = NDArray[np.int64]
 
 MOST = 1 << 31
-STARTS = 8  # stuck values from which a small set that is stuck by itself is looked for
+STARTS = 8  # stuck values that are tried as the start of a small blocking set
 
 
 class Sifted(NamedTuple):
-    """keys: their number; seen: whether anything was observed; left: positions of the ops that the exact rules must judge, all others have
-    an order; conflicts: number of keys (for a set: elements) that are certainly in conflict."""
+    """The result of the prefilter.
+
+    keys       the number of keys
+    seen       whether anything was observed
+    left       the positions of the operations that the plain path must check; all others have an order
+    conflicts  the number of keys (for a set, of elements) that certainly have a conflict
+    """
 
     keys: int
     seen: bool
@@ -35,7 +43,7 @@ class Sifted(NamedTuple):
 
 
 def roles_of(columns: Columns, names: Mapping[str, str], keyed: str) -> NDArray[np.int8] | None:
-    """The role of each op; None if some f is unknown or the keys are not plain."""
+    """Return the role of each line (ADDS, REMOVES or LOOKS), or None if a function is unknown or the keys need the general reader."""
     import numpy as np
 
     from splitbrain.checkers.monitors.kernels import ADDS, LOOKS, REMOVES
@@ -51,7 +59,7 @@ def roles_of(columns: Columns, names: Mapping[str, str], keyed: str) -> NDArray[
 
 
 def sift_container(columns: Columns, object_: str, names: Mapping[str, str], keyed: str, smallest: bool) -> Sifted | None:
-    """The ops left to judge for queues, stacks or priority queues; None if the exact rules must judge everything."""
+    """Prefilter a history of queues, stacks or priority queues. Return None if the plain path must check everything."""
     import numpy as np
 
     from splitbrain.checkers.monitors import kernels
@@ -67,6 +75,7 @@ def sift_container(columns: Columns, object_: str, names: Mapping[str, str], key
     if keys > 1:
         local, starts = np.empty(count, np.int64), np.zeros(keys + 1, np.int64)
         kernels.by_key(columns.key, starts, order, local)
+    # The outputs of `tabulate` in kernels.py, in the order of its parameters.
     by_row = [np.empty(adds, np.int64) for _ in range(7)]
     by_look = [np.empty(looking, np.int64) for _ in range(6)]
     by_key = [np.zeros(keys + 1, np.int64) for _ in range(5)]
@@ -87,7 +96,7 @@ def sift_container(columns: Columns, object_: str, names: Mapping[str, str], key
 
 
 class _Conflict(NamedTuple):
-    """Values and positions of answers "empty" that are in conflict; values None: the exact rules must judge all ops."""
+    """The values, and the positions of "empty" answers, in a conflict. If `values` is None, the plain path must check the whole key."""
 
     values: Numbers | None
     holes: Sequence[int] = ()
@@ -97,7 +106,7 @@ _ALL = _Conflict(None)
 
 
 def _ops_of(columns: Columns, role: NDArray[np.int8], partner: Numbers, here: Numbers, found: _Conflict) -> Numbers:
-    """The ops of a conflict: all adds, removes and looks of its values, its holes, the removes of unknown outcome, with completions."""
+    """Return the positions of a conflict's operations: all on its values, its "empty" answers, and the crashed removes."""
     import numpy as np
 
     from splitbrain.checkers.monitors.kernels import ADDS
@@ -117,7 +126,7 @@ def _ops_of(columns: Columns, role: NDArray[np.int8], partner: Numbers, here: Nu
 
 
 class _Judging:
-    """The rules of one object on the table of all keys."""
+    """Applies one object's rule to each key in the table of all keys."""
 
     def __init__(self, object_: str, smallest: bool, by_row: list[Numbers], by_look: list[Numbers], by_key: list[Numbers]) -> None:
         self.object_, self.smallest = object_, smallest
@@ -126,7 +135,7 @@ class _Judging:
         self.rows, self.looks, self.holes, self.status, self.wrong = by_key
 
     def key(self, key: int, end: int, calls: Numbers) -> _Conflict | None:
-        """What is in conflict of one key, whose events are `end` many; calls: of its removes of unknown outcome."""
+        """Return the conflict of one key, or None. The key has `end` lines, and `calls` are the invocations of its crashed removes."""
         import numpy as np
 
         from splitbrain.checkers.monitors.kernels import BAD, EXACT
@@ -140,7 +149,7 @@ class _Judging:
         look = [self.look[0][looks] - rows.start, self.look[1][looks], self.look[2][looks]]
         hole = [column[holes] for column in self.hole]
         kept = inside < end
-        if not kept.all():  # adds of unknown outcome that nobody saw
+        if not kept.all():  # drop crashed adds whose value was never seen, and renumber the rows
             look[0] = (np.cumsum(kept) - 1)[look[0]]
             value, called, inside, leaving, gone, first = (column[kept] for column in (value, called, inside, leaving, gone, first))
         key_ = _Key(end, value, called, inside, leaving, gone, first, look, hole)
@@ -151,7 +160,7 @@ class _Judging:
 
 
 class _Key(NamedTuple):
-    """The table of one key as arrays; see table.py."""
+    """The table of one key, as arrays; see table.py. Ranks are line numbers within the key."""
 
     end: int
     value: Numbers
@@ -160,18 +169,21 @@ class _Key(NamedTuple):
     leaving: Numbers
     gone: Numbers
     first: Numbers
-    look: list[Numbers]  # row, from, to
-    hole: list[Numbers]  # position, from, to
+    look: list[Numbers]  # the peeks: row, from, to
+    hole: list[Numbers]  # the "empty" answers: position, from, to
 
     def conflict(self, object_: str, smallest: bool) -> _Conflict | None:
-        """The values and holes that are in conflict, or None."""
+        """Return the values and "empty" answers that are in a conflict, or None."""
         found = {"queue": self._queue, "stack": self._stack}.get(object_, lambda: self._priority(smallest))()
         if found is not None:
             return _Conflict(self.value[found])
         return self._hollow()
 
     def crashed(self, object_: str, smallest: bool, calls: Numbers) -> _Conflict | None:
-        """The same with removes of unknown outcome, called then; see crashed.py. Where that is not enough, the exact road must say."""
+        """Return the conflict given crashed removes invoked at `calls`, or None.
+
+        These are steps 2 to 4 of crashed.py. If they do not decide, the whole key goes to the plain path.
+        """
         import numpy as np
 
         from splitbrain.checkers.monitors.deadlines import matching
@@ -198,7 +210,7 @@ class _Key(NamedTuple):
         return _Conflict(self.value[[*late.tolist(), *others]], holes)
 
     def _taken(self, rows: Numbers, calls: Numbers) -> _Key:
-        """The table with these values removed by removes of unknown outcome, called then."""
+        """Return the table in which these rows are taken by crashed removes invoked at `calls`."""
         import numpy as np
 
         leaving = self.leaving.copy()
@@ -209,7 +221,10 @@ class _Key(NamedTuple):
         return self._replace(leaving=leaving)
 
     def _fronts(self, object_: str, smallest: bool) -> tuple[Numbers, Numbers]:
-        """(keys of the values, [before, at, until, who] of what must come after some of them left); who: a row, or rows + a hole."""
+        """Return (the key of each row, the fronts as the four arrays before, at, until and source); see deadlines.py.
+
+        A source is a row, or the number of rows plus the number of an "empty" answer.
+        """
         import numpy as np
 
         rows = np.arange(len(self.value))
@@ -231,18 +246,20 @@ class _Key(NamedTuple):
         return keys, np.array([np.concatenate(column) for column in zip(*parts, strict=True)])
 
     def _pressing(self, keys: Numbers, fronts: Numbers, row: int) -> int:
-        """Who sets the deadline of a row."""
+        """Return the source of the front that sets a row's deadline."""
         import numpy as np
 
         mine = np.flatnonzero((fronts[0] < keys[row]) & (fronts[1] >= self.inside[row]))
         return int(fronts[3][mine[np.argmin(fronts[2][mine])]])
 
     def _blank(self) -> Numbers:
+        """Return a scratch array with one entry per rank, all -1."""
         import numpy as np
 
         return np.full(self.end + 1, -1, np.int64)
 
     def _reach(self, rows: Numbers) -> Reach:
+        """Build the cover index of these rows with numpy."""
         import numpy as np
 
         ordered = rows[np.argsort(self.inside[rows], kind="stable")]
@@ -252,6 +269,7 @@ class _Key(NamedTuple):
         return Reach(self.inside[ordered], best, self.leaving)
 
     def _hollow(self) -> _Conflict | None:
+        """Return the conflict of the first "empty" answer whose gaps are all covered, or None."""
         import numpy as np
 
         from splitbrain.checkers.monitors.kernels import next_free
@@ -278,7 +296,7 @@ class _Key(NamedTuple):
         return list(pair) if pair[0] >= 0 else None
 
     def _chains(self) -> tuple[Numbers, Numbers]:
-        """The looks of each row as chains: the last one, and the one before each."""
+        """Return the peeks as one linked list per row: (row -> its last peek, peek -> the one before it), with -1 for none."""
         import numpy as np
 
         head, after = np.full(len(self.value), -1, np.int64), np.full(len(self.look[0]), -1, np.int64)
@@ -325,13 +343,14 @@ class _Key(NamedTuple):
 
         def cover(begin: int, end: int, row: int) -> list[int] | None:
             found = fewest(begin, end, reach)
-            if found is not None and row in found:  # a look within its own value's critical interval
+            if found is not None and row in found:  # a peek within its own value's critical interval
                 return fewest(begin, end, self._reach(stuck[stuck != row]))
             return found
 
         return min((closed(int(start), self._windows, cover) for start in stuck[:STARTS]), key=len)
 
     def _windows(self, row: int) -> Iterable[tuple[int, int]]:
+        """Yield the range of gaps in which each operation on a row must take effect."""
         yield int(self.called[row]), int(self.inside[row])
         if self.leaving[row] < self.end:
             yield int(self.leaving[row]), int(self.gone[row])
@@ -340,7 +359,7 @@ class _Key(NamedTuple):
 
 
 def sift_set(columns: Columns, names: Mapping[str, str], keyed: str) -> Sifted | None:
-    """The ops left to judge for sets: elements in conflict, or changed more than once; None if the exact rules must judge everything."""
+    """Prefilter a history of sets, keeping the elements that conflict or change more than once. Return None if it does not apply."""
     import numpy as np
 
     from splitbrain.checkers.monitors import kernels

@@ -1,8 +1,18 @@
-"""The compiled part of fast.py: builds tables of containers and sets from columns, and compiles the rules in the objects' files.
+"""The kernels of fast.py: they build the tables of containers and sets from columns. This module also compiles the objects' rules.
 
-Why it exists  it checks a million ops in a fraction of a second; the same loops in Python take half a minute.
-Relies on      numba's cache: compiled once (`splitbrain prepare --kernels`), loaded in a tenth of a second afterwards. Each rule is
-               compiled from the function that small histories use, so there is only one version of it.
+Each rule is compiled from the same function that small histories run as Python, so there is only one version of it. The kernels are
+compiled
+once (`splitbrain prepare --kernels`), and then load from the cache in a tenth of a second.
+
+These input arrays have one entry per line of the history:
+
+    kind              0 invoke, 1 ok, 2 fail, 3 info
+    role              ADDS, REMOVES or LOOKS
+    key, value, null  the number of the key, the integer value, and whether the value is null
+    result            a set's answer: 0 none, 1 true, 2 false, 3 [element, true], 4 [element, false]
+    partner           the line of an invocation's completion, or -1
+
+`table` is an empty hash table, which maps (key, value) to a row of `of_key` and `of_value`.
 """
 
 from __future__ import annotations
@@ -12,7 +22,7 @@ from splitbrain.checkers.monitors import cover, deadlines, peel, priority_queue,
 from splitbrain.harness.compiled.kernels import njit
 
 ADDS, REMOVES, LOOKS = range(3)  # roles of an f
-FINE, BAD, EXACT = range(3)  # status of a key: no single value is wrong; one is; the exact rules must judge
+FINE, BAD, EXACT = range(3)  # status of a key: no value is wrong by itself; one is; the plain path must check the key
 
 next_free = njit(cache=True, nogil=True)(cover.next_free)
 overtaken = njit(cache=True, nogil=True)(queue.overtaken)
@@ -25,7 +35,7 @@ take_out = njit(cache=True, nogil=True)(peel.peel)
 
 @njit(cache=True, nogil=True)
 def by_key(key, starts, order, local):  # type: ignore[no-untyped-def]
-    """Positions key by key, in order; starts[k] where key k begins; local: each position's number within its key."""
+    """Counting-sort the lines by key into `order`. Key k begins at starts[k], and `local` has each line's number within its key."""
     for i in range(len(key)):
         starts[key[i] + 1] += 1
     for k in range(len(starts) - 1):
@@ -43,11 +53,14 @@ def tabulate(  # type: ignore[no-untyped-def]
     order, local, starts, kind, role, value, null, partner, table, of_key, of_value, called, inside, leaving, gone, first,
     look_row, look_call, look_ret, hole_at, hole_call, hole_ret, rows, looks, holes, status, wrong,
 ):  # fmt: skip
-    """Fill the tables of all keys: rows[k]:rows[k + 1] are the rows of key k, so looks and holes; see table.py for the bounds.
+    """Fill the tables of all keys, as table.py does for one. Ranks are the line numbers within a key (`local`).
 
-    status, wrong: by key, and the value that is wrong.
+    of_key ... first       one row per add; table.py explains the bounds
+    look_*, hole_*         one entry per peek (row, from, to), and per "empty" answer (line, from, to)
+    rows, looks, holes     key -> where its rows, peeks and "empty" answers begin
+    status, wrong          key -> its status, and the wrong value if that is BAD
     """
-    r = w = h = 0
+    r = w = h = 0  # the next free row, peek and "empty" answer
     for k in range(len(starts) - 1):
         a, b = starts[k], starts[k + 1]
         end = b - a
@@ -82,6 +95,7 @@ def tabulate(  # type: ignore[no-untyped-def]
                 h += 1
                 continue
             row = table[slot(table, k, value[done], of_key, of_value)]
+            # never added, seen too early, or removed twice
             if row < 0 or local[done] < called[row] or (role[i] == REMOVES and gone[row] < end):
                 if status[k] == FINE:
                     status[k], wrong[k] = BAD, value[done]
@@ -92,7 +106,7 @@ def tabulate(  # type: ignore[no-untyped-def]
             else:
                 look_row[w], look_call[w], look_ret[w] = row, local[i], local[done]
                 w += 1
-        for look in range(looks[k], w):
+        for look in range(looks[k], w):  # the peeks and the remove of a value narrow each other's bounds
             row = look_row[look]
             if gone[row] < look_call[look] and status[k] == FINE:
                 status[k], wrong[k] = BAD, of_value[row]
@@ -110,11 +124,14 @@ def tabulate(  # type: ignore[no-untyped-def]
 def elements(  # type: ignore[no-untyped-def]
     kind, role, key, value, null, result, partner, table, of_key, of_value, adds, removes, begun, entered, seen, left, removal, odd, number,
 ):  # fmt: skip
-    """Gather each element of a set; how many, -1 if something is unusual (a null, an element that changes).
+    """Collect the bounds of each element of a set. Return the number of elements, or -1 for an unusual op (a null, another element).
 
-    adds, removes  how many that may have changed it; odd: whether one of them did not say
-    begun          call of the add; entered: the least return of all that saw it there; seen: the greatest call of these
-    removal        return of the remove; left: its call; number: the element of each invocation that counts, -1 for others
+    adds, removes  element -> how many adds and removes may have changed it
+    odd            element -> whether one of those succeeded without an answer
+    begun          element -> the call of its add
+    entered, seen  element -> the earliest return and the latest call of the operations that imply its presence
+    left, removal  element -> the call and the return of its remove
+    number         line of an invocation -> its element, or -1 if the operation does not count
     """
     count, never = 0, len(kind)
     for i in range(len(kind)):
@@ -130,7 +147,7 @@ def elements(  # type: ignore[no-untyped-def]
         answer = result[done] if outcome == 1 else 0
         if outcome == 1 and (answer == 0 or answer > 2) and (null[done] or value[done] != value[i]):
             return -1
-        answer = answer - 2 if answer > 2 else answer
+        answer = answer - 2 if answer > 2 else answer  # now 0 is none, 1 true, 2 false
         if outcome == 1 and answer == 0 and role[i] == LOOKS:
             return -1
         place = slot(table, key[i], value[i], of_key, of_value)
@@ -165,7 +182,10 @@ def elements(  # type: ignore[no-untyped-def]
 def judge_elements(  # type: ignore[no-untyped-def]
     count, kind, role, result, partner, adds, removes, begun, entered, seen, left, removal, odd, number, bad,
 ):  # fmt: skip
-    """Mark what is wrong (1), and what the exact road must say (2), by the rule of set_object.py for elements added and removed once."""
+    """Apply the rule of set_object.py to the elements that were added and removed at most once.
+
+    The arrays are the output of `collect_elements`. Sets bad[element] to 1 for a violation, and to 2 if the plain path must check it.
+    """
     never = len(kind)
     for element in range(count):
         if odd[element] or adds[element] > 1 or removes[element] > 1:
@@ -175,6 +195,7 @@ def judge_elements(  # type: ignore[no-untyped-def]
                 bad[element] = 1
         elif entered[element] < begun[element] or removal[element] < seen[element]:
             bad[element] = 1
+    # A contains or remove that answered false must not lie wholly within the time when the element was certainly present.
     for i in range(len(kind)):
         if kind[i] != 0 or number[i] < 0 or role[i] == ADDS:
             continue

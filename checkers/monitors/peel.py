@@ -1,26 +1,47 @@
-"""Removes values from a stack's history from the outside in: those whose acts all have a moment that no other value covers.
+"""The peeling algorithm of stack.py: repeatedly removes a value whose operations each have a moment that no other value covers.
 
-Why it exists  removing one uncovers moments, which frees others; two trees find these moments and acts quickly.
-Relies on      plain loops over sequences of integers: the same functions run as Python on lists and compiled on arrays. A moment's cover
-               only sinks, so each moment comes free once and each act is freed once: O((values + looks) log) in all.
+Removing a value uncovers moments, which may free other values. Coverage only decreases, so each moment is uncovered once and each operation
+is freed once: O((values + peeks) log n) in all. The functions are plain loops over integers, so that they run both as Python on lists and
+compiled on arrays.
+
+Consecutive gaps with the same coverage form a *segment*, whose *depth* is the number of critical intervals that cover it. A *window* is the
+range of segments in which a push, pop or peek (look) must take effect. Two binary trees, stored as arrays with the root at 1, do the work:
+
+- `low` and `add` are a segment tree of depths with range updates. add[node] applies to the node's whole range, and low[node] is the minimum
+  depth in that range, not counting the `add` of its ancestors. So low[1] == 0 means that some segment is newly uncovered.
+- `latest` has the windows sorted by start as leaves, and the maximum end in each node. It finds the windows that contain a segment.
+
+The other arrays of `peel_values`, besides the bounds of table.py, are:
+
+    segment               gap -> its segment; there are `count` segments
+    head, after           one linked list of peeks per row: row -> a peek, peek -> the next one; -1 ends a list
+    look_from, look_to    peek -> its range of segments
+    begins, ends, owners  window -> its range of segments, and its row (for a peek, the number of rows plus the peek)
+    met                   peek -> whether it has a moment
+    need                  row -> how many of its push and pop still lack a moment
+    todo                  the rows whose push and pop have a moment, and that wait only for their peeks
+    out                   row -> whether it has been peeled off; this is the result
 """
 
 from __future__ import annotations
 
 from collections.abc import MutableSequence, Sequence
 
-FREED = 1 << 40  # the depth of a segment whose cover has sunk to nothing, and that was dealt with
+FREED = 1 << 40  # the depth given to a segment once it has been uncovered and handled
 Ints = Sequence[int]
 Work = MutableSequence[int]
 
 
 def segments(inside: Ints, leaving: Ints, segment: Work) -> tuple[Work, int]:
-    """(gap -> its segment, how many): the cover changes only where a critical interval begins or ends. segment: zeros."""
+    """Number the segments: coverage changes only where a critical interval begins or ends.
+
+    Return (gap -> its segment, the number of segments). `segment` must start as zeros, and is filled in place.
+    """
     for row in range(len(inside)):
         if inside[row] < leaving[row]:
             segment[inside[row]] = 1
             segment[leaving[row]] = 1
-    segment[len(segment) - 1] = 1  # never: a segment of its own
+    segment[len(segment) - 1] = 1  # "never" gets a segment of its own
     number = 0
     for gap in range(len(segment)):
         if gap > 0:
@@ -34,11 +55,7 @@ def peel(
     look_to: Ints, begins: Work, ends: Work, owners: Work, low: Work, add: Work, met: MutableSequence[bool], need: Work, todo: Work,
     out: MutableSequence[bool],
 ) -> int:  # fmt: skip
-    """Mark the values that come out; how many stay.
-
-    head, after  the looks of each value as chains; look_from, look_to: their segments
-    begins, ends, owners  room for all windows; low, add: room for the tree of depths; met: by look; need, todo: room by value
-    """
+    """Peel off all values that can be, and return how many remain. The module's docstring describes the arrays."""
     rows = len(called)
     never = len(segment) - 1
     windows = 0
@@ -49,7 +66,7 @@ def peel(
             begins[windows], ends[windows], owners[windows] = segment[leaving[row]], segment[gone[row] - 1] + 1, row
             windows, need[row] = windows + 1, 2
         look = head[row]
-        while look >= 0:  # outside of its value's critical interval a look is a window like others
+        while look >= 0:  # the parts of a peek outside its own value's critical interval are ordinary windows
             enter, leave = look_to[look], look_to[look]
             if inside[row] < leaving[row]:
                 enter, leave = min(enter, segment[inside[row]]), max(look_from[look], segment[leaving[row]])
@@ -64,9 +81,10 @@ def peel(
     _plant(inside, leaving, segment, count, low, add, size)
     order, until = _sorted(begins, windows, count)
     latest = _latest(ends, order, windows)
-    filled = 0  # values in todo: each push and pop has its moment
+    filled = 0  # the length of `todo`
     left = rows
     while True:
+        # Each newly uncovered segment gives a moment to every window that contains it.
         while low[1] == 0:
             freed = _take_free(low, add, size)
             while True:
@@ -81,6 +99,7 @@ def peel(
                     if need[owner] == 0:
                         todo[filled] = owner
                         filled += 1
+        # Peel off the waiting values whose peeks all have a moment. That lowers the depths for the next round.
         kept, before = 0, left
         for at in range(filled):
             row = todo[at]
@@ -98,7 +117,7 @@ def peel(
 
 
 def _plant(inside: Ints, leaving: Ints, segment: Ints, count: int, low: Work, add: Work, size: int) -> None:
-    """The tree of depths: how many critical intervals cover each segment."""
+    """Build the tree of depths."""
     for row in range(len(inside)):
         if inside[row] < leaving[row]:
             low[size + segment[inside[row]]] += 1
@@ -107,14 +126,14 @@ def _plant(inside: Ints, leaving: Ints, segment: Ints, count: int, low: Work, ad
     depth = 0
     for at in range(size):
         depth += low[size + at]
-        low[size + at] = depth if at < count - 1 else FREED  # the last one is `never`
+        low[size + at] = depth if at < count - 1 else FREED  # the last segment is "never"
     for node in range(size - 1, 0, -1):
         low[node] = min(low[2 * node], low[2 * node + 1])
         add[node] = 0
 
 
 def _sink(low: Work, add: Work, size: int, begin: int, end: int) -> None:
-    """One cover less on the segments [begin, end)."""
+    """Decrease the depth of the segments [begin, end) by one."""
     a, b = begin + size, end + size
     first, last = a, b - 1
     while a < b:
@@ -133,6 +152,7 @@ def _sink(low: Work, add: Work, size: int, begin: int, end: int) -> None:
 
 
 def _mend(low: Work, add: Work, node: int) -> None:
+    """Recompute the minimum in each ancestor of a node."""
     node >>= 1
     while node > 0:
         low[node] = min(low[2 * node], low[2 * node + 1]) + add[node]
@@ -140,8 +160,9 @@ def _mend(low: Work, add: Work, node: int) -> None:
 
 
 def _take_free(low: Work, add: Work, size: int) -> int:
-    """A segment that nothing covers, which then counts as dealt with; the root says that there is one."""
+    """Return a segment of depth 0, which must exist, and mark it as handled."""
     node, want = 1, 0
+    # Descend to a leaf of depth 0. `want` is the value of `low` that means depth 0, given the `add` of the nodes passed.
     while node < size:
         want -= add[node]
         node *= 2
@@ -153,7 +174,7 @@ def _take_free(low: Work, add: Work, size: int) -> int:
 
 
 def _least(low: Work, add: Work, size: int, begin: int, end: int) -> int:
-    """The least depth of the segments [begin, end)."""
+    """Return the minimum depth of the segments [begin, end)."""
     least = FREED
     for leaf in range(begin + size, end + size):
         depth, node = low[leaf], leaf >> 1
@@ -168,12 +189,13 @@ def _seen(
     row: int, inside: Ints, leaving: Ints, segment: Ints, head: Ints, after: Ints, look_from: Ints, look_to: Ints,
     met: MutableSequence[bool], low: Work, add: Work, size: int,
 ) -> bool:  # fmt: skip
-    """Whether each look of a value has a moment that no other value covers."""
+    """Return whether each peek of a value has a moment that no other value covers."""
     look = head[row]
     while look >= 0:
         if not met[look]:
             if inside[row] >= leaving[row]:
                 return False
+            # Within the value's own critical interval, a depth of 1 is the value itself.
             begin, end = max(look_from[look], segment[inside[row]]), min(look_to[look], segment[leaving[row]])
             if _least(low, add, size, begin, end) > 1:
                 return False
@@ -183,7 +205,7 @@ def _seen(
 
 
 def _sorted(begins: Ints, windows: int, count: int) -> tuple[list[int], list[int]]:
-    """(windows by their begin, segment -> how many begin there or before)."""
+    """Counting-sort the windows by start. Return (the sorted windows, segment -> how many windows start there or earlier)."""
     until = [0] * (count + 1)
     for window in range(windows):
         until[begins[window]] += 1
@@ -200,7 +222,7 @@ def _sorted(begins: Ints, windows: int, count: int) -> tuple[list[int], list[int
 
 
 def _latest(ends: Ints, order: Ints, windows: int) -> list[int]:
-    """A tree of windows in order of their begin: the greatest end below each node."""
+    """Build the tree of windows: the leaves are their ends in order of start, and each node has the maximum below it."""
     size = 1
     while size < windows:
         size *= 2
@@ -213,7 +235,7 @@ def _latest(ends: Ints, order: Ints, windows: int) -> list[int]:
 
 
 def _take_window(latest: Work, before: int, segment: int) -> int:
-    """The first of the `before` first windows that reaches beyond the segment, which then counts as freed; -1 if there is none."""
+    """Remove and return the first window that contains the segment, or -1. Only the first `before` windows start early enough."""
     if latest[1] <= segment or before == 0:
         return -1
     size, node = len(latest) // 2, 1
@@ -230,6 +252,3 @@ def _take_window(latest: Work, before: int, segment: int) -> int:
         latest[node] = max(latest[2 * node], latest[2 * node + 1])
         node >>= 1
     return window
-
-
-HELPERS = (_plant, _sink, _mend, _take_free, _least, _seen, _sorted, _latest, _take_window)  # of the functions that kernels.py compiles

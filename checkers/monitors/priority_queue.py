@@ -1,10 +1,14 @@
-"""Priority queue: whether there is an order in which each remove takes, and each look sees, the largest value inside.
+"""The monitor for priority queues: decides in O(n log n) whether a priority queue of unique numbers is linearizable.
 
-Decides    linearizability of a priority queue whose values are unique numbers, in O(n log n).
-Right      a remove or look of x is possible at a moment at which no larger value is certainly inside. Going from the largest value down,
-           all that is larger has its order already; a moment that their critical intervals leave free is one at which they can all be
-           outside, whatever the smaller ones do. An answer "empty" needs a moment that no critical interval covers.
-Source     Lee & Mathur, OOPSLA 2025 (the sweep by priority); looks: ours, checked against brute force.
+A remove or peek of x is legal at a moment at which no larger value is certainly inside. So sweep the values from the largest down, and mark
+the gaps that their critical intervals cover (see table.py). Invariant: all larger values already have an order, and at each unmarked gap
+they
+can all be outside, whatever the smaller ones do. Each remove and peek of x therefore needs an unmarked gap. An "empty" answer needs a gap
+that no value covers.
+
+Example: insert 5 returns, insert 3 returns, and then poll returns 3. 5 is never removed, so it covers every gap of the poll: a violation.
+
+Source: Lee & Mathur, OOPSLA 2025, for the sweep by priority. The extension to peeks is ours, and is checked against brute force.
 """
 
 from __future__ import annotations
@@ -19,20 +23,20 @@ from splitbrain.checkers.monitors.table import Found, Table, found_in
 
 
 def priority(value: Any) -> float | int | None:
-    """The number that a (frozen) value stands for; None if it is not a number."""
+    """Return the number that a frozen value stands for, or None if it is not a number."""
     if isinstance(value, tuple):
         return value[1] if value[0] == "float" else None
     return value if isinstance(value, int) else None
 
 
 def comparable(values: Sequence[Any]) -> bool:
-    """True if all are numbers and no two of them are equal (1 and 1.0 are)."""
+    """Return whether all values are numbers and no two are equal. 1 and 1.0 count as equal."""
     numbers = [priority(value) for value in values]
     return None not in numbers and len(set(numbers)) == len(numbers)
 
 
 def conflict(table: Table, *, smallest: bool = False) -> Found | None:
-    """None if there is an order. smallest: the smallest value goes first."""
+    """Return a conflict, or None if there is an order. With `smallest`, the smallest value comes first."""
     numbers: list[Any] = [priority(act.value) for act in table.adds]
     order = sorted(range(len(numbers)), key=lambda row: numbers[row], reverse=not smallest)
     chains, after = [-1] * len(order), [-1] * len(table.looks)
@@ -51,7 +55,7 @@ def conflict(table: Table, *, smallest: bool = False) -> Found | None:
 
 
 def fronts(table: Table, *, smallest: bool = False) -> tuple[list[int], list[Front]]:
-    """(key of each value, what must come after it left): removes and looks of the values that go after it."""
+    """Return each row's key, its rank by priority, and the fronts: all removes, peeks and "empty" answers. See deadlines.py."""
     numbers: list[Any] = [priority(act.value) for act in table.adds]
     keys = [0] * len(numbers)
     for rank, row in enumerate(sorted(range(len(numbers)), key=lambda row: numbers[row], reverse=smallest)):
@@ -72,10 +76,14 @@ def blocked(
     rets: Sequence[int],
     free: MutableSequence[int],
 ) -> tuple[int, int]:
-    """(row, look) of a remove (look -1) or a look at each moment of which a value before it in the order was inside; else (-1, -1).
+    """Find a remove or peek whose gaps are all covered by values of higher priority.
 
-    order: rows, the one that goes first at first. free: 0, 1, 2, .. one more than there are gaps; each gap's way to one that is free.
-    Cost: O(gaps + values), but for the inverse Ackermann function.
+    Return (row, peek) for a peek, (row, -1) for a remove, or (-1, -1) if there is none. The cost is nearly linear in gaps + values.
+
+    order          the rows, highest priority first
+    chains, after  one linked list of peeks per row: row -> a peek, peek -> the next one; -1 ends a list
+    calls, rets    peek -> its range of gaps
+    free           a union-find structure that leads from each gap to the next uncovered one; it starts as 0, 1, 2, ..., the number of gaps
     """
     never = len(free) - 1
     for row in order:
@@ -86,6 +94,7 @@ def blocked(
             if to_free(free, calls[look]) >= rets[look]:
                 return row, look
             look = after[look]
+        # Mark this value's critical interval, skipping what is already marked.
         gap = to_free(free, inside[row])
         while gap < leaving[row]:
             free[gap] = gap + 1
@@ -94,7 +103,7 @@ def blocked(
 
 
 def to_free(free: MutableSequence[int], gap: int) -> int:
-    """The first free gap from `gap` on; paths are halved on the way."""
+    """Return the first uncovered gap from `gap` on, with path halving."""
     while free[gap] != gap:
         free[gap] = free[free[gap]]
         gap = free[gap]

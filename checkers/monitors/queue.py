@@ -1,16 +1,23 @@
-"""FIFO queue: whether there is an order of adds, removes and looks at the front in which values leave in the order of their adds.
+"""The monitor for FIFO queues: decides whether a queue with unique values is linearizable, in O(n) after sorting.
 
-Decides    linearizability of a queue whose values are unique, in O(n) after sorting.
-Right      a history has no order exactly if one of these is there (Henzinger, Sezgin & Vafeiadis 2013, theorem for dequeues):
-           - fresh: a value is seen that was not added, or before its add was called; repeat: it is removed twice, or seen after that;
-           - order: x was added before y was called, yet y was at the front before x's last remove or look was called (or x never left);
-           - two values were each certainly at the front at one moment (looks only);
-           - empty: at each moment of an answer "empty" some value was certainly inside.
-           A look is to its value what a remove is, but that the value stays. So "x before y" follows from the adds (x's returned before y's
-           was called) or from the front (some remove or look of x returned before some of y's was called); both have no two pairs a before
-           b, c before d without a before d or c before b, so a circle of such steps has one of two, which the rules above find.
-Source     Henzinger, Sezgin, Vafeiadis: Aspect-oriented linearizability proofs, CONCUR 2013; Lee & Mathur, OOPSLA 2025. Looks and removes
-           of unknown outcome: ours, checked against brute force.
+Instead of searching for an order, it looks for a few patterns. A history has no order exactly if it contains one of them:
+
+- fresh: a value is seen that was never added, or before its add was invoked (found by table.py).
+- repeat: a value is removed twice, or seen after its remove (found by table.py).
+- order: x was added before the add of y was invoked, yet y was at the front before x's last remove or peek was invoked, or x never left.
+- front: two values were both certainly at the front at one moment. This needs peeks.
+- empty: at every moment of an "empty" answer, some value was certainly inside.
+
+Example of `order`: enqueue 1 returns, then enqueue 2 is invoked; a dequeue returns 2, and only then is the dequeue of 1 invoked.
+
+Why pairs of values suffice: a peek is like a remove, except that the value stays. So "x before y" follows either from the adds (x's
+returned
+before y's was invoked) or from the front (a remove or peek of x returned before one of y was invoked). In each of these two relations, a <
+b
+and c < d imply a < d or c < b. So any cycle of such steps contains one of length two, which the patterns above find.
+
+Sources: Henzinger, Sezgin & Vafeiadis, Aspect-oriented linearizability proofs, CONCUR 2013, for the theorem without peeks; Lee & Mathur,
+OOPSLA 2025. The extensions to peeks and crashed removes are ours, and are checked against brute force.
 """
 
 from __future__ import annotations
@@ -23,7 +30,7 @@ from splitbrain.checkers.monitors.table import Found, Table, found_in
 
 
 def conflict(table: Table) -> Found | None:
-    """None if there is an order."""
+    """Return a conflict, or None if there is an order."""
     size = table.end + 1
     pair = overtaken(table.called, table.inside, table.leaving, table.first, [-1] * size, [-1] * size)
     rule = "order"
@@ -35,13 +42,13 @@ def conflict(table: Table) -> Found | None:
 
 
 def fronts(table: Table) -> tuple[list[int], list[Front]]:
-    """(key of each value, what must come after it left): the first remove or look of each value that was added after it."""
+    """Return each row's key, all equal, and the fronts: each value's first remove or peek, and the "empty" answers. See deadlines.py."""
     seen = [Front(0, table.called[row], first, row) for row, first in enumerate(table.first) if first < table.end]
     return [1] * len(table.adds), seen + holes_of(table)
 
 
 def hollow(table: Table) -> Found | None:
-    """An answer "empty" at no moment of which the object may have been empty."""
+    """Return a conflict for the first "empty" answer during which the object was never possibly empty, or None."""
     if not table.holes:
         return None
     free, rows = [0] * (table.end + 1), range(len(table.adds))
@@ -62,14 +69,16 @@ def overtaken(
     calls: MutableSequence[int],
     entries: MutableSequence[int],
 ) -> tuple[int, int]:
-    """(x, y): x was inside before y's add was called, and y at the front before x's last remove or look was called; else (-1, -1).
+    """Find the pattern `order`, in O(gaps + values). Return the rows (x, y) of which y overtook x, or (-1, -1).
 
-    calls, entries: -1, one more than there are gaps. Cost: O(gaps + values).
+    `calls` and `entries` are scratch arrays of -1 with one entry more than there are gaps. They map each rank to the row whose add is
+    invoked
+    there, and to the row that is certainly inside from there.
     """
     for row in range(len(called)):
         calls[called[row]] = row
         entries[inside[row]] = row
-    latest = -1  # of those inside before here, the one that leaves last
+    latest = -1  # of the values inside by this rank, the one that leaves last: the best candidate for x
     for at in range(len(calls)):
         row = entries[at]
         if row >= 0 and (latest < 0 or leaving[row] > leaving[latest]):
@@ -81,17 +90,20 @@ def overtaken(
 
 
 def both_in_front(first: Sequence[int], leaving: Sequence[int], owner: MutableSequence[int]) -> tuple[int, int]:
-    """Two values such that each was at the front before the other's last remove or look was called; else (-1, -1).
+    """Find two values that were each at the front before the other's last remove or peek was invoked. Return their rows, or (-1, -1).
 
-    owner: -1, one more than there are gaps. Cost: O(gaps + values).
+    `owner` is a scratch array of -1 with one entry more than there are gaps. It maps each gap to the row that is certainly at the front
+    then.
+    The cost is O(gaps + values).
     """
     never = len(owner) - 1
-    for row in range(len(first)):  # from its first look on; for good, if it never leaves
+    for row in range(len(first)):  # a value is at the front from its first peek until it leaves
         for gap in range(first[row], leaving[row]):
             if owner[gap] >= 0:
                 return owner[gap], row
             owner[gap] = row
     for row in range(len(first)):
+        # A value with no such span was at the front at some moment in [begin, end). No other value's span may enclose that.
         begin, end = leaving[row], first[row]
         if 0 < begin <= end < never and 0 <= owner[begin - 1] == owner[end]:
             return owner[end], row

@@ -1,15 +1,22 @@
-"""Set: whether there is an order of adds, removes and looks in which every answer matches the set's content.
+"""The monitor for sets with add, remove and contains. Linearizability is local, so each element is checked separately.
 
-Decides    linearizability of a set with add, remove and contains; element by element, since linearizability is local. An answer true of add
-           or remove says that it changed the set, false that it did not, none that nobody knows.
-Right      an element that is added once and removed once, both with the answer true (or never, or without a known outcome), is inside from
-           a moment of its add to one of its remove. Of these moments, as far apart as the looks that saw it demand ([inside, leaving)), a
-           look that missed it must not lie wholly between; nor may one that saw it lie before the add or after the remove. Cost: O(n).
-           Any other element: just-in-time linearization over (is it there, which pending ops have acted). An op acts only right before some
-           return; what changes nothing acts as soon as it is right; of two pending ops alike the one that returns first acts first (if
-           the other did, exchange them: both were called before, and both are moved within their intervals).
-Unknown    an element that needs more than its budget of configurations.
-Source     Lee & Mathur, OOPSLA 2025 (unambiguous sets); the frontier: Lowe 2017, the exchange ours. Checked against brute force.
+An add or remove answers true if it changed the set and false if it did not. Without an answer, either is possible.
+
+The usual element is added at most once and removed at most once, each time with the answer true or an unknown outcome. It is present from
+some moment of its add until some moment of its remove, so it is *certainly* present from the earliest return to the latest call of the
+operations that imply its presence. An operation that missed it must not lie wholly within that span, and one that saw it must not lie
+before
+the add or after the remove. This takes O(n). For example, add returns, then contains answers false, and only then is remove invoked: a
+violation.
+
+Any other element gets a just-in-time linearization search, within a budget. A configuration is (whether the element is present, which
+pending
+operations have taken effect). An operation takes effect only right before some return. One that changes nothing takes effect as soon as its
+answer is right. Of two equal pending operations, the one that returns first goes first: both have been invoked, so they can be exchanged.
+
+Sources: Lee & Mathur, OOPSLA 2025, for unambiguous sets; Lowe 2017 for the search. The exchange argument is ours. All of it is checked
+against
+brute force.
 """
 
 from __future__ import annotations
@@ -22,30 +29,31 @@ from splitbrain.checkers.monitors.table import Found
 
 
 class OutOfBudget(Exception):
-    """More configurations than the budget allows."""
+    """The search needs more configurations than its budget allows."""
 
 
 def conflict(acts: Sequence[Act], budget: int) -> Found | None:
-    """None if the acts of one element have an order. Raises OutOfBudget."""
+    """Return a conflict, or None if the operations on one element have an order. Raises OutOfBudget."""
     return _plain(acts) if _once(acts) else _frontier(acts, budget)
 
 
 def _once(acts: Sequence[Act]) -> bool:
-    """Whether the element was added and removed at most once, with answers."""
+    """Return whether the element was added at most once and removed at most once, each time with an answer or an unknown outcome."""
     changing = [act for act in acts if act.kind in (ADD, REMOVE) and act.result is not False]
     adds = sum(act.kind == ADD for act in changing)
     return adds <= 1 and len(changing) - adds <= 1 and all(act.result is not None or act.crashed for act in changing)
 
 
 def _plain(acts: Sequence[Act]) -> Found | None:
-    """What is wrong with an element that was added and removed at most once."""
+    """Return the conflict of an element that was added and removed at most once, or None."""
     adds, removes = ([act for act in acts if act.kind == kind and act.result is not False] for kind in (ADD, REMOVE))
+    # The element was seen by a contains that answered true, and by an add that answered false.
     saw = [act for act in acts if act.result is (act.kind != ADD) and act.kind in (CONTAINS, ADD)]
     missed = [act for act in acts if act.result is False and act.kind != ADD]
     if any(act.crashed for act in removes) and not adds:
-        removes = []  # whatever it did, it had nothing to remove
+        removes = []  # there was nothing to remove, so it had no effect
     if adds and adds[0].crashed and not saw and not [act for act in removes if not act.crashed]:
-        return None  # it need not have happened
+        return None  # the crashed add need not have taken effect
     if not adds:
         return Found("fresh", "nobody", [*saw[:1], *removes[:1]][:1]) if saw or removes else None
     add, remove = adds[0], removes[0] if removes else None
@@ -64,7 +72,7 @@ def _plain(acts: Sequence[Act]) -> Found | None:
 
 
 def _frontier(acts: Sequence[Act], budget: int) -> Found | None:
-    """The search: configurations (there, acts that are pending and have acted), step by step at returns."""
+    """Search for an order, advancing a frontier of configurations at each return. Return a conflict if it becomes empty."""
     events = sorted([(act.call, 0, number) for number, act in enumerate(acts)] + [(act.ret, 1, number) for number, act in enumerate(acts)])
     pending: list[int] = []
     frontier: set[tuple[bool, frozenset[int]]] = {(False, frozenset())}
@@ -85,6 +93,7 @@ def _frontier(acts: Sequence[Act], budget: int) -> Found | None:
             if number in done:
                 frontier.add((there, done - {number}))
                 continue
+            # Of equal ops that are legal here, try only the one that returns first.
             first: dict[tuple[str, bool | None], int] = {}
             for other in pending:
                 act = acts[other]
@@ -104,12 +113,12 @@ def _frontier(acts: Sequence[Act], budget: int) -> Found | None:
 
 
 def quiet(act: Act) -> bool:
-    """True of an op that changes nothing whenever it acts."""
+    """Return whether the operation changes nothing, whenever it takes effect."""
     return act.kind == CONTAINS or act.result is False
 
 
 def _after(there: bool, act: Act) -> bool | None:
-    """Whether the element is there after the act; None if its answer is wrong then."""
+    """Return whether the element is present after the operation, or None if its answer would be wrong."""
     if act.kind == CONTAINS:
         return there if act.result is there else None
     if act.result is not None and act.result is not (there is (act.kind == REMOVE)):

@@ -1,7 +1,8 @@
 """Small histories that make numba compile every kernel of the fast path.
 
-Why it exists  `splitbrain prepare --kernels` compiles in advance, so that the first large check need not wait.
-Relies on      histories that reach every kernel: a conflict of each kind, looks, two keys.
+`splitbrain prepare --kernels` compiles them in advance, so that the first large check need not wait. To reach every kernel, the histories
+have
+each kind of conflict, peeks, and two keys.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ _CONTAINERS = {"queue": ("enqueue", "dequeue"), "stack": ("push", "pop"), "prior
 
 
 def columns_of(*done: tuple[str, str, str, str]) -> Columns:
-    """The columns of ops one after the other: (f, key, value asked, value answered)."""
+    """Return the columns of a sequential history of operations (f, key, invocation's value, completion's value)."""
     lines: list[str] = []
     for f, key, asked, answered in done:
         lines.append(_LINE % (len(lines), "invoke", f, key, asked))
@@ -25,7 +26,7 @@ def columns_of(*done: tuple[str, str, str, str]) -> Columns:
 
 
 def compile_all() -> None:
-    """Judge them."""
+    """Compile the kernels by checking the small histories."""
     from splitbrain.checkers.monitors.fast import sift_container, sift_set
 
     for object_, (add, remove) in _CONTAINERS.items():

@@ -1,12 +1,17 @@
-"""Stack: whether there is an order in which each pop takes, and each look sees, the last pushed value inside.
+"""The monitor for stacks: decides in O(n log n) whether a stack with unique values is linearizable. Peeks may cost extra passes.
 
-Decides    linearizability of a stack whose values are unique, in O(n log n) (looks may cost a round over those that wait).
-Right      the lowest value of a stack is pushed, seen and popped at moments at which nothing else is inside. So a value can be the lowest
-           if each of its acts has a moment that no *other* value's critical interval covers. Such a value is taken out, which uncovers
-           moments, and so on: taking one out forbids nothing, so the order does not matter. If all can be taken out there is an order:
-           each value around those taken out after it. If not, those that are left have none.
-           An answer "empty" needs a moment that nothing covers.
-Source     the idea of Lee & Mathur, OOPSLA 2025; criterion and looks: ours, checked against brute force.
+The bottom value of a stack is pushed, seen and popped at moments at which nothing else is inside. So a value can be at the bottom if each
+of
+its operations has a moment that no *other* value's critical interval covers (see table.py). Such a value is peeled off, which uncovers more
+moments, and so on (peel.py). Peeling off a value never blocks another, so the order of peeling does not matter.
+
+Invariant: the history has an order exactly if the remaining values have one. If all can be peeled off, each value is nested around those
+peeled
+after it. Otherwise those that remain have no order. An "empty" answer needs a moment that no value covers.
+
+Example: push 1, push 2, pop 1, pop 2, one after the other. 2 covers the pop of 1, and 1 covers the push of 2, so neither can be peeled off.
+
+Source: the idea is from Lee & Mathur, OOPSLA 2025. The criterion and the extension to peeks are ours, and are checked against brute force.
 """
 
 from __future__ import annotations
@@ -20,11 +25,11 @@ from splitbrain.checkers.monitors.peel import peel, segments
 from splitbrain.checkers.monitors.queue import hollow
 from splitbrain.checkers.monitors.table import Found, Table, found_in
 
-STARTS = 8  # stuck values from which a small set that is stuck by itself is looked for
+STARTS = 8  # stuck values that are tried as the start of a small blocking set
 
 
 def conflict(table: Table) -> Found | None:
-    """None if there is an order."""
+    """Return a conflict, or None if there is an order."""
     rows = len(table.adds)
     segment, count = segments(table.inside, table.leaving, [0] * (table.end + 1))
     size = 1
@@ -43,13 +48,14 @@ def conflict(table: Table) -> Found | None:
     left = peel(*bounds, segment, count, head, after, froms, tos, *windows, *depths, met, *work, out)
     if not left:
         return hollow(table)
+    # Many values may remain. As the witness, find a few that block each other.
     stuck = [row for row in range(rows) if not out[row]]
 
     reach = reach_of(stuck, table.inside, table.leaving)
 
     def cover(begin: int, end: int, row: int) -> list[int] | None:
         found = fewest(begin, end, reach)
-        if found is not None and row in found:  # a look within its own value's critical interval
+        if found is not None and row in found:  # a peek within its own value's critical interval
             return fewest(begin, end, reach_of((other for other in stuck if other != row), table.inside, table.leaving))
         return found
 
@@ -58,7 +64,7 @@ def conflict(table: Table) -> Found | None:
 
 
 def fronts(table: Table) -> tuple[list[int], list[Front]]:
-    """(key of each value, what must come after it left): removes and looks of the values below it."""
+    """Return each row's key, the call of its push, and the fronts: all pops, peeks and "empty" answers. See deadlines.py."""
     removed = [
         Front(table.inside[row], table.leaving[row], table.gone[row], row) for row, act in enumerate(table.removes) if act is not None
     ]
@@ -67,7 +73,7 @@ def fronts(table: Table) -> tuple[list[int], list[Front]]:
 
 
 def windows_of(table: Table, row: int) -> Iterator[tuple[int, int]]:
-    """The gaps [begin, end) in which each act of a value must be."""
+    """Yield the gaps [begin, end) in which each operation on a value must take effect."""
     yield table.called[row], table.inside[row]
     if table.leaving[row] < table.end:
         yield table.leaving[row], table.gone[row]

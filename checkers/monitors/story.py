@@ -1,8 +1,7 @@
 """Explains a violation in sentences that a person can check against the history.
 
-Why it exists  "not linearizable" does not explain anything; the message must say which value was added first, and which remove came too
-               early.
-Relies on      one sentence for each rule, which names the acts that prove it.
+"Not linearizable" explains nothing. A message must say which value was added first, and which remove came too early. There is one sentence
+for each rule, and it names the operations that show the violation.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ TOLD = 10  # maximum number of values in a sentence; the witness has them all
 
 
 def tell(found: Found, acts: Sequence[Act], crashed: Sequence[Act], object_: str, smallest: bool) -> str:
-    """The message of a conflict on its smallest window; crashed: the removes of unknown outcome that were called before it was wrong."""
+    """Return the message for a conflict on its window. `crashed` are the crashed removes that were invoked before the violation."""
     noun = NOUN[object_]
     if found.kind in ("fresh", "repeat", "lost"):
         return _tell_value(found, noun)
@@ -71,7 +70,7 @@ def _tell_value(found: Found, noun: str) -> str:
 
 
 def _tell_stack(acts: Sequence[Act], crashed: Sequence[Act]) -> str:
-    """A short message for the most common case: another value was above the one that was popped or seen."""
+    """Explain a stack's conflict, briefly in the most common case: another value was above the one that was popped or seen."""
     adds = {act.value: act for act in acts if act.kind == ADD}
     for out in sorted((act for act in acts if act.kind in (REMOVE, PEEK)), key=lambda act: act.ret):
         for above, push in adds.items():
@@ -112,7 +111,7 @@ def _tell_queue(found: Found, acts: Sequence[Act], crashed: Sequence[Act]) -> st
 
 
 def _spans(acts: Sequence[Act]) -> str:
-    """For each value the time during which it was certainly inside."""
+    """Describe for each value the time during which it was certainly inside."""
     values = list(dict.fromkeys(act.value for act in acts if act.kind == ADD))
     told = []
     for value in values[:TOLD]:

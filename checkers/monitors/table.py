@@ -1,13 +1,21 @@
-"""A container's history as a table: for each value the earliest and latest time of its add and remove.
+"""A container's history as a table, with one row of time bounds per value.
 
-Why it exists  with unique values each remove and look belongs to one add, and the rules of queue, stack and priority queue need only these
-               bounds.
-Relies on      leaving out adds with unknown outcome whose value was never seen (they may not have happened).
+With unique values each remove and peek belongs to one add, and the rules for queues, stacks and priority queues need only these bounds. A
+crashed add whose value was never seen is left out, because it may not have happened.
 
-Bounds, in ranks of the calls and returns that count (gap g lies between ranks g and g + 1; the last one after the end):
-  entered   an add acts between its call (`called`) and `inside`, the least return of the add and of all that saw the value
-  left      a remove acts between `leaving`, the greatest call of it and of all that saw the value, and its return (`gone`)
-  certainly inside: the gaps from `inside` up to `leaving`, if there are any (the value's critical interval)
+Time is measured in *ranks*: the relevant calls and returns, numbered in order. *Gap* g is the moment between ranks g and g + 1, and the
+last
+gap lies after the end. Each value has four bounds:
+
+    add     |------|                         called   the call of the add
+    peek              |---|                  inside   the earliest return of any operation on the value
+    remove                    |------|       leaving  the latest call of any operation on the value; "never" if it has no remove
+            ^      ^          ^      ^       gone     the return of the remove
+       called   inside    leaving   gone
+
+The add takes effect between `called` and `inside`, and the remove between `leaving` and `gone`. In the gaps from `inside` up to `leaving`,
+if
+there are any, the value is certainly in the container. That is its *critical interval*, and the value is said to *cover* those gaps.
 """
 
 from __future__ import annotations
@@ -19,12 +27,13 @@ from splitbrain.checkers.monitors.acts import ADD, EMPTY, MISSING, PEEK, REMOVE,
 
 
 class Found(NamedTuple):
-    """Why the acts have no order.
+    """A conflict: a few operations that have no order.
 
-    kind   fresh | repeat | order | empty | lost; rule: the rule that says so
-    names  the values that the sentence is about
-    due    of the rule `crowded`: (value that must have left, the acts that say so, the position before which it left)
-    until  the position by which it is wrong: what returned later may be as if open, what was called later does not matter; -1: all returned
+    kind   the kind of anomaly: fresh, repeat, order, empty or lost
+    rule   the rule that found it
+    names  the values that the message is about
+    due    for the rule `crowded` (too few crashed removes): (a value that must have left, the operations that show it, its deadline)
+    until  the position by which the violation is certain: later calls do not matter, and later returns may be ignored; -1 for all returns
     """
 
     kind: str
@@ -36,12 +45,14 @@ class Found(NamedTuple):
 
 
 class Table(NamedTuple):
-    """One row a value: see the opening. `end` is the rank after all others: never.
+    """The bounds of each value, one row per value; see the module's docstring.
 
-    first   the least return of a remove or a look; `end` if there is none
-    looks   (row, from, to, act) of each peek; holes: (from, to, act) of each answer "empty"
-    missing (call, act) of each remove of unknown outcome
-    points  the position of each rank
+    end      the rank after all others, which means "never"
+    first    the earliest return of a remove or peek of the value, or `end`
+    looks    (row, from, to, operation) for each peek
+    holes    (from, to, operation) for each "empty" answer
+    missing  (call, operation) for each crashed remove
+    points   rank -> position in the history
     """
 
     end: int
@@ -59,7 +70,7 @@ class Table(NamedTuple):
 
 
 def unique(acts: Sequence[Act]) -> bool:
-    """True if no value is added twice."""
+    """Return whether no value is added twice."""
     seen = set()
     for act in acts:
         if act.kind == ADD:
@@ -70,9 +81,9 @@ def unique(acts: Sequence[Act]) -> bool:
 
 
 def tabulate(acts: Sequence[Act], removed: dict[Any, Act] | None = None) -> Table | Found:
-    """The table of acts with unique values, or what is wrong with one value alone.
+    """Return the table of operations with unique values, or a conflict if the operations on a single value already have no order.
 
-    removed: values that are taken to be removed by removes of unknown outcome.
+    `removed` maps values to the crashed removes that are assumed to have taken them.
     """
     adds = {act.value: act for act in acts if act.kind == ADD}
     removes: dict[Any, Act] = dict(removed or {})
@@ -116,6 +127,7 @@ def _fill(rows: list[Act], removes: list[Act | None], looks: list[Act], holes: l
     looked = []
     for act in looks:
         row = row_of[act.value]
+        # A peek can take effect only after the add was invoked and before the remove returned.
         call, ret = max(rank[act.call], called[row]), min(rank[act.ret], gone[row])
         looked.append((row, call, ret, act))
         first[row] = min(first[row], rank[act.ret])
@@ -128,7 +140,7 @@ def _fill(rows: list[Act], removes: list[Act | None], looks: list[Act], holes: l
 
 
 def found_in(table: Table, kind: str, rule: str, rows: Sequence[int], holes: Sequence[int] = ()) -> Found:
-    """A conflict of these values and answers "empty", with all acts of the values, in order."""
+    """Build the conflict of these rows and "empty" answers, with all operations on their values in order of invocation."""
     chosen = set(rows)
     removes = [table.removes[row] for row in rows]
     found = [*(table.adds[row] for row in rows), *(act for act in removes if act is not None)]

@@ -1,14 +1,21 @@
-"""Verifies a witness using only the definitions: tries every order of the quoted acts; the omitted ones cannot matter.
+"""Verifies a witness from the definitions alone: tries every order of the quoted operations, and checks that the omitted ones cannot
+matter.
 
-Why it exists  this small function, which is independent of the monitors, must confirm every finding.
-Relies on      only the reader of acts.
+It confirms each finding independently of the monitors' rules. If a history has an order, it still has one after omitting:
 
-Right  What may be left out of a history with an order, so that the rest still has one: all acts of one value or element; acts that change
-       nothing (looks, answers "empty", of a set answers false); all that was called after `until`; and a return after `until` may be
-       forgotten, as if the op were still open. Nothing else is left out: of each quoted value all adds and removes are quoted. If a
-       remove of unknown outcome is not quoted, any value may vanish at any moment from its call on: that allows more than it does.
-       `due`: each value alone has no order with what it had to leave before unless a remove of unknown outcome took it by then; and
-       there are more such values than such removes. Here no return is forgotten: a later look may say that something came earlier.
+- all operations on one value or element;
+- operations that change nothing: peeks, "empty" answers, and a set's answers of false;
+- everything invoked after `until`, and any return after `until`, as if the operation were still pending.
+
+Nothing else is omitted, so all adds and removes of a quoted value are quoted. If a crashed remove is not quoted, any value may vanish at
+any
+moment after its call, which allows more than the remove itself.
+
+A witness with `due` lists values with deadlines. Each of them, with the operations that set its deadline, has no order unless a crashed
+remove
+took it by then, and there are more such values than crashed removes. No return is omitted here, because a later peek may show that
+something
+happened earlier.
 """
 
 from __future__ import annotations
@@ -23,13 +30,13 @@ from splitbrain.harness.errors import TooManyOrders
 from splitbrain.harness.history.history import History
 from splitbrain.harness.verdict import Anomaly
 
-MOST = 400_000  # pairs of what is left and the state, each looked at once
+MOST = 400_000  # pairs of (remaining ops, state) that may be visited
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted acts stand in the history, have no order, and nothing that was left out matters.
+    """Return True if the quoted operations are in the history, have no order, and no omitted operation matters.
 
-    Raises TooManyOrders if trying all orders takes too long; up to 14 acts it does not.
+    Raises TooManyOrders if there are too many orders to try, which never happens with up to 14 operations.
     """
     witness = anomaly.witness
     if "acts" not in witness:  # found by the complete search, which has a verifier of its own
@@ -50,7 +57,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
 
 def _had_to_leave(recorded: Sequence[Act], by_index: Mapping[int, Act], due: Mapping[str, Any], object_: str, smallest: bool) -> bool:
-    """Whether a value's quoted acts have no order in which no remove of unknown outcome takes it by the position `until`."""
+    """Return whether the operations quoted for a value have no order unless a crashed remove takes it by its deadline."""
     returns = [by_index[index].ret for index in due["acts"] if index in by_index and by_index[index].ret < INFINITY]
     horizon = max([due["until"], *returns])
     return _impossible(recorded, by_index, due["acts"], horizon, object_, smallest, freeze(due["value"]), due["until"])
@@ -66,7 +73,7 @@ def _impossible(
     kept: Any = None,
     by: int = INFINITY,
 ) -> bool:
-    """Whether the quoted acts have no order, and nothing left out matters; kept: a value that no unquoted remove took by a position."""
+    """Return whether the quoted operations have no order and nothing omitted matters. The value `kept` may not vanish before `by`."""
     if not all(index in by_index for index in quoted):
         return False
     acts = [_known(by_index[index], until) for index in quoted]
@@ -83,15 +90,18 @@ def _impossible(
 
 
 def _known(act: Act, until: int) -> Act:
-    """The act as it was known at a position."""
+    """Return the operation as it was known at a position: still pending if it returned later."""
     if act.ret <= until or act.crashed:
         return act
     return act._replace(ret=INFINITY)
 
 
 def _some_order(acts: Sequence[Act], object_: str, smallest: bool, vanish: int, kept: Any, by: int) -> bool:
-    """Whether any order of the acts is legal; open ones need not act; from `vanish` on any value may be gone at any moment, `kept` only
-    when all that returned up to `by` have acted."""
+    """Return whether some order of the operations is legal. Pending ones need not take effect.
+
+    From position `vanish` on, any value may disappear at any moment; `kept` only after all operations that returned by `by` have taken
+    effect.
+    """
     dead: set[tuple[frozenset[int], tuple[Any, ...]]] = set()
 
     def complete(left: frozenset[int], state: tuple[Any, ...]) -> bool:
@@ -117,7 +127,7 @@ def _some_order(acts: Sequence[Act], object_: str, smallest: bool, vanish: int, 
 
 
 def _states(act: Act, state: tuple[Any, ...], object_: str, smallest: bool) -> list[tuple[Any, ...]]:
-    """The states after the act; none if it is not possible."""
+    """Return the possible states after an operation; none if it is illegal."""
     if object_ == "set-object":
         there = act.value in state
         if act.kind == CONTAINS:

@@ -1,11 +1,13 @@
 """Objects of any model: whether there is an order of the operations that respects real time and fits the model.
 
-Decides    whether a history of queues, locks, sets, counters, ... or of a user's own object is linearizable.
-Right      linearizability is local (Herlihy & Wing 1990, theorem 1): a history is linearizable exactly if each object's part is; each is
-           decided by a complete search (search.py).
-Unknown    an object whose search exceeds its budget of configurations; never because of a time limit.
-Rules out  linearizable and strict-serializable.
-Source     Lowe 2017 (just-in-time search); each shortcut is explained where it is used.
+This decides whether a history of queues, locks, sets, counters or a user's own object is linearizable. A model (model.py) is the object's
+sequential specification. Linearizability is local (Herlihy & Wing 1990, theorem 1), so each object is checked separately, by a complete
+search (search.py) that follows the just-in-time linearization of Lowe 2017.
+
+A violation rules out linearizable and strict-serializable. The verdict is `unknown` if an object's search exceeds its budget of
+configurations, never because of a time limit. A *crashed* operation is one with an unknown outcome: it may take effect at any time after
+its
+invocation, or never.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from splitbrain.harness.checker import CheckerSpec, Model
 
 
 def _object(model: str, *words: str, own: Iterable[str] = (), reads: Iterable[str] = (), never_guessed: bool = False) -> Model:
-    """An object that a model decides (models/)."""
+    """Describe a name for `--as` that is checked with one of the built-in object models."""
     return Model(
         "linearizable",
         [CheckerSpec("linearizable", {"model": model})],

@@ -1,7 +1,7 @@
-"""The objects of a history: its keys, and the independent objects that a model distinguishes in each.
+"""Partitions a history into independent objects: first by key, then into the parts that the model distinguishes within a key.
 
-Why it exists  the checker, the witness's verification and other callers of the search must assign operations to objects in the same way.
-Relies on      locality: a history is linearizable exactly if each object's part is.
+A history is linearizable exactly if the operations on each object are. The checker, the witness verifier and other callers of the search
+must all partition it in the same way.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ Objects = dict[tuple[Any, Hashable], list[Operation]]
 
 
 def vocabulary(model: Model) -> Vocabulary:
-    """The model's operation names."""
+    """Return the model's operation names."""
     return Vocabulary(model.name, model.names, model.fs, model.asks, model.refusals)
 
 
 def objects_of(history: History, words: Vocabulary, model: Model, keyed: str = "auto", failed_cas: str = "nothing") -> Objects:
-    """(key, label within the key or None) -> its operations in order of invocation. Raises HistoryError naming the op."""
+    """Map each (key, label within the key or None) to its operations in order of invocation. Raises HistoryError for an invalid op."""
     found: Objects = {}
     for key, operations in by_key(history, words, keyed, failed_cas).items():
         machine = Machine(model)

@@ -1,11 +1,6 @@
-"""The checker for objects of any model: judges each object by the complete search, and reports anomalies with a small window that proves
-them.
+"""The checker for objects of any model. It runs the complete search (search.py) on each object, and reports violations on small windows.
 
-Decides    see the package's docstring.
-Right      see search.py; in the tests witness.py verifies every anomaly.
-Unknown    objects whose search exceeds the budget of configurations; a history in which nothing was observed.
-Rules out  linearizable, strict-serializable.
-Source     see search.py.
+The verdict is `unknown` if a search exceeds its budget of configurations, or if nothing was observed.
 """
 
 from __future__ import annotations
@@ -38,7 +33,7 @@ RULED_OUT = ["linearizable", "strict-serializable"]
 
 
 class Linearizable:
-    """Options: model (a name, or a user's ./file.py:Class) and its settings; keyed auto | tuple; failed_cas nothing | observes; budget."""
+    """Checks linearizability against a model, given by name or as a user's ./file.py:Class. Other keywords are the model's settings."""
 
     name: ClassVar[str] = "linearizable"
     options: ClassVar[dict[str, str]] = {
@@ -73,7 +68,10 @@ class Linearizable:
         self.keyed, self.failed_cas, self.budget = keyed, failed_cas, budget
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"keys": n, "objects": n}. Anomalies: one per object, at most 8, those with the smallest window first."""
+        """Return the verdict, with one anomaly per object: at most 8, those with the smallest window first.
+
+        Facts: {"keys": n, "objects": n}.
+        """
         if history.by_sessions:
             return Verdict("unknown", reason="only the order within each session is known, so real time proves nothing")
         objects = objects_of(noted(history, self.nil), vocabulary(self.model), self.model, self.keyed, self.failed_cas)
@@ -103,7 +101,7 @@ class Linearizable:
         return Verdict(True, holds=["linearizable"], facts=facts)
 
     def _plainly(self, anomaly: Anomaly, objects: Mapping[tuple[Any, Any], Sequence[Operation]], history: History) -> Anomaly:
-        """The same anomaly; for a lock that was held twice, explained by its acquires."""
+        """Return the anomaly with a message in terms of acquires and releases if the object is a lock, else unchanged."""
         quoted = [quote for quote in anomaly.witness["operations"] if quote["ret"] is not None]
         last = max(quoted, key=lambda quote: int(quote["ret"]), default={"call": -1})["call"]
         mine = next((ops for (key, _), ops in objects.items() if thaw(key) == anomaly.key and any(op.call == last for op in ops)), ())
@@ -116,11 +114,11 @@ class Linearizable:
         return msgspec.structs.replace(anomaly, message=f"{told.message}.", ops=named, kind=told.kind, witness=witness)
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
-        """The model's assumptions that its settings could change."""
+        """Yield other settings of the model that might explain the anomalies."""
         return of_objects(self.model, self.settings, self.nil, history, verdict)
 
     def witness_of(self) -> dict[str, Any]:
-        """The settings that a verifier needs to read the history in the same way."""
+        """Return the settings that a verifier needs to read the history in the same way."""
         return {
             "rule": "search",
             "model": self.model_name,
@@ -138,15 +136,16 @@ class Linearizable:
 
 
 def observes(operations: Sequence[Operation], model: Model) -> bool:
-    """Whether a completed op shows something about the object."""
+    """Return whether a completed operation shows something about the object."""
     machine = Machine(model)
     return any(model.tells(machine.seen_as(op)) for op in operations if not op.crashed)
 
 
 def judge_object(key: Any, operations: Sequence[Operation], model: Model, witness: dict[str, Any], budget: int = BUDGET) -> Anomaly | None:
-    """The anomaly of one object, or None if its operations have an order. Raises OutOfBudget.
+    """Return the anomaly of one object, or None if its operations have an order. Raises OutOfBudget.
 
-    witness: `Linearizable.witness_of()`; another checker that calls this must set model, settings, keyed and failed_cas in the same way.
+    `witness` is the start of the anomaly's witness. It must have model, settings, keyed and failed_cas, as in
+    `Linearizable.get_witness_settings`.
     """
     stuck = search_model(operations, model, budget)
     if stuck is None:

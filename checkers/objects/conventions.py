@@ -1,8 +1,7 @@
-"""The assumptions of object models, and the settings that change them.
+"""The assumptions of object models, and hints at the settings that change them.
 
-Why it exists  the verdict depends on facts that no file states: who may release a lock, how many permits there are, a counter's initial
-               value.
-Relies on      conventions.py (harness) trying each alternative before it is reported.
+A verdict depends on facts that no history file states: who may release a lock, how many permits there are, a counter's initial value. The
+harness tries each alternative before it reports it.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ REGISTERS = frozenset({"register", "cas-register"})
 
 
 def of_objects(model: Model, settings: Mapping[str, Any], nil: str, history: History, verdict: Verdict) -> Iterator[Otherwise]:
-    """The alternatives that the findings suggest."""
+    """Yield the other settings that the anomalies suggest."""
     if model.name in REGISTERS:
         yield from of_registers(history, verdict, settings.get("initial"), nil)
     elif model.name == "multi-register":
@@ -38,7 +37,7 @@ def of_objects(model: Model, settings: Mapping[str, Any], nil: str, history: His
 
 
 def smallest_first(now: bool, smallest: str, largest: str) -> Otherwise:
-    """The assumption about which element comes first, with the options as written."""
+    """Return the opposite assumption about which element comes first. `smallest` and `largest` are the options that select each."""
     sides = ("smallest", "largest", largest) if now else ("largest", "smallest", smallest)
     name, _, value = sides[2].partition("=")
     return Otherwise(
@@ -48,7 +47,7 @@ def smallest_first(now: bool, smallest: str, largest: str) -> Otherwise:
 
 
 def _counter(initial: int, history: History, verdict: Verdict) -> Iterator[Otherwise]:
-    """The first finding's first read suggests another initial value, if nothing had been added before it."""
+    """Suggest the first read of the first anomaly as the initial value, if no operation had succeeded before it."""
     for anomaly in verdict.anomalies[:1]:
         reads = [op["result"] for op in anomaly.witness.get("operations", ()) if type(op.get("result")) is int and op["f"] == "read"]
         if reads and reads[0] != initial and not _follows_an_op(history, anomaly):
@@ -57,12 +56,12 @@ def _counter(initial: int, history: History, verdict: Verdict) -> Iterator[Other
 
 
 def _follows_an_op(history: History, anomaly: Anomaly) -> bool:
-    """Whether an op on the same object had succeeded before the first quoted read began."""
+    """Return whether an operation on the same object had succeeded before the first quoted read began."""
     began = min(op["call"] for op in anomaly.witness["operations"] if op["f"] == "read")
     return any(act.ok and act.ret < began for act in of_key(history, anomaly.key))
 
 
 def _asked(witness: Mapping[str, Any]) -> int:
-    """The total that the quoted ops requested."""
+    """Return the total number of permits that the quoted operations requested."""
     amounts = [op.get("argument") for op in witness.get("operations", ())]
     return sum(amount if type(amount) is int else 1 for amount in amounts)

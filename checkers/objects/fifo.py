@@ -1,19 +1,29 @@
-"""A search for queues that leaves the order of enqueues open until a dequeue shows it: values may repeat, and many enqueues may overlap.
+"""A complete linearizability search for FIFO queues, in which values may repeat and many enqueues may overlap.
 
-Decides    whether the operations on one first-in-first-out queue (enqueue, dequeue, peek) have a linearization.
-Right      the general search has to say in which order enqueues that overlapped took effect, long before anybody can know. Here a
-           configuration is: which enqueues were dequeued already; the one that a peek has shown to be the first of the rest; which pending
-           ops have acted. Taken in the order in which they are dequeued, enqueues are in an order that real time allows exactly if none is
-           taken while one that returned before its call is left. So a dequeue of v takes an enqueue of v that was called, and to which no
-           enqueue that is left is previous. Of several, the one that returns first: whoever is left in its place returns later, so it
-           forbids less, and can be taken whenever the other could.
-           A null is possible while every enqueue that has returned was taken: those that are open can be later. It changes nothing, so it
-           acts at once; when what is left returns, it becomes impossible, so at the return of an enqueue pending dequeues act as well, as
-           far as that makes a null possible.
-           A crashed dequeue may take any value's; equal ones are a count, and of two configurations equal but for it the lower can do all.
-           Of equal pending dequeues or peeks the one that returns first acts first.
-Unknown    more configurations than the budget.
-Source     ours; Lowe 2017 for the frame. Checked against brute force.
+The general search must choose the order of overlapping enqueues long before any dequeue can show it. This one leaves the order open. Its
+configuration holds only which enqueues have been dequeued ("taken"), which of the rest a peek has shown to be at the head, and which
+pending
+dequeues and peeks have taken effect.
+
+Invariant: no enqueue is taken while another one that returned before its call remains. Exactly then does real time allow the enqueues to
+have
+happened in the order in which they are taken. The steps follow from that:
+
+- A dequeue of v takes an enqueue of v that has been invoked and that no remaining enqueue precedes. Of several, it takes the one that
+  returns
+  first: the one that remains instead returns later, so it forbids less, and can be taken whenever the other could.
+- A result of null is legal while every enqueue that has returned has been taken, since pending ones can take effect later. It changes
+  nothing,
+  so it takes effect at once. The return of an enqueue may end that chance, so pending dequeues are tried then too, as far as that allows a
+  null.
+- A crashed dequeue may take any value. Crashed dequeues are only counted, and of two otherwise equal configurations the one that used fewer
+  can do everything that the other can.
+- Of equal pending dequeues or peeks, the one that returns first takes effect first.
+
+Example: ten enqueues of different values overlap. The general search keeps up to 10! states. This one keeps one configuration, and each
+later dequeue takes the enqueue of its value.
+
+Source: our own, within the framework of Lowe 2017. It is checked against brute force.
 """
 
 from __future__ import annotations
@@ -30,12 +40,12 @@ NONE = -1
 
 
 class Config(NamedTuple):
-    """Enqueues are numbered by their return.
+    """A configuration of the search. Enqueues are numbered in order of return.
 
-    low    the first one that is left
-    taken  bits of the later ones that were taken, from low on
-    first  the one that a peek has shown to be the first of the rest, or NONE; it counts as taken
-    mask   bits of pending dequeues and peeks that have acted
+    low    the first enqueue that has not been taken
+    taken  bit i is set if enqueue low + i has been taken
+    first  the enqueue that a peek has shown to be at the head, or NONE; it counts as taken
+    mask   the bits of the pending dequeues and peeks that have taken effect
     """
 
     low: int
@@ -45,14 +55,17 @@ class Config(NamedTuple):
 
 
 def search_queue(operations: Sequence[Operation], effort: Effort) -> Stuck | None:
-    """None if there is a linearization, else the op at which every order gets stuck. Raises OutOfBudget."""
+    """Return None if there is a linearization, else the point where every order gets stuck. Raises OutOfBudget."""
     return _Queue(operations, effort).run()
 
 
 class _Queue:
+    """The search of one queue. `call`, `ret` and `value` are indexed by the number of an enqueue; `pending` maps bits to operations."""
+
     def __init__(self, operations: Sequence[Operation], effort: Effort) -> None:
         self.effort = effort
         got = {op.result for op in operations if op.f != "enqueue"}
+        # A crashed enqueue of a value that nobody received can be assumed not to have happened.
         puts = sorted(
             (op for op in operations if op.f == "enqueue" and (not op.crashed or op.argument in got)), key=lambda op: (op.ret, op.call)
         )
@@ -62,15 +75,15 @@ class _Queue:
         self.of_value: dict[Any, list[int]] = {}
         for at, op in enumerate(puts):
             self.of_value.setdefault(op.argument, []).append(at)
-        self.earliest = [INFINITY + 1] * (len(puts) + 1)  # the earliest call from here on
+        self.earliest = [INFINITY + 1] * (len(puts) + 1)  # the earliest call among the enqueues from this number on
         for at in range(len(puts) - 1, -1, -1):
             self.earliest[at] = min(self.earliest[at + 1], self.call[at])
         self.puts, self.operations = puts, operations
         self.open: dict[int, Operation] = {}
-        self.crashed = 0  # dequeues that crashed, so far
+        self.crashed = 0  # the number of crashed dequeues invoked so far
 
     def run(self) -> Stuck | None:
-        """Through all events."""
+        """Process all events. The frontier maps each configuration to the fewest crashed dequeues that reach it."""
         events: list[tuple[int, bool, Operation]] = []
         for op in self.operations:
             if op.crashed:
@@ -88,11 +101,12 @@ class _Queue:
             if not is_return:
                 if op.result is UNKNOWN:
                     self.crashed += 1
-                else:  # in a window, a dequeue that returned later is known, and need not act
+                else:  # this includes a dequeue that returns after a window: its result is known, but it need not take effect
                     bit = bit_of[op.call] = free.pop() if free else 1 << len(self.open)
                     self.open[bit] = op
                 continue
             bit = bit_of.pop(op.call, 0)
+            # The return of an enqueue (bit 0) matters only if a result of null is pending.
             if not bit and not any(other.result is None for other in self.open.values()):
                 continue
             after = _Round(self, now, bit).go(frontier)
@@ -106,8 +120,9 @@ class _Queue:
         return None
 
     def best(self, config: Config, value: Any, now: int) -> int:
-        """The enqueue that a dequeue of the value takes, or NONE."""
+        """Return the enqueue that a dequeue of the value would take, or NONE."""
         low, taken = config.low, config.taken
+        # An enqueue can be taken if it was invoked before now, and before the first remaining one returned.
         limit = min(self.ret[low], now)
         where = self.of_value.get(value, [])
         for at in range(bisect_left(where, low), len(where)):
@@ -119,13 +134,13 @@ class _Queue:
         return NONE
 
     def take(self, config: Config, put: int) -> tuple[int, int]:
-        """(low, taken) without the enqueue."""
+        """Return (low, taken) after taking an enqueue."""
         low, taken = config.low, config.taken | 1 << put - config.low
         gone = (~taken & taken + 1).bit_length() - 1  # how many of the lowest bits are set
         return low + gone, taken >> gone
 
     def choices(self, config: Config, now: int) -> list[int]:
-        """Of each value the enqueue that would be taken."""
+        """Return for each value that could be dequeued now the enqueue that would be taken."""
         low, limit = config.low, min(self.ret[config.low], now)
         found: dict[Any, int] = {}
         put = low
@@ -137,13 +152,13 @@ class _Queue:
 
 
 class _Round:
-    """One return: configurations go on until its op (if it is not an enqueue) has acted."""
+    """The handling of one return: expands configurations until the returning dequeue or peek has taken effect. `bit` is 0 for an enqueue."""
 
     def __init__(self, queue: _Queue, now: int, bit: int) -> None:
         self.queue, self.now, self.bit = queue, now, bit
         pending = sorted(queue.open.items(), key=lambda item: item[1].ret)
         self.nulls = sum(other for other, op in pending if op.result is None)
-        self.changing: list[tuple[int, int, bool, Any]] = []  # bit, bits of equal ones that come first, takes it, value
+        self.changing: list[tuple[int, int, bool, Any]] = []  # bit, bits of equal ops that go first, is a dequeue, value
         first: dict[tuple[str, Any], int] = {}
         for other, op in pending:
             if op.result is not None:
@@ -155,7 +170,7 @@ class _Round:
         self.stack: list[Config] = []
 
     def go(self, frontier: dict[Config, int]) -> dict[Config, int]:
-        """All configurations in which the op has acted."""
+        """Return the frontier after the return."""
         queue = self.queue
         for config, used in frontier.items():
             self.enter(config, used, begin=True)
@@ -181,15 +196,16 @@ class _Round:
         return self.there
 
     def arrive(self, config: Config, used: int) -> None:
-        """Keep a configuration for what comes after the return."""
+        """Add a configuration to the new frontier."""
         if self.there.get(config, INFINITY) > used:
             self.there[config] = used
 
     def enter(self, config: Config, used: int, *, begin: bool = False) -> None:
-        """Take a configuration in, unless one that used fewer crashed dequeues is there; nulls that are possible act at once."""
+        """Add a configuration, unless it was reached with no more crashed dequeues. Legal results of null take effect at once."""
         found = config.first == NONE and self.queue.ret[config.low] >= self.now and self.nulls & ~config.mask
         if found:
             config = config._replace(mask=config.mask | self.nulls)
+        # At the return of an enqueue, the old configurations stay, and new ones count only if they allowed a null.
         if config.mask & self.bit or (not self.bit and (found or begin)):
             self.arrive(config._replace(mask=config.mask & ~self.bit), used)
             if self.bit or not self.nulls & ~config.mask:
@@ -199,7 +215,7 @@ class _Round:
             self.stack.append(config)
 
     def by_crashed(self, config: Config, used: int) -> None:
-        """A crashed dequeue takes what comes first, whatever it is."""
+        """Add the configurations in which a crashed dequeue takes the head, whichever value that is."""
         if config.first != NONE:
             self.enter(config._replace(first=NONE), used + 1)
             return

@@ -1,11 +1,13 @@
 """Explains violations of locks: who acquired a lock when, and still held it when another process acquired it.
 
-Why it exists  "no possible order" does not help users: they need to see the two acquires and what happened to them.
-Relies on      a violation that the search has found and witness.py verifies. This gives a better message if the operations named here are
-               already a contradiction; otherwise the general message is used.
+"No possible order" does not help users, who need to see the two acquires and what became of them. The search has already found the
+violation,
+and witness.py verifies it. This module only supplies a better message, if the operations that it names are a contradiction by themselves.
+Otherwise the general message stays.
 
 A process certainly holds a mutex from the return of its acquire until a release that may end it is invoked. It certainly holds a lease,
-which may expire, if `holds` or `use` confirms it and no other process can have acquired it since.
+which
+may expire, if `holds` or `use` confirms it and no other process can have acquired it since.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ from splitbrain.harness.history.history import History
 
 TWICE, OVERWRITTEN, LOST = "held-twice", "held-twice-lost", "lost-change"  # kinds of violations
 SHOWN = 12  # maximum number of acquires in a sentence
-LATEST = 16  # number of acquires examined before the violation; in most histories no more can be active at once
+LATEST = 16  # acquires examined before the violation; in most histories no more can be active at once
 
 
 class Explanation(NamedTuple):
@@ -36,7 +38,7 @@ class Explanation(NamedTuple):
 
 
 class Lock(NamedTuple):
-    """One lock's operations by invocation, its name, and text for the time of each operation."""
+    """One lock: its operations in order of invocation, its model, its name for messages, and `at`, which formats an operation's time."""
 
     operations: Sequence[Operation]
     model: Any
@@ -44,25 +46,22 @@ class Lock(NamedTuple):
     at: Callable[[Operation], str]
 
     def granted(self, before: int) -> list[Operation]:
-        """Acquires that had certainly succeeded before a position, the latest first."""
+        """Return the acquires that had certainly succeeded before a position, the latest first."""
         return sorted((op for op in self.operations if op.ret < before and self.gets(op)), key=lambda op: -op.ret)
 
     def gets(self, op: Operation) -> bool:
-        """Whether it is an acquire that was not refused."""
+        """Return whether the operation is an acquire that was not refused."""
         return op.f in ("acquire", "decr") and self.model.result_of(op) != NO
 
     def ended_by(self, acquire: Operation) -> Operation | None:
-        """The first release that may have ended this acquire; for a lock that anyone may release, of any process."""
+        """Return the first release that may have ended this acquire: by its process, or by any if anyone may release the lock."""
         anyone = not self.model.by_process
         releases = (op for op in self.operations if op.f == "release" and (anyone or op.process == acquire.process))
         return next((op for op in releases if op.ret > acquire.call), None)
 
 
 def tell_lock(operations: Sequence[Operation], last: int, model: Model, key: Any, history: History) -> Explanation | None:
-    """The explanation of a violation, if this form applies.
-
-    last: invocation of the operation that cannot follow in any order.
-    """
+    """Explain a violation in terms of the lock, or return None. `last` is the call of the operation that no order explains."""
     tell = next((tell for kind, tell in TELLING.items() if isinstance(model, kind)), None)
     op = next((op for op in operations if op.call == last), None)
     if tell is None or op is None:
@@ -73,6 +72,8 @@ def tell_lock(operations: Sequence[Operation], last: int, model: Model, key: Any
 
 
 def _clock(operations: Sequence[Operation], history: History) -> Callable[[Operation], str]:
+    """Return a function that formats the time of an operation, or only its index if the history has no times."""
+
     def moment(op: Operation) -> int:
         return history.ops[op.done if op.done >= 0 else op.index].time
 
@@ -90,14 +91,15 @@ def _mutex(lock: Lock, op: Operation) -> Explanation | None:
     own_end = lock.ended_by(op)
     for first in lock.granted(op.ret)[:LATEST]:
         end = lock.ended_by(first)
-        both = first.ret < op.call or own_end is None or own_end.call > op.ret  # else it may have been over before the first one got it
+        # otherwise `op` may have been released before `first` took effect
+        both = first.ret < op.call or own_end is None or own_end.call > op.ret
         if both and (end is None or end.call > op.ret):
             return _held_twice(lock, first, op, [end for end in (end, own_end) if end is not None])
     return _tokens(lock, op) if isinstance(lock.model, FencedMutex) else None
 
 
 def _refused(lock: Lock, op: Operation, why: str) -> Explanation:
-    """A refusal that no order explains; even alone it is wrong, since all locks are initially free."""
+    """Explain a refused acquire that no order explains. It is wrong even by itself, since all locks start free."""
     return Explanation(f"{_who(op)} did not get {lock.name} at {lock.at(op)}: it was told that {why}", [op])
 
 
@@ -112,6 +114,7 @@ def _held_twice(lock: Lock, first: Operation, op: Operation, releases: list[Oper
 
 
 def _tokens(lock: Lock, op: Operation) -> Explanation | None:
+    """Explain an acquire whose fencing token is a duplicate, or lower than an earlier one."""
     tokens = {other: lock.model.result_of(other) for other in lock.granted(op.ret)}
     mine = lock.model.result_of(op)
     above = {other: token for other, token in tokens.items() if token == mine or (token > mine and other.ret < op.call)}
@@ -132,14 +135,14 @@ def _lease(lock: Lock, op: Operation) -> Explanation | None:
 
 
 def _two_holders(lock: Lock, op: Operation) -> Explanation | None:
-    """A process that used its lease although another one had acquired it since."""
+    """Explain that a process used a lease that it never acquired, had released, or had lost to another process."""
     did = "was told that it held it" if op.f == "holds" else "used what it protects"
     tries = _tries(lock, op)
     if not tries:
         return Explanation(f"{_who(op)} {did.replace('held it', f'held {lock.name}')} at {lock.at(op)}, and had never acquired it", [op])
     first = tries[-1]
     if any(other.crashed for other in tries):
-        return None  # it may have got it at any later moment
+        return None  # a crashed acquire may have taken effect at any later moment
     acquired = f"{_who(first)} acquired {lock.name} at {lock.at(first)}"
     mine = (other for other in lock.operations if other.process == op.process and first.call < other.call and other.ret < op.call)
     if (released := next((other for other in mine if other.f == "release"), None)) is not None:
@@ -164,17 +167,17 @@ def _two_holders(lock: Lock, op: Operation) -> Explanation | None:
 
 
 def _shows(op: Operation) -> bool:
-    """Whether its process certainly held the lease."""
+    """Return whether the operation shows that its process held the lease."""
     return op.f in ("holds", "use") and not op.crashed and op.result != NO
 
 
 def _tries(lock: Lock, op: Operation) -> list[Operation]:
-    """Earlier acquires of the same process, except refused ones."""
+    """Return the earlier acquires by the same process that were not refused."""
     return [other for other in lock.operations if other.process == op.process and other.call < op.call and lock.gets(other)]
 
 
 def _numbers(lock: Lock, op: Operation) -> Explanation | None:
-    """A protected number that was returned twice, or is too low: a change was lost."""
+    """Explain a lost update: the counter that the lease protects returned a number twice, or one that is too low."""
     used = [other for other in lock.operations if other.f == "use" and other.ret < op.ret and isinstance(other.result, int)]
     above = [other for other in used if other.result == op.result or (other.result > op.result and other.ret < op.call)]
     other = min(above, key=lambda other: (other.result != op.result, -other.result), default=None)
@@ -206,7 +209,7 @@ def _semaphore(lock: Lock, op: Operation) -> Explanation | None:
     for release in (other for other in lock.operations if other.f in ("release", "incr") and other.call < op.ret):
         alike = [other for other in out if _many(other) == _many(release) and other.call < release.ret]
         if not alike:
-            return None  # a part was given back, or more than was taken
+            return None  # only some of the permits were released, or more than were acquired
         out.remove(next((other for other in alike if other.process == release.process), alike[0]))
     count = sum(map(_many, out))
     if count <= lock.model.initial:

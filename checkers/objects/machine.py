@@ -1,7 +1,7 @@
-"""A model with its states and acts numbered, and each step computed once.
+"""A memoised model: states and acts are numbered, and each step is computed once.
 
-Why it exists  the search takes the same steps over and over; here a repeated step is a table lookup.
-Relies on      a model's step depending only on its two arguments.
+The search takes the same steps over and over, so a repeated step should be a table lookup. This requires that a model's `step` depends only
+on its two arguments.
 """
 
 from __future__ import annotations
@@ -18,13 +18,20 @@ from splitbrain.harness.errors import SplitbrainError, UsageError
 
 
 class Machine:
-    """Interned states and acts, and the table of steps; `steps[state]` maps an act to the states after it."""
+    """A model with numbered states and acts, and a cache of its steps.
+
+    states    number -> state
+    acts      number -> act, with frozen values
+    views     number -> act as the model sees it
+    examples  number -> an operation with that act, for error messages
+    steps     number of a state -> number of an act -> numbers of the states after it
+    """
 
     def __init__(self, model: Model) -> None:
         self.model = model = copy.copy(model)  # a model may remember what kind of values it has seen
         self.states: list[Any] = []
-        self.acts: list[Act] = []  # typed
-        self.seen: list[Act] = []  # as the model sees them
+        self.acts: list[Act] = []
+        self.seen: list[Act] = []
         self.examples: list[Operation] = []
         self.steps: list[dict[int, tuple[int, ...]]] = []
         self.is_read: list[bool] = []
@@ -35,7 +42,7 @@ class Machine:
         self._stamp: Callable[[Any], Hashable] = (lambda state: state) if model.typed else stamp
 
     def act(self, op: Operation) -> int:
-        """The number of an operation's act: equal acts have equal numbers."""
+        """Return the number of an operation's act. Equal acts have equal numbers."""
         act = act_of(op, self.model)
         number = self._act_ids.get(act)
         if number is None:
@@ -48,11 +55,11 @@ class Machine:
         return number
 
     def seen_as(self, op: Operation) -> Act:
-        """An operation as the model sees it."""
+        """Return an operation as the model sees it."""
         return self.seen[self.act(op)]
 
     def state(self, value: Any, number: int = -1) -> int:
-        """The number of a state."""
+        """Return the number of a state. `number` is the act that produced it, for an error message."""
         try:
             mark = self._stamp(value)
             found = self._state_ids.get(mark)
@@ -65,7 +72,7 @@ class Machine:
         return found
 
     def step(self, state: int, number: int) -> tuple[int, ...]:
-        """The states after an act; cached."""
+        """Compute and cache the states after an act. Raise UsageError if the model breaks its contract."""
         value = self.states[state]
         before = None if self.model.typed else self._stamp(value)
         after = self._ask(number, "step", self.model.step, value, self.seen[number])
@@ -82,7 +89,7 @@ class Machine:
         return found
 
     def commute(self, one: int, other: int) -> bool:
-        """Whether the order of two acts never matters."""
+        """Return whether the order of two acts never matters."""
         key = (one, other) if one <= other else (other, one)
         found = self._commuting.get(key)
         if found is None:
@@ -92,7 +99,7 @@ class Machine:
         return found
 
     def helps(self, state: int, crashed: int, wanted: int) -> bool:
-        """Whether a crashed act may help to make a wanted one possible."""
+        """Return whether a crashed act may help to make the wanted one legal."""
         key = (state, crashed, wanted)
         found = self._helping.get(key)
         if found is None:
@@ -101,6 +108,7 @@ class Machine:
         return found
 
     def _ask(self, number: int, method: str, call: Callable[..., Any], *arguments: Any) -> Any:
+        """Call a method of the model, and turn an exception in a user's model into a UsageError."""
         try:
             answer = call(*arguments)
             return list(answer) if method == "step" and hasattr(answer, "__next__") else answer  # a generator raises when it is run
@@ -119,20 +127,20 @@ class Machine:
 
 
 def plain(act: Act) -> Act:
-    """The act with JSON values, for a user's model."""
+    """Return the act with plain JSON values, for a user's model."""
     result = act.result if act.result is UNKNOWN else thaw(act.result)
     return act._replace(argument=thaw(act.argument), result=result, ext=thaw(act.ext), compare=_comparable)
 
 
 def _comparable(value: Any) -> Any:
-    """JSON by type and value; a tuple is a list."""
+    """Return a form of a JSON value that compares by type and value. A tuple counts as a list."""
     if isinstance(value, list | tuple):
         return ("[", *map(_comparable, value))
     return freeze(value)
 
 
 def stamp(state: Any) -> Hashable:
-    """A hashable key for any state; values of different types get different keys. Raises TypeError if there is none."""
+    """Return a hashable key for a state, different for values of different types. Raise TypeError if there is none."""
     if isinstance(state, bool | float | int):
         return type(state).__name__, state
     if isinstance(state, list | tuple):

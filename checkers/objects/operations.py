@@ -1,7 +1,7 @@
-"""A history's operations on objects, key by key: intervals in positions of the history, arguments, results.
+"""Converts a history to the operations on each key: intervals of positions, with arguments and results.
 
-Why it exists  every model needs the same records; only this file decides which value is the argument and which the result.
-Relies on      positions being real-time order; an op that never completed, or completed `info`, never returns (INFINITY).
+Every model uses the same records, and only this module decides which value is the argument and which the result. Positions are taken as
+real-time order. An operation that never completed, or completed as `info`, never returns (INFINITY).
 """
 
 from __future__ import annotations
@@ -44,11 +44,11 @@ class Operation(NamedTuple):
 
     @property
     def crashed(self) -> bool:
-        """True if it may not have happened in the part of the history that is checked."""
+        """Whether it may not have taken effect within the part of the history that is checked."""
         return self.ret >= LATER
 
     def text(self) -> str:
-        """In words: `process 3: enqueue 7 (#12-#15)`, `process 4: dequeue -> null (#13-#16)`."""
+        """Return a description such as `process 3: enqueue 7 (#12-#15)` or `process 4: dequeue -> null (#13-#16)`."""
         where = f"#{self.index}" + (f"-#{self.done}" if self.done >= 0 else "")
         if self.ret == LATER:
             where += ", still open then"
@@ -61,7 +61,7 @@ class Operation(NamedTuple):
 
 
 class Vocabulary(NamedTuple):
-    """The names of a history's ops: aliases -> the model's names; all known ones (empty: any); those without an argument."""
+    """The operation names of a model. `model` is its name, and the other fields are the attributes of `Model` with the same names."""
 
     model: str
     names: Mapping[str, str]
@@ -72,10 +72,10 @@ class Vocabulary(NamedTuple):
 
 @remembered
 def by_key(history: History, words: Vocabulary, keyed: str = "auto", failed_cas: str = "nothing") -> dict[Any, list[Operation]]:
-    """Operations of each key in order of invocation; key None for a history without keys.
+    """Return the operations of each key in order of invocation. A history without keys has the single key None.
 
-    Dropped: failed ops (they had no effect, and observe nothing, unless they are `refusals` and failed_cas is "observes").
-    Raises HistoryError naming the op that the model does not know, or whose key changed.
+    Failed operations had no effect and are dropped, unless their function is in `refusals` and `failed_cas` is "observes".
+    Raises HistoryError for an operation that the model does not know, or that completes with another key.
     """
     asking = words.asks | {other for other, name in words.names.items() if name in words.asks}
     tuples = keyed == "tuple" or (keyed == "auto" and keyed_by_tuples(history.ops, asking))

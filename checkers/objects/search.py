@@ -1,19 +1,33 @@
-"""Complete search for a linearization of one object of any model; crashed operations are counted, not listed.
+"""Complete search for a linearization of the operations on one object, for any model.
 
-Decides    whether the operations on one object have a linearization.
-Right      just-in-time linearization keeps every configuration (state, which pending ops have already acted, how many crashed ops of each
-           kind) that some order allows; on a return only those remain in which the op has acted. Leaving out the following loses nothing:
-           - of two configurations that differ only in the crashed ops used, the one that used fewer of each kind can do all that the other
-             can;
-           - a pending op that is only a read, and that fits the state, acts at once: acting earlier forbids nothing;
-           - of equal pending ops the one that returns first acts first, and a crashed one last: exchanged, they leave the same states;
-           - before the op that returns only those act that do not commute with it, or with another one of these: the others can act
-             after it as well (they are still pending);
-           - a crashed op that does not change the state, or that the model calls needless or no help, need not act.
-           If crashed ops lead to many configurations, two quick attempts come first: if an incomplete search reaches the end, there is an
-           order; if even an unlimited number of every crashed op does not help, there is none.
-Unknown    more configurations than the budget.
-Source     Lowe, Testing for linearizability, CCPE 2017; the reasons above are our own, tested against brute force.
+The idea is just-in-time linearization. Walk through the calls and returns in real-time order, and keep a *frontier* of configurations. A
+configuration is the model's state, a mask of the pending operations that have already taken effect, and the number of crashed operations
+used
+of each kind (supply.py). A call only makes its operation pending. At a return, apply pending and crashed operations in every order that
+matters, and keep the configurations in which the returning one has taken effect.
+
+Invariant: after each return, every legal order of the history so far can be continued from some configuration in the frontier. So the
+history
+is linearizable exactly if the frontier never becomes empty.
+
+Example, for a stack: push 1 and push 2 overlap, and leave the frontier {[1, 2], [2, 1]}. A pop that returns 1 leaves {[2]}. A pop that then
+finds the stack empty leaves nothing, so the search is stuck there.
+
+These reductions lose no solution:
+
+- Of two configurations that differ only in the crashed operations used, the one that used no more of any kind can do all that the other
+  can.
+- A pending read-only operation that is legal in the state takes effect at once, which forbids nothing.
+- Of equal pending operations, the one that returns first goes first, and a crashed one last. Exchanging them gives the same states.
+- Only operations that do not commute with the returning one, directly or through each other, are tried before it. The rest are still
+  pending
+  and can follow it.
+- A crashed operation is skipped if it does not change the state, or if the model says that it is needless or does not help.
+
+If crashed operations lead to many configurations, cheaper passes are tried. If a beam search reaches the end, there is an order. If even an
+unlimited supply of every crashed operation does not help, there is none. The search gives up when it exceeds its budget of configurations.
+
+Source: Lowe, Testing for linearizability, CCPE 2017. The reductions are our own, and are checked against brute force.
 """
 
 from __future__ import annotations
@@ -29,22 +43,22 @@ from splitbrain.checkers.objects.operations import UNKNOWN, Operation
 from splitbrain.checkers.objects.supply import Supply
 
 BUDGET = 2_000_000
-FIRST = 60_000  # configurations after which the complete search gives way to the quick attempts, if ops crashed
-MANY = 17  # configurations remembered for one moment, for the explanation
-NARROW = 60_000  # configurations that a quick attempt may cost, times the uses that it keeps
-BEAMS = (2, 12)  # uses kept for each state and mask in the quick attempts
-QUICK = 200_000  # configurations that the attempt with unlimited crashed ops may cost ...
-STATES = 3_000  # ... and states that it may reach: they could be infinitely many
-Config = tuple[int, int, int]  # state, mask of pending ops that have acted, uses
-Event = tuple[int, bool, int]  # position, is a return, live op (or -1 - kind of crashed op)
+FIRST = 60_000  # with crashed ops, the complete search gives way to the cheaper passes after this many configurations
+MANY = 17  # configurations remembered per return, as possible starts of a window
+NARROW = 60_000  # budget of a beam search, per unit of its width
+BEAMS = (2, 12)  # counts of used crashed ops that a beam search keeps per state and mask
+QUICK = 200_000  # budget of the pass with unlimited crashed ops
+STATES = 3_000  # states that this pass may reach; there could be infinitely many
+Config = tuple[int, int, int]  # state, mask of pending ops that have taken effect, crashed ops used
+Event = tuple[int, bool, int]  # position, is a return, completed op (or -1 - kind of crashed op)
 
 
 class Stuck(NamedTuple):
-    """No order explains the return of `op`.
+    """The point where the search fails: no order explains the return of `op`.
 
-    before   states that were possible just before it returned, before pending ops acted to help it
-    reached  those, and all states that pending ops can lead to without it
-    pending  the other ops that were open then, and one example of each kind of crashed op that was there
+    before   the states in the frontier just before that return
+    reached  those, and all states that other pending operations can lead to
+    pending  the other pending operations, and one example of each kind of crashed operation invoked so far
     """
 
     op: Operation
@@ -54,24 +68,24 @@ class Stuck(NamedTuple):
 
 
 class OutOfBudget(Exception):
-    """More configurations than the budget allows."""
+    """The search needs more configurations than its budget allows."""
 
 
 class Effort:
-    """The remaining budget: one for each configuration whose next steps are tried."""
+    """The remaining budget of a search. Expanding a configuration costs one."""
 
     def __init__(self, budget: int) -> None:
         self.left = budget
 
     def spend(self) -> None:
-        """Raise OutOfBudget when nothing is left."""
+        """Deduct one, and raise OutOfBudget if nothing was left."""
         self.left -= 1
         if self.left < 0:
             raise OutOfBudget
 
 
 class Start(NamedTuple):
-    """A state, and the calls of the open ops that have acted already."""
+    """A configuration to start a search from: a state, and in `acted` the calls of the pending operations that have already taken effect."""
 
     state: Any
     acted: frozenset[int] = frozenset()
@@ -86,12 +100,15 @@ def search_model(
     *,
     exact: bool = False,
 ) -> Stuck | None:
-    """None if the operations on one object have a linearization, else the point where every order gets stuck.
+    """Return None if the operations on one object have a linearization, else the point where every order gets stuck.
 
-    Args:    operations: in order of invocation; budget: how many configurations may be tried; starts: what is possible at position `begin`,
-    instead of the model's initial state (all operations return later); exact: no quick attempts, so that the states in `Stuck` are exact.
-    Raises:  OutOfBudget. HistoryError or UsageError naming the op, if its values do not fit the model, or the model fails.
-    Cost:    ops × (states × 2^pending × antichains of crashed ops), at worst; a budget of 1,000,000 lasts some seconds.
+    operations  in order of invocation
+    budget      how many configurations may be expanded; 1,000,000 take some seconds
+    starts      the configurations at position `begin`, instead of the model's initial state; all operations must return later
+    exact       skip the cheaper passes, so that the states in `Stuck` are exact
+
+    Raises OutOfBudget; or HistoryError or UsageError, naming the operation, if its values do not fit the model or the model fails.
+    The worst-case cost is operations × states × 2^pending × incomparable counts of crashed operations.
     """
     effort = budget if isinstance(budget, Effort) else Effort(budget)
     if model.own_search is not None and starts is None and not exact:
@@ -103,6 +120,7 @@ def search_model(
     crashed = sum(at < 0 for _, _, at in task.events)
 
     def tried(supply: Supply, most: int) -> Stuck | None:
+        """Run one pass with at most `max_configs` of the budget, and refund what it does not use."""
         some = Effort(min(most, effort.left))
         effort.left -= some.left
         try:
@@ -117,6 +135,7 @@ def search_model(
             with suppress(OutOfBudget):
                 narrow = Supply(len(task.kinds), crashed, beam=beam)
                 stuck = tried(narrow, NARROW * beam)
+                # A beam search is conclusive if it reaches the end, or if it never had to drop a configuration.
                 if stuck is None or not narrow.cut:
                     return stuck
             if beam == BEAMS[0]:
@@ -128,9 +147,9 @@ def search_model(
 
 
 def starts_at(operations: Sequence[Operation], model: Model, effort: Effort, until: int, most: int) -> list[tuple[int, list[Start]]]:
-    """(position of a return, what is possible right after it) of the last `most` returns up to position `until`. Raises OutOfBudget.
+    """Return (position, configurations right after it) for each of the last `most` returns up to position `until`.
 
-    If the operations have no order, it ends where they get stuck.
+    If the operations have no order, the list ends where the search gets stuck. Raises OutOfBudget.
     """
     task = _Task(operations, Machine(model))
     crashed = sum(at < 0 for _, _, at in task.events)
@@ -141,7 +160,7 @@ def starts_at(operations: Sequence[Operation], model: Model, effort: Effort, unt
 
 
 class _Task:
-    """The ops to search: live ones with their acts, kinds of crashed ones, and the events in order."""
+    """The input of a search: the completed operations with their acts, the kinds of crashed operations, and the events in order."""
 
     def __init__(self, operations: Sequence[Operation], machine: Machine) -> None:
         self.machine = machine
@@ -166,11 +185,11 @@ class _Task:
                 self.live.append(op)
                 self.act.append(acts[at])
         self.events.sort()
-        self.told = any(op.result is not UNKNOWN for op in self.examples)  # in a window: ops that returned later, with a known result
+        self.told = any(op.result is not UNKNOWN for op in self.examples)  # only in a window: ops that return after it
 
 
 def _needed(crashed: set[int], operations: Sequence[Operation], acts: Sequence[int], machine: Machine) -> set[int]:
-    """The crashed ops, except those that the model calls needless, given what all others observe."""
+    """Return the crashed operations without the needless ones. Dropping one can make others needless, so this repeats until none is."""
     model = machine.model
     while True:
         observed = frozenset(
@@ -183,7 +202,7 @@ def _needed(crashed: set[int], operations: Sequence[Operation], acts: Sequence[i
 
 
 class _Pending(NamedTuple):
-    """A live op that is open: its bit, its act, and the bits of equal ops that have to act first."""
+    """A pending operation: its bit, its act, and the bits of equal operations that must take effect first."""
 
     bit: int
     act: int
@@ -191,12 +210,15 @@ class _Pending(NamedTuple):
 
 
 class _Search:
-    """The pending ops and the possible configurations."""
+    """One pass over the events, with its pending operations and its frontier.
+
+    If `snapshots` is set, it collects the frontier after each return up to position `until`.
+    """
 
     def __init__(self, task: _Task, supply: Supply, effort: Effort) -> None:
         self.task, self.supply, self.effort = task, supply, effort
         self.machine = task.machine
-        self.open: dict[int, int] = {}  # bit -> live op
+        self.open: dict[int, int] = {}  # bit -> index of the operation in `task.completed`
         self.bit_of: dict[int, int] = {}
         self.pending: list[_Pending] = []
         self.round: _Round
@@ -207,7 +229,7 @@ class _Search:
         self.related = self.machine.model.__class__.commute is not Model.commute
 
     def run(self, starts: Sequence[Start], begin: int) -> Stuck | None:
-        """Process all events."""
+        """Process all events, starting from `starts` at position `begin`. Return where the search gets stuck, or None."""
         events, first = self.task.events, 0
         while first < len(events) and events[first][0] <= begin:
             self._call(events[first][2])
@@ -226,7 +248,7 @@ class _Search:
             self.free.append(bit)
             self._list()
             if self.remember is not None and now <= self.until:
-                # crashed ops may act again here, so the explanation says less
+                # The counts of used crashed ops are forgotten, which only allows more from this start.
                 some = dict.fromkeys((state, mask) for state, mask, _ in self.frontier)
                 self.remember.append((now, [self._start(state, mask) for state, mask in [*some][:MANY]]))
         return None
@@ -247,7 +269,7 @@ class _Search:
         return Start(self.machine.states[state], frozenset(self.task.live[at].call for bit, at in self.open.items() if mask & bit))
 
     def _list(self) -> None:
-        """The open ops, by their return."""
+        """Rebuild `pending`, in order of return."""
         live, act = self.task.live, self.task.act
         earlier: dict[int, int] = {}
         self.pending = []
@@ -257,7 +279,7 @@ class _Search:
             earlier[kind] = earlier.get(kind, 0) | bit
 
     def _act(self, frontier: list[Config], bit: int) -> list[Config]:
-        """All configurations in which the op of `bit` has acted, reached by letting others act before it; its bit is freed."""
+        """Return the frontier after the operation with this bit returns. The bit is cleared in all its configurations."""
         if all(mask & bit for _, mask, _ in frontier):
             return [(state, mask ^ bit, used) for state, mask, used in frontier]
         self.round = _Round(self, bit)
@@ -274,7 +296,11 @@ class _Search:
 
 
 class _Round:
-    """One return: configurations go on until its op has acted."""
+    """The handling of one return: expands configurations until the returning operation has taken effect.
+
+    `reached` has the configurations to expand, and `finished` those of the new frontier. Both map (state, mask) to counts of crashed ops
+    used.
+    """
 
     def __init__(self, search: _Search, bit: int) -> None:
         self.machine, self.supply, self.effort = search.machine, search.supply, search.effort
@@ -287,14 +313,15 @@ class _Round:
         self.changing = [op for op in chosen if not is_read[op.act]]
         self.wanted = [(op.bit, op.act) for op in chosen]
         self.reads = [(op.bit, op.act) for op in search.pending if is_read[op.act]]
+        # For each kind of crashed op, the bits of equal pending ops, which must take effect before it.
         self.equal = {kind: sum(op.bit for op in search.pending if op.act == self.crashed[kind]) for kind in self.kinds}
-        self.quiet: dict[int, int] = {}  # state -> bits of the reads that fit it
+        self.quiet: dict[int, int] = {}  # state -> bits of the read-only ops that are legal in it
         self.reached: dict[tuple[int, int], list[int]] = {}
         self.there: dict[tuple[int, int], list[int]] = {}
         self.stack: list[Config] = []
 
     def _related(self, search: _Search) -> list[_Pending]:
-        """The op that returns and those that do not commute with it, or with one of these; crashed kinds alike."""
+        """Return the returning operation and all that do not commute with it, directly or through each other. Narrow `kinds` likewise."""
         commute, acts = self.machine.commute, self.crashed
         ours = [op for op in search.pending if op.bit == self.bit]
         others = [op for op in search.pending if op.bit != self.bit]
@@ -315,7 +342,7 @@ class _Round:
         return ours
 
     def go(self, frontier: list[Config]) -> None:
-        """Let pending and crashed ops act, in every order that matters."""
+        """Apply pending and crashed operations in every order that matters."""
         for config in frontier:
             self._enter(*config)
         steps, step, effort, stack = self.machine.steps, self.machine.step, self.effort, self.stack
@@ -324,7 +351,7 @@ class _Round:
         while stack:
             state, mask, used = stack.pop()
             if used not in reached[state, mask]:
-                continue  # one that used fewer has been added since
+                continue  # it has been subsumed since
             effort.spend()
             if boundless and len(steps) > STATES:
                 raise OutOfBudget
@@ -341,7 +368,7 @@ class _Round:
                 self._crashed(state, mask, used)
 
     def _enter(self, state: int, mask: int, used: int) -> None:
-        """Add a configuration, unless one that used fewer crashed ops is there; reads that fit act at once."""
+        """Add a configuration, unless it was reached with no more crashed operations. Legal read-only operations take effect at once."""
         fitting = self.quiet.get(state)
         if fitting is None:
             fitting = 0
@@ -360,7 +387,7 @@ class _Round:
             self.stack.append((state, mask, used))
 
     def _crashed(self, state: int, mask: int, used: int) -> None:
-        """Crashed ops that may help a pending one."""
+        """Add the configurations reached by one crashed operation that may help a pending one."""
         left, helps = self.supply.left(used), self.machine.helps
         wanted = [act for other, act in self.wanted if not mask & other]
         for kind in self.kinds:
@@ -371,10 +398,11 @@ class _Round:
             if after is None:
                 after = self.machine.step(state, act)
             after = tuple(next_ for next_ in after if next_ != state)
+            # `helps` assumes that the crashed op's result is unknown, so it is not asked if some results are known.
             if after and (self.told or any(helps(state, act, want) for want in wanted)):
                 for next_ in after:
                     self._enter(next_, mask, used + self.supply.one[kind])
 
     def arrived(self) -> list[Config]:
-        """The configurations reached."""
+        """Return the new frontier."""
         return [(state, mask, used) for (state, mask), chain in self.there.items() for used in chain]

@@ -1,7 +1,7 @@
-"""Explains a violation: the window's operations, the states before them, and why no next operation is possible.
+"""Explains a violation: the window's operations, the states before them, and why no next operation is legal.
 
-Why it exists  "not linearizable" explains nothing; the states that each order leaves, and what the next op would need, do.
-Relies on      the model's texts (state_text, why_not).
+"Not linearizable" explains nothing. The states that each order leaves, and what the next operation would need, do. The wording comes from
+the model's `state_text` and `why_not`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ KEPT = 16  # states listed in a witness
 
 
 class Next(NamedTuple):
-    """An op that was open when the search got stuck: the states in which it could act, and why not in the others."""
+    """An operation that was pending when the search got stuck: the states in which it is legal, and the others, each with a reason."""
 
     op: Operation
     possible: list[str]
@@ -29,7 +29,7 @@ class Next(NamedTuple):
 
 
 def next_ops(window: Window, model: Model) -> list[Next]:
-    """The op that had to act, then the others that were open."""
+    """Describe the operation at which the search got stuck, followed by the other pending ones."""
     machine = Machine(model)
     found = []
     for op in [window.stuck.op, *window.stuck.pending]:
@@ -45,7 +45,7 @@ def next_ops(window: Window, model: Model) -> list[Next]:
 
 
 def tell(window: Window, model: Model, following: Sequence[Next]) -> str:
-    """One paragraph: what happened, the state before, where every order ends and why."""
+    """Return the message: what happened, the state before it, and where and why every order fails."""
     told = [op.text() for op in window.operations]
     if len(told) > TOLD:
         told = [*told[:2], f"… {len(told) - TOLD} more", *told[2 - TOLD :]]

@@ -1,8 +1,8 @@
-"""How many crashed operations of each kind a configuration has used, and which of two configurations has more left.
+"""Counts the crashed operations of each kind that a configuration has used, and compares configurations by what they have left.
 
-Why it exists  a crashed op may act at any later time or never: equal ones are one kind with a count, and a configuration that used fewer of
-               each kind can do all that one that used more can.
-Relies on      crashed ops never having to act.
+A crashed operation may take effect at any later time, but never has to. So equal ones are one kind with a count, and a configuration that
+used
+no more of any kind can do everything that another can.
 """
 
 from __future__ import annotations
@@ -11,10 +11,17 @@ Table = dict[tuple[int, int], list[int]]
 
 
 class Supply:
-    """Uses are one integer: a field of `width` bits a kind, the highest bit of each a guard for comparing all by one subtraction."""
+    """The crashed operations available to a search, and the layout of the integer that counts their use.
+
+    That integer has a field of `width` bits per kind. The top bit of each field is a guard, so that one subtraction compares all fields.
+    `increment` is what using one of each kind adds to it, and `truncated` tells whether the beam limit dropped a configuration.
+    """
 
     def __init__(self, kinds: int, most: int, *, boundless: bool = False, beam: int = 0) -> None:
-        """most: how many crashed ops there are, of all kinds. boundless: the count never shrinks. beam: the longest antichain to keep."""
+        """Lay out the counters for `most` crashed operations in all.
+
+        If `boundless`, operations are never used up. `beam`, unless 0, limits the number of counts kept per table entry.
+        """
         self.beam, self.cut, self.boundless = beam, False, boundless
         self.available = [0] * kinds
         self.width = most.bit_length() + 1
@@ -22,18 +29,18 @@ class Supply:
         self.guard = sum(1 << kind * self.width + self.width - 1 for kind in range(kinds))
 
     def left(self, used: int) -> list[bool]:
-        """For each kind, whether one is left."""
+        """Return for each kind whether an unused operation is left."""
         field = (1 << self.width) - 1
         return [(used >> kind * self.width) & field < count for kind, count in enumerate(self.available)]
 
     def keep(self, table: Table, key: tuple[int, int], used: int) -> bool:
-        """Add to an antichain; False if an entry there used no more of any kind."""
+        """Add a count to table[key] and drop those that it subsumes. Return False if it is subsumed itself, or the beam is full."""
         chain = table.get(key)
         if chain is None:
             table[key] = [used]
             return True
         guard = self.guard
-        guarded = used | guard  # a field's guard survives the subtraction exactly if nothing was borrowed: it was no less
+        guarded = used | guard  # a field's guard bit survives a subtraction exactly if that field is at least the subtracted one
         for other in chain:
             if (guarded - other) & guard == guard:
                 return False

@@ -1,9 +1,14 @@
-"""Finds a small window: few operations that still have no linearization, and the states that were possible before them.
+"""Shrinks a violation to a small *window*: a few operations that still have no linearization, and the states possible before them.
 
-Why it exists  nobody can check a violation among 10,000 operations by hand, but one among five.
-Relies on      leaving out only operations whose absence cannot make the rest non-linearizable: those invoked after the last return in the
-               window; reads; all ops on some parts of the object (Model.part); and those that had returned before some moment, if every
-               situation possible then (the state, and which open ops had acted) is tried. witness.py proves every window again.
+Nobody can check a violation among 10,000 operations by hand, but five are easy. Only operations whose absence cannot cause a violation are
+dropped:
+
+- those invoked after the last return in the window;
+- read-only ones;
+- all operations on some parts of the object (`Model.part`);
+- those that had returned before some moment, provided that the search starts from every configuration that was possible then.
+
+witness.py verifies every window.
 """
 
 from __future__ import annotations
@@ -17,18 +22,18 @@ from splitbrain.checkers.objects.model import ANY_PART, Model
 from splitbrain.checkers.objects.operations import Operation
 from splitbrain.checkers.objects.search import Effort, OutOfBudget, Start, Stuck, search_model, starts_at
 
-TRIES = 300  # most searches while shrinking
-EFFORT = 60_000  # budget in configurations for all of it
-MOMENTS = 200  # the window may begin after one of the last 200 returns
-STATES = 8  # most states at the beginning: more would not help a reader
-SMALL = 4
+TRIES = 300
+EFFORT = 60_000  # for all searches together
+MOMENTS = 200  # the window may begin after one of this many last returns
+STATES = 8  # more would not help a reader
+SMALL = 4  # a window of up to this many ops is not shrunk further
 
 
 class Window(NamedTuple):
     """Operations that have no order from any of the starts.
 
-    starts what is possible at position `begin` (-1: at the start); all operations return later
-    parts  the parts of the object in the window (as repr shows them), None for all
+    starts  the configurations possible at position `begin` (-1 for the start of the history); all operations return later
+    parts   the `repr` of each part of the object that is in the window, or None for all
     """
 
     operations: list[Operation]
@@ -39,7 +44,10 @@ class Window(NamedTuple):
 
 
 def smallest(operations: Sequence[Operation], stuck: Stuck, model: Model) -> Window:
-    """The window of one object's operations; the search of all of them got stuck at `stuck`. Cost: bounded by EFFORT."""
+    """Return a small window of one object's operations. `stuck` is where the search of all of them got stuck.
+
+    The cost is bounded by MAX_CONFIGS.
+    """
     end = stuck.op.ret
     part = [op if op.ret <= end else op._replace(ret=LATER) for op in operations if op.call < end]
     shrinking = _Shrinking(part, stuck, model)
@@ -53,7 +61,7 @@ def smallest(operations: Sequence[Operation], stuck: Stuck, model: Model) -> Win
 
 
 class _Shrinking:
-    """The operations kept so far; they have no order from any of the starts."""
+    """Shrinks a window step by step. Invariant: the operations in `kept` have no order from any of the `starts`."""
 
     def __init__(self, operations: list[Operation], stuck: Stuck, model: Model) -> None:
         self.kept, self.stuck, self.model = operations, stuck, model
@@ -66,7 +74,7 @@ class _Shrinking:
         self.part = {call: model.part(machine.seen[act]) for call, act in acts.items()}
 
     def fails(self, operations: Sequence[Operation], starts: Sequence[Start], begin: int) -> bool:
-        """True if they certainly have no order."""
+        """Return True if the operations certainly have no order."""
         cost = 20 * len(operations) + 500
         if not self.tries or self.effort.left < len(operations):
             return False
@@ -81,7 +89,7 @@ class _Shrinking:
             self.effort.left -= before - max(some.left, 0) + len(operations) // 8
 
     def leave_out_parts(self) -> None:
-        """All ops on some parts, chunk by chunk; only while the others stay possible without them."""
+        """Try to drop all operations on other parts of the object. This is sound only if no kept operation concerns all of it."""
         if any(self.part[op.call] is None and not self.is_read[op.call] for op in self.kept):
             return
         before = len(self.kept)
@@ -102,7 +110,7 @@ class _Shrinking:
             self.parts = list(dict.fromkeys(repr(self.part[op.call]) for op in self.kept if self.part[op.call] is not ANY_PART))
 
     def leave_out_reads(self) -> None:
-        """All reads but the one at which the search got stuck."""
+        """Try to drop the read-only operations, except the one at which the search got stuck."""
         loose = [op.call for op in self.kept if self.is_read[op.call] and op.call != self.stuck.op.call]
 
         def rest(without: Sequence[Hashable]) -> list[Operation]:
@@ -112,7 +120,7 @@ class _Shrinking:
         self._leave_out(loose, rest)
 
     def _leave_out(self, items: Sequence[Hashable], rest: Callable[[Sequence[Hashable]], list[Operation]]) -> None:
-        """In chunks that halve; items that could not be left out at first are tried again one by one."""
+        """Drop items in chunks of halving size while the violation remains. `rest` returns the operations without some items."""
         chunk = max(1, len(items))
         while items and self.tries:
             left: list[Hashable] = []
@@ -128,7 +136,7 @@ class _Shrinking:
             items, chunk = left, max(1, min(chunk // 2, len(left)))
 
     def begin_later(self) -> None:
-        """Begin at a later moment, if few states were possible then."""
+        """Try to start the window at a later return, after which few configurations were possible."""
         some = Effort(min(20 * len(self.kept) + 500, self.effort.left))
         try:
             moments = starts_at(self.kept, self.model, some, self.stuck.op.call, MOMENTS)
@@ -144,7 +152,7 @@ class _Shrinking:
                 return
 
     def told(self) -> Stuck:
-        """Where the window gets stuck, with exact states if they are cheap to compute."""
+        """Return where the window gets stuck, with exact states if they are cheap to compute."""
         for exact in (True, False):
             try:
                 again = search_model(self.kept, self.model, EFFORT, self.starts, self.begin, exact=exact)

@@ -1,13 +1,14 @@
 """Verifies a witness from the history and the model alone, by trying every order.
 
-Why it exists  a second, simple implementation must agree that the quoted operations have no order.
-Relies on      the model's step, which is the definition, and its parts; no code of the search.
+This is a second, simple implementation that must agree with the search and shares none of its code. It relies on the model's `step` and
+`part`. If a history has an order, it still has one after omitting:
 
-Right  What may be left out of a history that has an order, without the rest losing it:
-       - all ops invoked after the last quoted return; and a return may be dropped, as if the op were still open;
-       - reads; and all ops outside some parts of the object (Model.part), if no remaining op is about the whole object;
-       - all ops that had returned by position `begin`: every state that they may have left is tried, with each choice of open ops that may
-         have acted by then.
+- everything invoked after the last quoted return, and any return, as if the operation were still pending;
+- read-only operations;
+- all operations outside some parts of the object (`Model.part`), if no remaining operation concerns the whole object;
+- all operations that had returned by position `begin`, provided that every state that they may have left is tried, with each choice of
+  pending
+  operations that may have taken effect by then.
 """
 
 from __future__ import annotations
@@ -25,13 +26,13 @@ from splitbrain.harness.errors import TooManyOrders
 from splitbrain.harness.history.history import History
 from splitbrain.harness.verdict import Anomaly
 
-MOST = 300_000  # pairs of remaining ops and state, each tried once
+MOST = 300_000  # pairs of (remaining ops, state) that may be visited
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted operations are in the history, have no order, and nothing that was left out matters.
+    """Return True if the quoted operations are in the history, have no order, and no omitted operation matters.
 
-    Raises ValueError if trying all orders takes too long; up to 14 operations it does not.
+    Raises TooManyOrders if there are too many orders to try, which never happens with up to 14 operations.
     """
     witness = anomaly.witness
     model = make_model(witness["model"], witness["settings"])
@@ -59,6 +60,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     earlier = [op for op in kept if op.ret <= begin]
     if any(op.ret <= begin for op in ops):
         return False
+    # The starts are recomputed from the earlier ops, not taken from the witness. From none may the window have an order.
     for state, acted in _reached([*earlier, *(op for op in ops if op.call < begin)], len(earlier), model.initial, views, model):
         left = [op for op in ops if op.call not in acted]
         if _reached(left, len(left), state, views, model, LATER):
@@ -67,12 +69,12 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
 
 def _on(part: Hashable, parts: Sequence[str]) -> bool:
-    """Whether an op on this part belongs to the window."""
+    """Return whether an operation on this part belongs to the window."""
     return part is ANY_PART or repr(part) in parts
 
 
 def _quoted(recorded: Mapping[int, Operation], quote: Mapping[str, Any]) -> Operation | None:
-    """The operation as quoted, if the history says the same or more."""
+    """Return the operation as quoted, or None if the history does not confirm the quote."""
     op = recorded.get(quote["call"])
     if op is None or quote["f"] != op.f or freeze(quote["argument"]) != op.argument or quote["ret"] not in (None, op.ret):
         return None
@@ -82,9 +84,9 @@ def _quoted(recorded: Mapping[int, Operation], quote: Mapping[str, Any]) -> Oper
 def _reached(
     ops: Sequence[Operation], must: int, start: Any, views: Mapping[int, Act], model: Model, until: int = 0
 ) -> list[tuple[Any, frozenset[int]]]:
-    """Try all orders: (state, calls of the other ops that acted) whenever the first `must` ops (which return) have acted.
+    """Try all orders, and return each (state, calls of the other applied ops) reached once the first `must` operations have taken effect.
 
-    until: those that return later than that need not. Raises TooManyOrders.
+    If `until` is given, operations that return at or after it need not take effect. Raises TooManyOrders.
     """
     mark = (lambda state: state) if model.typed else stamp
     by_call = sorted(range(len(ops)), key=lambda i: ops[i].call)

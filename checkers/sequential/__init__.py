@@ -1,10 +1,13 @@
 """Registers under models weaker than linearizability: sequential, causal and PRAM consistency, each decided by its definition.
 
-Decides    whether there is an order (for causal and PRAM: a view for each process) that explains every answer; checker.py.
-Right      forced orders are derived until nothing new follows (graph.py); the rest is searched completely (search.py).
-Unknown    past a budget of states; see checker.py.
-Rules out  the model itself and all that imply it.
-Source     Lamport 1979; Ahamad et al. 1995; Lipton & Sandberg 1988; Gibbons & Korach 1997.
+The question is whether one order of the operations (for causal and PRAM, one view per process) keeps each process's order and explains
+every
+result. Real time plays no part. programs.py reads the history, and graph.py derives the order that is forced. For sequential consistency,
+search.py then searches the remaining orders completely, within a budget of states. For causal and PRAM, views.py needs no search.
+
+A violation rules out the model and all models that imply it. checker.py lists the cases in which the verdict is `unknown`.
+
+Sources: Lamport 1979; Ahamad et al. 1995; Lipton & Sandberg 1988; Gibbons & Korach 1997.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
-"""Checkers of registers for models weaker than linearizability: sequential, causal and PRAM consistency.
+"""Checkers of registers for sequential, causal and PRAM consistency.
 
-Decides    sequential: one order of all operations, all keys together, that keeps each process's order. Causal and PRAM: a view for each
-           process (views.py). Histories may have crashed and failed operations, and values written twice.
-Right      the order that is forced (graph.py) has a cycle, or the search (search.py) tries all remaining orders.
-Unknown    more states than the budget; causal and PRAM: a read whose value has several writers, unless the certain part violates the model;
-           no operation that observed anything; too many operations times processes for the memory.
-Rules out  the model itself and all that imply it.
-Source     see graph.py, search.py, views.py.
+Sequential consistency needs one order of all operations, over all keys together, that keeps each process's order. Either the forced order
+(graph.py) has a cycle, or the search (search.py) tries all remaining orders. Causal and PRAM consistency need a view for each process
+(views.py). Histories may have crashed and failed operations, and values that are written twice.
+
+The verdict is `unknown` if the search exceeds its budget, if no operation observed anything, or if the vector clocks would not fit in
+memory.
+For causal and PRAM it is also `unknown` if a read's value has several writers, unless the other operations already violate the model.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ SHRUNK = 20_000  # a violation with more operations is not shrunk
 
 
 class _Memory:
-    """Options: register (register | cas-register | kv), keyed, initial, failed_cas as for the register checker; budget in states."""
+    """Base class of the three checkers. `register` is register, cas-register or kv; the other options are those of the register checker."""
 
     name: ClassVar[str] = ""
     model: ClassVar[str] = SEQUENTIAL
@@ -65,7 +65,7 @@ class _Memory:
         self.decided = self.model
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"operations", "processes", "keys"}. At most one anomaly: the first violation, shrunk."""
+        """Return the verdict, with at most one anomaly: the first violation, shrunk. Facts: {"operations", "processes", "keys"}."""
         program = read_program(noted(history, self.nil), self.keyed, self.failed_cas, self.register, self.initial)
         processes = len({node.process for node in program.nodes})
         facts = {"operations": len(program.nodes), "processes": processes, "keys": len({node.key for node in program.nodes})}
@@ -81,7 +81,7 @@ class _Memory:
         return verdict
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
-        """What a register starts as, what a read of null means."""
+        """Yield other assumptions, about the initial value or reads of null, that might explain the anomaly."""
         return of_registers(history, verdict, thaw(self.initial), self.nil)
 
     def _sequential(self, program: Program, sources: Sources) -> Verdict:
@@ -138,7 +138,7 @@ class _Memory:
 
 
 def _ruled_out(model: str) -> list[str]:
-    """The model and all that imply it; convergence is implied by sequential consistency alone."""
+    """Return the model and all that imply it. Convergent causal consistency is not in the table, so sequential stands in for it."""
     known = table().implies
     named = model if model in known else SEQUENTIAL
     return sorted(other for other, implied in known.items() if named in implied)

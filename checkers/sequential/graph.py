@@ -1,12 +1,23 @@
 """The forced order of operations: program order, reads after their writes, and all that follows from these.
 
-Decides whether the forced order has a cycle: then no order of the operations explains them.
-Right      if r read what w wrote and another write w2 of that key comes before r, then w2 comes before w (else r had read w2, or later);
-           if w2 comes after w, it comes after r. Each round adds these and recomputes the order, until nothing is new. The order is stored
-           as clocks: for each node and each chain (what one process completed) the last of the chain
-           that comes before the node. So one round costs nodes x chains.
-Unknown    no cycle proves nothing yet for sequential consistency: search.py goes on from the order found.
-Source     Gibbons & Korach 1997 (forced orders); clocks as in Møldrup & Pavlogiannis 2025.
+Suppose that read r saw write w, and that w2 is another write of the same key. w2 cannot lie between them, which gives two rules:
+
+- BEFORE: if w2 precedes r, then w2 precedes w.
+- AFTER: if w2 follows w, then w2 follows r.
+
+Each round adds the edges that these rules give and recomputes the order, until nothing is new. Invariant: every edge holds in every legal
+order,
+so a cycle shows that there is none. The absence of a cycle does not yet show sequential consistency: search.py continues from this order.
+
+Example: process A writes x = 1 and then reads y = null, and process B writes y = 1 and then reads x = null. Each read saw the initial
+value,
+so it precedes the other process's write: write x < read y < write y < read x < write x, a cycle.
+
+The order is stored as vector clocks. A *chain* is the completed operations of one process, or a single crashed operation. A node's clock
+has,
+for each chain, the last position in it that precedes the node. So one round costs nodes × chains.
+
+Sources: Gibbons & Korach 1997 for forced orders; the clocks are as in Møldrup & Pavlogiannis 2025.
 """
 
 from __future__ import annotations
@@ -23,7 +34,7 @@ PROCESS, READS, BEFORE, AFTER = "process", "reads-from", "before", "after"
 
 
 class Why(NamedTuple):
-    """Why an edge holds: its rule; if it follows from a read, also the write that was read from, the read, and the round that found it."""
+    """The reason for an edge: its rule and, if it follows from a read, the write that was read, the read, and the round that found it."""
 
     rule: str
     write: int = -1
@@ -32,10 +43,16 @@ class Why(NamedTuple):
 
 
 class Graph:
-    """Nodes of a program in chains, edges with reasons, clocks."""
+    """The forced order on a program's nodes, which are identified by their index in `program.nodes`.
+
+    chain, position  node -> its chain, and its position in that chain
+    into             node -> {direct predecessor: the reason for that edge}
+    clock            node -> its vector clock; valid after `compute_clocks`
+    on_key           (key, chain) -> (the positions of the chain's writes of that key, those writes)
+    """
 
     def __init__(self, program: Program, sources: Sources, nodes: Iterable[int] | None = None) -> None:
-        """nodes: those that take part (all by default); a chain is the completed nodes of a process; each crashed op is its own chain."""
+        """Start with the program order among `nodes`, by default all."""
         self.program, self.sources = program, sources
         self.nodes = sorted(nodes) if nodes is not None else list(range(len(program.nodes)))
         self.chain: dict[int, int] = {}
@@ -58,16 +75,17 @@ class Graph:
             self.chains[chain].append(place)
             if before >= 0:
                 self.into[place][before] = Why(PROCESS)
-        self.on_key: dict[tuple[Any, int], tuple[list[int], list[int]]] = {}  # (key, chain) -> positions of writes, writes
+        self.on_key: dict[tuple[Any, int], tuple[list[int], list[int]]] = {}
 
     def _before(self, place: int) -> int:
+        """Return the node's nearest predecessor in program order that is in this graph, or -1."""
         before = self.program.nodes[place].after
         while before >= 0 and before not in self.position:
             before = self.program.nodes[before].after
         return before
 
     def set_writes(self, writes: Iterable[int]) -> None:
-        """Which nodes certainly change their key; the rules are about these."""
+        """Set the nodes that certainly change their key. Only these count as writes in the rules."""
         self.on_key = {}
         for place in sorted(writes):
             positions, places = self.on_key.setdefault((self.program.nodes[place].key, self.chain[place]), ([], []))
@@ -75,7 +93,7 @@ class Graph:
             places.append(place)
 
     def read_from(self, reads: Iterable[int]) -> None:
-        """An edge from the write that each of these reads saw; from a read of the initial value to the first writes of its key."""
+        """Add an edge to each read from the write that it saw. A read of the initial value precedes each chain's first write of its key."""
         for read in reads:
             write = self.sources.source[read]
             if write >= 0:
@@ -89,14 +107,14 @@ class Graph:
                         break
 
     def add(self, before: int, after: int, why: Why) -> bool:
-        """True if the edge is new."""
+        """Add an edge, and return whether it is new."""
         if before in self.into[after]:
             return False
         self.into[after][before] = why
         return True
 
     def close(self) -> list[int] | None:
-        """Compute the clocks of all nodes; if that fails, a shortest cycle, each node before the next."""
+        """Compute all clocks in topological order and return None. If there is no such order, return a short cycle instead."""
         out: dict[int, list[int]] = {place: [] for place in self.nodes}
         missing = {place: len(self.into[place]) for place in self.nodes}
         for place in self.nodes:
@@ -126,7 +144,7 @@ class Graph:
         return self._cycle({place for place in self.nodes if missing[place]}, out)
 
     def _cycle(self, left: set[int], out: dict[int, list[int]]) -> list[int]:
-        """A shortest cycle among the nodes left; of several the one with the earliest node."""
+        """Return a shortest cycle through one of the first 200 unsorted nodes, preferring the earliest; failing that, any cycle."""
         best: list[int] = []
         for start in sorted(left)[:200]:
             parent = {start: -1}
@@ -156,6 +174,7 @@ class Graph:
         return best if best else self._any_cycle(left)
 
     def _any_cycle(self, left: set[int]) -> list[int]:
+        """Return some cycle. Every unsorted node has an unsorted predecessor, so walking backwards must repeat a node."""
         place = min(left)
         seen: dict[int, int] = {}
         path: list[int] = []
@@ -166,22 +185,23 @@ class Graph:
         return path[seen[place] :][::-1]
 
     def precedes(self, before: int, after: int) -> bool:
-        """Whether the edges lead from one node to the other; after `close`."""
+        """Return whether a path leads from one node to the other. The clocks must be up to date."""
         return self.clock[after][self.chain[before]] >= self.position[before]
 
     def derive(self, reads: Collection[int], *, later: bool) -> bool:
-        """One round of the rules for these reads; True if an edge is new. later: also the rule on writes after w."""
+        """Apply one round of the rule BEFORE, and of AFTER if `later`, to these reads. Return whether an edge was added."""
         new = False
         self.round += 1
         for read in reads:
             write, key, clock = self.sources.source[read], self.program.nodes[read].key, self.clock[read]
             if write < 0:
-                continue  # its edges were all made at the start
+                continue  # it saw the initial value, so `add_reads_from` made all its edges
             for chain in range(len(self.chains)):
                 there = self.on_key.get((key, chain))
                 if there is None:
                     continue
                 positions, places = there
+                # Only the chain's last write before the read needs an edge; its earlier ones follow by program order.
                 at = bisect_right(positions, clock[chain]) - 1
                 while at >= 0 and places[at] == read:
                     at -= 1
@@ -192,7 +212,9 @@ class Graph:
         return new
 
     def _later(self, read: int, write: int, places: list[int]) -> bool:
+        """Apply the rule AFTER to one chain's writes, `places`. Return whether an edge was added."""
         mine, position = self.chain[write], self.position[write]
+        # Clocks grow along a chain, so a binary search finds its first write that follows `write`.
         at = bisect_left(places, position, key=lambda place: self.clock[place][mine])
         while at < len(places) and places[at] in (read, write):
             at += 1
@@ -201,7 +223,7 @@ class Graph:
         return False
 
     def saturate(self, reads: Collection[int], *, later: bool, rounds: int = 1 << 30) -> list[int] | None:
-        """Rounds until nothing is new: None, or the cycle that closed."""
+        """Apply the rules until nothing is new. Return the cycle that arose, or None."""
         while True:
             cycle = self.close()
             if cycle is not None or not rounds or not self.derive(reads, later=later):
@@ -209,7 +231,7 @@ class Graph:
             rounds -= 1
 
     def path(self, before: int, after: int, rounds: int) -> list[int]:
-        """A shortest path from one node to another by edges that were found before this round; [] if there is none."""
+        """Return a shortest path between two nodes over edges found before round `rounds`, or [] if there is none."""
         parent = {after: after}
         waiting = [after]
         while waiting and before not in parent:
@@ -228,7 +250,7 @@ class Graph:
         return way
 
     def grounds(self, before: int, after: int) -> list[int]:
-        """For an edge that follows from a read: the path that it is derived from; [] for the others."""
+        """Return the path from which an edge was derived by BEFORE or AFTER; [] for other edges."""
         why = self.into[after][before]
         if why.rule == BEFORE:
             return self.path(before, why.read, why.round)
@@ -237,7 +259,7 @@ class Graph:
         return []
 
     def support(self, cycle: list[int]) -> set[int]:
-        """All nodes that the edges of a cycle are derived from."""
+        """Return all nodes that are needed to derive the edges of a cycle."""
         nodes = set(cycle)
         waiting = list(zip(cycle, cycle[1:] + cycle[:1], strict=True))
         done = set(waiting)

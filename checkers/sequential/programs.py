@@ -1,12 +1,15 @@
-"""A history of registers as programs: the operations of all keys, each with its predecessor in its process.
+"""A register history as a *program*: the operations of all keys, each with its predecessor in its own process.
 
-Why it exists  sequential, causal and PRAM consistency are about the order within each process, and about all keys together, not about real
-               time.
-Relies on      linearizable/operations.py for what an operation is. A failed op had no effect; a read with unknown outcome saw nothing.
+Sequential, causal and PRAM consistency concern the order within each process and all keys together, not real time. An operation is a
+`Node`,
+identified by its *place*: its index in `Program.nodes`.
 
-Program order: an op comes after all that its process had completed before. An op with unknown outcome comes before nothing: it may act at
-any later time. A crashed write of a value that no op observed is left out: it may not have happened, and all later ops observed other
-writes (not where refused cas observe, nor where strings are appended to).
+In program order, an operation follows everything that its process had completed before. A crashed operation (one with an unknown outcome)
+precedes nothing, because it may take effect at any later time. Failed operations had no effect, and crashed reads saw nothing. A crashed
+write
+of a value that nobody observed is dropped, since it may not have happened. That does not apply to keys with appends, or with failed cas
+that
+count as observations.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from splitbrain.harness.history.history import History
 
 
 class Node(NamedTuple):
-    """One operation: its key, its process, and the place of the op that its process completed before it (-1: none)."""
+    """One operation, with its key and process. `after` is the place of the operation that the process completed before it, or -1."""
 
     op: Operation
     key: Any
@@ -37,7 +40,7 @@ class Node(NamedTuple):
         return self.op.f in (WRITE, CAS)
 
     def text(self) -> str:
-        """As text, with its key."""
+        """Return a description that includes the key."""
         return self.op.text() if self.key is None else f"{self.op.text()[:-1]}, key {self.key!r})"
 
 
@@ -48,7 +51,7 @@ class Program(NamedTuple):
     initial: Any
 
     def part(self, kept: Iterable[int], as_writes: frozenset[int] = frozenset()) -> Program:
-        """The program of some of its nodes alone; program order is kept across what is left out."""
+        """Return the program of only the `kept` nodes, with program order preserved. Each cas in `as_writes` is relaxed to a write."""
         places = sorted(kept)
         new = {old: place for place, old in enumerate(places)}
         nodes = []
@@ -63,7 +66,7 @@ class Program(NamedTuple):
 
 
 def read_program(history: History, keyed: str, failed_cas: str, model: str, initial: Any) -> Program:
-    """The program of a history; HistoryError naming an op whose value does not fit its f."""
+    """Return the program of a history. Raises HistoryError for an operation whose value does not fit its function."""
     process = {call.invoke.index: call.invoke.process for call in history.calls()}
     found = [(op, key) for key, ops in by_key(history, keyed, failed_cas, model).items() for op in _useful(ops)]
     found.sort(key=lambda pair: pair[0].call)
@@ -78,7 +81,7 @@ def read_program(history: History, keyed: str, failed_cas: str, model: str, init
 
 
 def _useful(operations: Sequence[Operation]) -> list[Operation]:
-    """The operations on a key without the crashed ones that cannot matter."""
+    """Return the operations on a key without the crashed ones that cannot matter."""
     operations = [op for op in operations if not (op.crashed and op.f in (READ, NOT))]
     while not any(op.f in (NOT, APPEND) for op in operations):
         asked = {op.a for op in operations if op.f in (READ, CAS)}
@@ -90,11 +93,12 @@ def _useful(operations: Sequence[Operation]) -> list[Operation]:
 
 
 class Sources:
-    """For each key and value its writers, and for each node that observes a value the source of that value.
+    """The reads-from relation of a program.
 
-    source    node -> the one write that it read from; -1: the initial value, if it was not written again
-    unwritten nodes that observe a value that was never written
-    unsure    nodes whose value has several writers (or was written again), so that it is unknown which was read
+    writers    (key, value) -> the nodes that write it
+    source     node -> the one write that it read from; -1 for the initial value, if that was not written again
+    unwritten  the nodes that observe a value that was never written
+    ambiguous  the nodes whose source is unknown: their value has several writers, or they are a failed cas or read a string with appends
     """
 
     def __init__(self, program: Program) -> None:
@@ -113,6 +117,7 @@ class Sources:
                 self._ask(place, node, program.initial)
 
     def _ask(self, place: int, node: Node, initial: Any) -> None:
+        """Find the source of a node's value, and record it in `source`, `unwritten` or `ambiguous`."""
         writers = self.writers.get((node.key, node.op.a), [])
         others = [writer for writer in writers if writer != place]
         if node.op.a == initial and not writers:
@@ -125,6 +130,6 @@ class Sources:
             self.unsure.append(place)
 
     def happened(self, program: Program) -> list[int]:
-        """Writes that certainly took place: acknowledged, or the only writer of a value that was read."""
+        """Return the writes that certainly took effect: those that were acknowledged, or are the only writer of a value that was read."""
         seen = set(self.source.values())
         return [place for place, node in enumerate(program.nodes) if node.writes and (not node.op.crashed or place in seen)]

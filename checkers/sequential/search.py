@@ -1,18 +1,29 @@
-"""Search: is there one order of all operations that keeps each process's order and explains every answer? Complete, within a budget.
+"""Complete search for a sequentially consistent order: one order of all operations that keeps program order and explains every result.
 
-Decides    sequential consistency of registers (read, write, cas, refused cas, string append), all keys together.
-Right      a state is how far each process is, which crashed ops have acted, and what the keys hold: what can follow depends on nothing
-           else, so no state is visited twice. Leaving out the following loses nothing:
-           - a read (or refused cas) that is next in its process and fits acts at once: it changes nothing, and whatever could follow
-             still can;
-           - a value that a later op observes is not overwritten if no later op can write it again;
-           - where the order that is forced (graph.py) says that all other writes of a key come later, and no later op observes the current
-             value, a write acts at once: ops that could come before it only touch other keys;
-           - nothing acts before what the forced order puts before it;
-           - a crashed op acts only right before an op that observes its result; of equal ones the first; and a state reached with fewer
-             crashed ops used than before is the better one.
-Unknown    more states than the budget.
-Source     Gibbons & Korach, Testing shared memories, SIAM J. Comput. 1997 (the problem is NP-complete); the reasons above are our own.
+This is a depth-first search over the interleavings of the processes, for registers with read, write, cas, failed cas and string append,
+over
+all keys together. A *line* is the completed operations of one process. A state is the position in each line, the crashed operations that
+have
+taken effect, and the value of each key. Invariant: what can follow a state depends on nothing else, so no state is expanded twice.
+
+Example: process A writes x = 1, B writes x = 2, and C reads 2 and then 1. Writing 1 first leads nowhere: it must be overwritten for the
+read
+of 2, although a later read needs it. The search writes 2, lets C read it, writes 1, and lets C read that.
+
+These reductions lose no solution:
+
+- A read or failed cas that is next in its line and is legal takes effect at once. It changes nothing, so whatever could follow still can.
+- A value that a remaining operation observes is not overwritten, unless a remaining operation can write it again.
+- A write takes effect at once if the forced order (graph.py) puts all other remaining writes of its key later, and no remaining operation
+  observes the current value. Whatever could come before it then touches only other keys.
+- Nothing takes effect before its predecessors in the forced order.
+- A crashed operation takes effect only right before one that observes its result, and of equal ones only the first is tried. A state that
+  was
+  already reached with a subset of the crashed operations is skipped.
+
+Source: Gibbons & Korach, Testing shared memories, SIAM J. Comput. 1997, show that the problem is NP-complete, hence the budget of states.
+The
+reductions are our own.
 """
 
 from __future__ import annotations
@@ -25,11 +36,14 @@ from splitbrain.checkers.linearizable.prepared import OutOfBudget, step
 from splitbrain.checkers.sequential.graph import Graph
 from splitbrain.checkers.sequential.programs import Program
 
-State = tuple[tuple[int, ...], int, tuple[Any, ...]]  # position in each line, mask of crashed ops used, what the keys hold
+State = tuple[tuple[int, ...], int, tuple[Any, ...]]  # position in each line, mask of crashed ops used, value of each key
 
 
 def has_order(program: Program, graph: Graph | None, budget: int) -> bool:
-    """Whether there is an order. graph: the forced order, closed, if it is known. Raises OutOfBudget."""
+    """Return whether there is a sequentially consistent order. Raises OutOfBudget.
+
+    `graph` is the forced order with its clocks computed, or None.
+    """
     searching = _Search(program, graph)
     start: State = (tuple(0 for _ in searching.lines), 0, tuple(program.initial for _ in searching.keys))
     seen: dict[tuple[Any, ...], list[int]] = {}
@@ -40,18 +54,26 @@ def has_order(program: Program, graph: Graph | None, budget: int) -> bool:
             return True
         lines, used, held = state
         masks = seen.setdefault((lines, held), [])
+        # Crashed ops need not take effect, so an earlier visit that used a subset of them could do all that this one can.
         if any(not mask & ~used for mask in masks):
             continue
         masks.append(used)
         budget -= 1
         if budget < 0:
             raise OutOfBudget
+        # Reversed, so that the most promising successor is popped first.
         stack += reversed(searching.following(state))
     return False
 
 
 class _Search:
-    """Lines (what each process completed, in order), crashed ops, keys; and what can act in a state."""
+    """The transitions of the search, with indexes of the operations that remain in a state.
+
+    readers, writers  (key, value) -> line -> the positions at which an operation observes, or writes, that value
+    crashed_writers   (key, value) -> the mask of the crashed operations that write it
+    changes           key -> line -> the positions at which an operation changes the key
+    forced            node -> its preconditions in the forced order
+    """
 
     def __init__(self, program: Program, graph: Graph | None) -> None:
         self.nodes, self.graph = program.nodes, graph
@@ -74,7 +96,7 @@ class _Search:
         self.forced = {} if graph is None else {place: self._needs(place, graph) for place in range(len(self.nodes))}
 
     def _count(self) -> None:
-        """The positions in each line at which an op observes a value, writes it, or changes a key at all."""
+        """Build the indexes of the positions at which operations observe a value, write it, or change a key."""
         self.asks: dict[tuple[Any, Any], dict[int, list[int]]] = {}
         self.makes: dict[tuple[Any, Any], dict[int, list[int]]] = {}
         self.may_make: dict[tuple[Any, Any], int] = {}
@@ -96,7 +118,7 @@ class _Search:
                 self.changes.setdefault(node.key, {}).setdefault(line, []).append(position)
 
     def _needs(self, place: int, graph: Graph) -> list[tuple[int, int]]:
-        """(line, how far it must be, or -1 and a mask of crashed ops) before the node may act, beyond its own line."""
+        """Return the node's preconditions outside its own line: each is (line, minimum position), or (-1, bit of a crashed op)."""
         needs = []
         for before, why in graph.into[place].items():
             if before in self.bit:
@@ -110,7 +132,7 @@ class _Search:
         return all(at == len(line) for at, line in zip(state[0], self.lines, strict=True))
 
     def advance(self, state: State) -> State:
-        """Run the ops that may act at once."""
+        """Return the state after applying all operations that can take effect without a choice."""
         lines, used, held = list(state[0]), state[1], list(state[2])
         moved = True
         while moved:
@@ -124,6 +146,7 @@ class _Search:
         return tuple(lines), used, tuple(held)
 
     def _at_once(self, place: int, line: int, lines: list[int], used: int, held: list[Any]) -> bool:
+        """Return whether the next operation of a line can take effect now without losing a solution."""
         node = self.nodes[place]
         legal, _after = step(held[self.keys[node.key]], node.op)
         if not legal or not self._allowed(place, lines, used):
@@ -136,7 +159,7 @@ class _Search:
         return all((used & far) if line < 0 else lines[line] >= far for line, far in self.forced.get(place, ()))
 
     def _safe(self, place: int, line: int, lines: list[int], used: int, held: list[Any]) -> bool:
-        """Whether all other writes of the key are forced to come later, and no later op observes the current value."""
+        """Return whether all other remaining writes of the key are forced to come later, and nothing remaining observes its current value."""
         graph, key = self.graph, self.nodes[place].key
         if graph is None or key in self.strings or key in self.refused:
             return False
@@ -151,7 +174,7 @@ class _Search:
         )
 
     def _left(self, table: dict[tuple[Any, Any], dict[int, list[int]]], value: tuple[Any, Any], lines: list[int], but: int = -1) -> bool:
-        """Whether a later op observes (or writes) a value."""
+        """Return whether a remaining operation other than `but` is listed for the (key, value) in an index, `readers` or `writers`."""
         for line, positions in table.get(value, {}).items():
             at = bisect_left(positions, lines[line])
             while at < len(positions) and self.lines[line][positions[at]] == but:
@@ -161,7 +184,7 @@ class _Search:
         return False
 
     def following(self, state: State) -> list[State]:
-        """States after one more write, cas or append: first those that a next op waits for, then by invocation."""
+        """Return the states after one more write, cas or append: first those that a next operation waits for, then by invocation."""
         lines, used, held = list(state[0]), state[1], state[2]
         fronts = [ops[at] for at, ops in zip(lines, self.lines, strict=True) if at < len(ops)]
         found: list[tuple[int, State]] = []
@@ -182,6 +205,7 @@ class _Search:
         return [state for _, state in sorted(found, key=lambda pair: pair[0])]
 
     def _crashed(self, lines: list[int], used: int, held: tuple[Any, ...], fronts: list[int]) -> list[tuple[int, State]]:
+        """Return (rank, state) for each crashed operation that can usefully take effect now. `fronts` has the next op of each line."""
         found: list[tuple[int, State]] = []
         tried: set[tuple[Any, ...]] = set()
         for place in self.crashed:
@@ -200,13 +224,14 @@ class _Search:
         return found
 
     def _called(self, after: int, lines: list[int]) -> bool:
+        """Return whether the node `after`, a crashed operation's predecessor in its process, has taken effect."""
         if after < 0:
             return True
         line, position = self.place[after]
         return lines[line] > position
 
     def _asked(self, key: Any, value: Any, fronts: list[int], used: int) -> bool:
-        """Whether an op that may be next observes the value."""
+        """Return whether an operation that may be next observes the value."""
         if key in self.strings:
             return True
         near = [*fronts, *(place for place in self.crashed if not used & self.bit[place])]
@@ -216,7 +241,7 @@ class _Search:
         )
 
     def _lost(self, key: Any, before: Any, after: Any, lines: list[int], used: int) -> bool:
-        """Whether a later op observes the overwritten value, and none can write it again."""
+        """Return whether a remaining operation observes the overwritten value, and none can write it again."""
         if key in self.strings or before == after or not self._left(self.asks, (key, before), lines):
             return False
         return not (self._left(self.makes, (key, before), lines) or self.may_make.get((key, before), 0) & ~used)

@@ -1,8 +1,9 @@
-"""Shrinks a violation: few operations that still have no order, so that a person can check them by hand.
+"""Shrinks a violation to a few operations that still have no order, so that a person can check them by hand.
 
-Why it exists  nobody can check a cycle through forty operations by hand, but one through four.
-Relies on      leaving out only operations whose absence cannot make the rest wrong: reads and refusals; writes and cas whose value no
-               remaining op observes; and a cas may count as a write, which demands less. witness.py verifies every part by these rules.
+Nobody can check a cycle through forty operations by hand, but four are easy. Only operations whose absence cannot cause a violation are
+dropped:
+reads, failed cas, and writes and cas whose value no remaining operation observes. A cas may also be relaxed to a write. witness.py verifies
+every result by these rules.
 """
 
 from __future__ import annotations
@@ -15,13 +16,13 @@ from splitbrain.checkers.sequential.search import has_order
 from splitbrain.checkers.sequential.views import broken
 
 SEQUENTIAL = "sequential"
-TRIES = 600  # parts at most that are tried
-EFFORT = 60_000  # states that all tries together may visit
-LARGE = 400  # with more nodes, leaving them out one by one takes too long
+TRIES = 600  # subsets that are tried
+EFFORT = 60_000  # states that all attempts together may visit
+LARGE = 400  # with more nodes, dropping them one by one takes too long
 
 
 def forced_order(program: Program, sources: Sources) -> tuple[Graph, list[int] | None]:
-    """The order that sequential consistency forces, closed, and the cycle if it has one."""
+    """Return the saturated order that sequential consistency forces, and its cycle or None."""
     graph = Graph(program, sources)
     graph.set_writes(sources.happened(program))
     known = sorted(sources.source)
@@ -30,7 +31,7 @@ def forced_order(program: Program, sources: Sources) -> tuple[Graph, list[int] |
 
 
 def refuted(program: Program, model: str, budget: int) -> bool:
-    """Whether the program certainly violates the model."""
+    """Return whether the program certainly violates the model."""
     sources = Sources(program)
     if sources.unwritten:
         return True
@@ -46,7 +47,10 @@ def refuted(program: Program, model: str, budget: int) -> bool:
 
 
 def smallest(program: Program, model: str, start: set[int]) -> Program:
-    """A small part of `start` that still violates the model; cost bounded by TRIES and EFFORT."""
+    """Return a small part of the program, starting from the nodes in `start`, that still violates the model.
+
+    The cost is bounded by MAX_ATTEMPTS and MAX_STATES.
+    """
     kept = _with_writers(program, start)
     if not refuted(program.part(kept), model, EFFORT):
         kept = set(range(len(program.nodes)))
@@ -62,6 +66,7 @@ def smallest(program: Program, model: str, start: set[int]) -> Program:
         effort -= len(part)
         return refuted(program.part(part, frozenset(plain)), model, most)
 
+    # Drop nodes in ever smaller chunks. When no single one can go, relax cas to writes, which may free more.
     chunk = max(1, len(kept) // 2)
     while True:
         changed = False
@@ -86,7 +91,10 @@ def smallest(program: Program, model: str, start: set[int]) -> Program:
 
 
 def _with_writers(program: Program, start: set[int]) -> set[int]:
-    """The nodes, with all writers of what they ask for; refusals, which all writers matter to, only where the start is everything."""
+    """Return the nodes with all writers of the values that they observe.
+
+    A failed cas depends on every writer of its key, so it is kept only if `start` is the whole program.
+    """
     makers: dict[object, list[int]] = {}
     appended = {node.key for node in program.nodes if node.op.f == APPEND}
     for place, node in enumerate(program.nodes):
@@ -106,7 +114,7 @@ def _with_writers(program: Program, start: set[int]) -> set[int]:
 
 
 def _removable(program: Program, place: int, rest: set[int], as_writes: set[int]) -> bool:
-    """Whether no other op could have seen the node's effect."""
+    """Return whether none of the other operations could have observed the node's effect."""
     node = program.nodes[place]
     if node.op.f in (READ, NOT):
         return True

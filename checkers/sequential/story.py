@@ -1,7 +1,7 @@
-"""Explains a violation: each step of the forced order with its reason, until it closes a cycle.
+"""Explains a violation: each edge of the forced order with its reason, until they form a cycle.
 
-Why it exists  "not sequentially consistent" explains nothing; the reader needs to see why this read had to come before that write.
-Relies on      the edges' reasons (graph.py), recomputed for the shrunk part.
+"Not sequentially consistent" explains nothing. The reader needs to see why this read had to come before that write. The reasons come from
+graph.py, recomputed for the shrunk program.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ MEANING = {
 
 
 def tell(program: Program, model: str) -> str:
-    """The message for a shrunk part."""
+    """Return the message for a shrunk program that violates the model."""
     sources = Sources(program)
     if sources.unwritten:
         node = program.nodes[sources.unwritten[0]]
@@ -47,7 +47,7 @@ def tell(program: Program, model: str) -> str:
 
 
 class _Teller:
-    """Names each operation in full when it is first mentioned, by its number afterwards; explains an edge's premises before the edge."""
+    """Explains a cycle. It describes each operation in full once and by its number afterwards, and an edge's premises before the edge."""
 
     def __init__(self, graph: Graph) -> None:
         self.graph, self.named, self.told = graph, set[int](), set[tuple[int, int]]()

@@ -1,19 +1,30 @@
-"""Causal and PRAM consistency of registers: does each process have a view of all writes that explains what it read?
+"""Causal and PRAM consistency of registers: whether each process has a view of all writes that explains what it read.
 
-Decides    PRAM: each process p can put all writes of all processes and its own reads into one order that keeps every process's order and
-           in which each read gives the last write of its key. Causal (causal memory): the order also keeps causality: the transitive
-           closure of program order and of reads from writes. Convergent causal (`one_order`): there is one order of all writes such that
-           each read gives the last of the writes that came causally before it.
-Right      take p's reads one after the other, and before each put all writes that must come before it. If the forced order has no cycle,
-           closed under "another write that comes before a read comes before the write that it read", the write that was read is
-           the last of its key there, and stays so until the next read. For convergent causal the rule's premise is causality alone, so
-           one round closes it.
-Unknown    reads whose value has several writers, and refused cas that observe, are left out: then only a violation is certain.
-Crashed    a process learns nothing from an op with unknown outcome: a crashed cas is a write here. A crashed write that was never read is
-           left out.
-Rules out  PRAM: PRAM and all that imply it. Causal: causal and all that imply it.
-Source     Lipton & Sandberg 1988 (PRAM); Ahamad, Neiger, Burns, Kohli, Hutto: Causal memory, 1995; Bouajjani, Enea, Guerraoui, Hamza: On
-           verifying causal consistency, POPL 2017; Biswas & Enea 2019 (convergent).
+- PRAM: each process can put all writes and its own reads into one order, its *view*, that keeps every process's order and in which each
+  read
+  returns the last write of its key.
+- Causal (causal memory): each view also keeps causality, the transitive closure of program order and reads-from.
+- Convergent causal (`one_order`): there is one order of all writes in which each read returns the last of the writes that causally precede
+  it.
+
+No search is needed. For each process, saturate the forced order (graph.py) under the rule BEFORE for its own reads: another write that
+precedes
+a read precedes the write that was read. A cycle shows that there is no view. Without a cycle, a view can be built by taking the process's
+reads
+in turn, and putting before each only the writes that must precede it. Invariant: the write that was read is then the last one of its key,
+and
+stays so until the next read. For convergent causal the rule's premise is causality alone, so one round is enough.
+
+Example: A writes x = 1. B reads it and writes y = 1. C reads y = 1 and then x = null. This is PRAM, since C may see A's write last. It is
+not
+causal, since the write of x causally precedes C's read of x.
+
+Reads whose value has several writers, and failed cas that count as observations, are ignored; if there are any, only a violation is
+certain.
+A process learns nothing from a crashed operation, so a crashed cas counts as a write. A crashed write that was never read is ignored.
+
+Sources: Lipton & Sandberg 1988 (PRAM); Ahamad, Neiger, Burns, Kohli, Hutto, Causal memory, 1995; Bouajjani, Enea, Guerraoui, Hamza, On
+verifying causal consistency, POPL 2017; Biswas & Enea 2019 (convergent).
 """
 
 from __future__ import annotations
@@ -27,7 +38,7 @@ CAUSAL, PRAM, CONVERGENT = "causal", "PRAM", "convergent"
 
 
 class Broken(NamedTuple):
-    """There is no view: the process (None: causality itself has a cycle, or convergence fails), the graph and the cycle in it."""
+    """A process without a view, with its graph and the cycle in it. `process` is None if causality itself has a cycle or convergence fails."""
 
     process: Any
     graph: Graph
@@ -35,7 +46,7 @@ class Broken(NamedTuple):
 
 
 def broken(program: Program, sources: Sources, model: str) -> Broken | None:
-    """None if nothing certain violates the model, else the first process (in order of invocation) whose view has a cycle."""
+    """Return the violation of the first process, in order of invocation, whose view has a cycle; None if no violation is certain."""
     happened = sources.happened(program)
     writes, known = set(happened), sorted(sources.source)
     if model == PRAM:
@@ -64,7 +75,8 @@ def broken(program: Program, sources: Sources, model: str) -> Broken | None:
 
 
 def _converges(graph: Graph, reads: list[int]) -> Broken | None:
-    """One order of all writes; a read of the initial value has no write of that key causally before it."""
+    """Return a violation if no single order of all writes explains the reads. `graph` is the causal order."""
+    # A read of the initial value must not have a write of its key in its causal past. The back edge makes that a cycle.
     for read in reads:
         key = graph.program.nodes[read].key
         for chain in range(len(graph.chains)) if graph.sources.source[read] < 0 else ():
@@ -77,7 +89,7 @@ def _converges(graph: Graph, reads: list[int]) -> Broken | None:
 
 
 def _view(program: Program, sources: Sources, writes: set[int], reads: list[int], causality: Graph | None) -> Graph:
-    """The order that one process's view must keep: all writes and its own reads (for causality, what others read counts too)."""
+    """Return the order that one process's view must keep: over all writes and its own reads and, for causality, the others' reads too."""
     if causality is None:
         graph = Graph(program, sources, writes | set(reads))
     else:

@@ -1,12 +1,13 @@
 """Verifies a witness by brute force on the quoted operations alone.
 
-Why it exists  a second, simple implementation must agree that the quoted operations are in the history, that no order (or view) explains
-               them, and that no omitted operation could.
-Relies on      no code of graph.py, views.py, search.py or shrink.py: it tries every order. Only operations.py is shared.
+This second, simple implementation must agree that the quoted operations are in the history, that no order or view explains them, and that
+no
+omitted operation could. It shares nothing with the checker but the parsing in operations.py.
 
-Right  A valid order of a history stays valid without reads and refusals, and without writes and cas whose value no quoted op observes, on
-       keys of which no refusal is quoted (and no append, unless nothing quoted looks at the key).
-       A cas may be quoted as a write of its new value: that demands less.
+A legal order stays legal without reads and failed cas. It also stays legal without writes and cas whose value no quoted operation observes,
+provided that no failed cas on their key is quoted, and that the key has no appends or is not observed at all. A cas may be quoted as a
+write of
+its new value, which is a weaker condition.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.readings import remembered
 from splitbrain.harness.verdict import Anomaly
 
-MOST = 500_000  # pairs of remaining ops and values of the keys, each tried once
+MOST = 500_000  # pairs of (remaining ops, values of the keys) that may be visited
 
 
 class _Quoted(NamedTuple):
@@ -30,9 +31,9 @@ class _Quoted(NamedTuple):
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted operations are in the history, have no order, and nothing that was left out matters.
+    """Return True if the quoted operations are in the history, have no order, and no omitted operation matters.
 
-    Raises ValueError if trying all orders takes too long.
+    Raises TooManyOrders if there are too many orders to try.
     """
     witness = anomaly.witness
     keys = by_key(history, witness["keyed"], witness["failed_cas"], witness["register"])
@@ -57,7 +58,7 @@ def _processes(history: History) -> dict[int, Any]:
 
 
 def _as_quoted(recorded: Mapping[int, _Quoted], quote: Mapping[str, Any]) -> _Quoted | None:
-    """The operation as quoted, if the history says the same or more."""
+    """Return the operation as quoted, or None if the history has neither it nor a stronger form of it."""
     one = recorded.get(quote["index"])
     if one is None or one.process != quote["process"] or freeze(quote["key"]) != one.key:
         return None
@@ -89,7 +90,7 @@ def _program_order(ops: Sequence[_Quoted]) -> set[tuple[int, int]]:
 
 
 def _some_order(ops: Sequence[_Quoted], order: set[tuple[int, int]], initial: Any, answering: set[int]) -> bool:
-    """Whether some order keeps `order` and explains all answers; crashed ops need not act."""
+    """Return whether some total order extends `order` and explains the results of the ops in `answering`. Crashed ops may be left out."""
     dead: set[tuple[frozenset[int], tuple[tuple[str, Any], ...]]] = set()
 
     def complete(left: frozenset[int], held: dict[Any, Any]) -> bool:
@@ -125,7 +126,7 @@ def _step(state: Any, op: Operation, answers: bool) -> tuple[bool, Any]:
 
 
 def _causality(ops: Sequence[_Quoted], order: set[tuple[int, int]]) -> set[tuple[int, int]] | None:
-    """The closure of program order and of reads from writes; None if a read has several possible writers (then nothing is proved)."""
+    """Return the transitive closure of program order and reads-from, or None if a read has several possible writers."""
     found = set(order)
     for i, one in enumerate(ops):
         if one.op.f == READ or (one.op.f == CAS and not one.op.crashed):
@@ -143,7 +144,7 @@ def _causality(ops: Sequence[_Quoted], order: set[tuple[int, int]]) -> set[tuple
 
 
 def _some_view(ops: Sequence[_Quoted], who: Any, causal: bool, initial: Any) -> bool:
-    """Whether a process has an order of all writes and its own reads."""
+    """Return whether a process has a legal order of all writes and its own reads. If causality is ambiguous, assume that it has."""
     order = _program_order(ops)
     closed = _causality(ops, order) if causal else order
     if closed is None or any((i, i) in closed for i in range(len(ops))):
@@ -152,14 +153,14 @@ def _some_view(ops: Sequence[_Quoted], who: Any, causal: bool, initial: Any) -> 
     answering = {n for n, i in enumerate(mine) if ops[i].process == who and not ops[i].op.crashed}
     seen = {(ops[i].key, ops[i].op.a) for i in range(len(ops)) if ops[i].op.f in (READ, CAS)}
     part = []
-    for i in mine:  # a crashed write whose value was seen took place
+    for i in mine:  # a crashed write whose value was seen did take effect
         op = ops[i].op
         part.append(ops[i]._replace(op=op._replace(ret=-1)) if op.crashed and (ops[i].key, op.written) in seen else ops[i])
     return _some_order(part, {(mine.index(i), mine.index(j)) for i, j in closed if i in mine and j in mine}, initial, answering)
 
 
 def _one_order(ops: Sequence[_Quoted], initial: Any) -> bool:
-    """Whether some order of the writes gives each read the last of those that came causally before it."""
+    """Return whether some order of the writes gives each read the last of those that causally precede it."""
     closed = _causality(ops, _program_order(ops))
     if closed is None:
         return True

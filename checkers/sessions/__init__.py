@@ -1,10 +1,11 @@
 """Session guarantees of registers: monotonic reads, monotonic writes, read your writes, writes follow reads.
 
-Decides    for each guarantee whether an order of each key's versions exists that keeps it; one file each.
-Right      what a guarantee demands, together with the certain order, either has a cycle or can be ordered.
-Unknown    see checker.py.
-Rules out  the guarantee and all models that imply it.
-Source     Terry et al., Session guarantees for weakly consistent replicated data, PDIS 1994.
+Each guarantee has its own module, and demands that certain versions of a key are no newer than others. It holds exactly if those demands,
+together with what is known of the order of versions (versions.py), have no cycle. A violation rules out the guarantee and all models that
+imply
+it. checker.py lists the cases in which the verdict is `unknown`.
+
+Source: Terry et al., Session guarantees for weakly consistent replicated data, PDIS 1994.
 """
 
 from __future__ import annotations

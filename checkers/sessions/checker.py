@@ -1,11 +1,8 @@
-"""The session guarantees of registers: each separately, and all four with the models that combine them.
+"""The checkers of session guarantees: one for each, and one for all four together with PRAM and causal consistency.
 
-Decides    monotonic reads, monotonic writes, read your writes, writes follow reads: see the file of each for what exactly.
-Right      each guarantee demands that one version is no newer than another; it holds exactly if these demands have no cycle.
-Unknown    no pair of ops that a guarantee is about; values with several writers (`versions` = "ext": without a revision) unless the certain
-           part violates it.
-Rules out  the guarantee and all models that imply it.
-Source     Terry et al., PDIS 1994; see the files.
+The verdict is `unknown` if the history has no pair of operations that a guarantee applies to. It is also `unknown` if a read's version is
+ambiguous (its value has several writers or, with `versions` = "ext", it has no revision), unless the other operations already violate the
+guarantee.
 """
 
 from __future__ import annotations
@@ -36,7 +33,7 @@ VERSIONS = ("session", "realtime", "ext")
 
 
 class Guarantee(NamedTuple):
-    """violations(key, one_order) returns what is violated; pairs(key) the number of checked pairs."""
+    """The two functions of a guarantee's module: one yields the violations on a key, the other counts the pairs of operations checked."""
 
     violations: Callable[[KeyVersions, bool], Iterator[Broken]]
     pairs: Callable[[KeyVersions], int]
@@ -49,7 +46,7 @@ GUARANTEES = {
 
 
 class _Sessions:
-    """Options: versions (what orders them), one_order; register, keyed, initial as of the register checker."""
+    """Base class of the checkers. `guarantees` names those to check; the options are described in `options`."""
 
     name: ClassVar[str] = ""
     asked: tuple[str, ...] = ()
@@ -83,7 +80,10 @@ class _Sessions:
         self.initial = "" if register == "kv" and initial is None else freeze(initial)
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"pairs": {guarantee: n}}. Anomalies: at most 8 of a guarantee, short cycles first; counts: (process, key) pairs."""
+        """Return the verdict, with at most 8 anomalies per guarantee, short cycles first.
+
+        The counts are of (process, key) pairs. Facts: {"pairs": {guarantee: n}, "keys": n}.
+        """
         if self.versions == "realtime" and (verdict := unordered(history)) is not None:
             return verdict
         history = noted(history, self.nil)
@@ -101,14 +101,14 @@ class _Sessions:
         return verdict
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
-        """What a register starts as, what a read of null means."""
+        """Yield other assumptions, about the initial value or reads of null, that might explain the anomalies."""
         return of_registers(history, verdict, thaw(self.initial), self.nil)
 
     def _unsure(self, program: Program, seen: Any) -> list[int]:
         return [place for place, node in enumerate(program.nodes) if node.reads and place not in seen.read]
 
     def _revisions(self, history: History, program: Program) -> dict[int, int]:
-        """The revision in `ext` of each node's completion, if there is one."""
+        """Map each node to the revision in its completion's `ext`, if there is one."""
         given = {}
         for call in history.calls():
             ext = call.completion.ext if call.completion is not None and call.completion.type == "ok" else None
@@ -142,7 +142,7 @@ class _Sessions:
         return anomaly
 
     def _garbage(self, program: Program, sources: Sources) -> Verdict:
-        """A value that was never written violates every model of a register."""
+        """Return the verdict for reads of values that were never written, which violate every model of a register."""
         names = sorted(model for model, implied in table().implies.items() if implied & set(GUARANTEES))
         anomalies = []
         for place in sources.unwritten[:SHOWN]:
@@ -156,41 +156,41 @@ class _Sessions:
 
 
 class MonotonicReads(_Sessions):
-    """Monotonic reads alone."""
+    """Checks monotonic reads only."""
 
     name = "monotonic-reads"
     asked = (monotonic_reads.NAME,)
 
 
 class MonotonicWrites(_Sessions):
-    """Monotonic writes alone."""
+    """Checks monotonic writes only."""
 
     name = "monotonic-writes"
     asked = (monotonic_writes.NAME,)
 
 
 class ReadYourWrites(_Sessions):
-    """Read your writes alone."""
+    """Checks read your writes only."""
 
     name = "read-your-writes"
     asked = (read_your_writes.NAME,)
 
 
 class WritesFollowReads(_Sessions):
-    """Writes follow reads alone."""
+    """Checks writes follow reads only."""
 
     name = "writes-follow-reads"
     asked = (writes_follow_reads.NAME,)
 
 
 class Sessions(_Sessions):
-    """All four, and whether PRAM and causal consistency, which are more than their sum, hold too."""
+    """Checks all four guarantees, and also PRAM and causal consistency, which demand more than the four together."""
 
     name = "sessions"
     asked = tuple(GUARANTEES)
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """As for each guarantee; `holds` and `not` name PRAM and causal too. A model asked for with --consistency decides alone."""
+        """Return the verdict, whose models include PRAM and causal. If --consistency names a model, only that one decides validity."""
         wanted = model_named(context.expected, transactions=False) if context.expected else ""
         implied = table().implies.get(wanted, frozenset())
         self.asked = tuple(name for name in GUARANTEES if not wanted or name in implied)
@@ -213,6 +213,6 @@ class Sessions(_Sessions):
         return verdict
 
     def _is_linearizable(self, history: History) -> bool:
-        """Checked if the guarantees leave it open."""
+        """Return whether the history is linearizable, which implies all the guarantees."""
         strict = Strict(self.register, self.keyed, thaw(self.initial), self.failed_cas, nil=self.nil)
         return strict.strictly(history).valid is True

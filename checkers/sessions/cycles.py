@@ -1,8 +1,8 @@
-"""Finds a cycle of versions, each no newer than the next: then no order of the versions exists.
+"""Finds a cycle of versions, each no newer than the next, which shows that the versions have no order.
 
-Why it exists  a guarantee is violated exactly if its demands, together with the certain order, have such a cycle; the shortest one is the
-               proof.
-Relies on      edges between equal versions demanding nothing.
+A guarantee is violated exactly if its demands and the known order have such a cycle. The shortest one is the witness. An edge from a
+version to
+itself demands nothing.
 """
 
 from __future__ import annotations
@@ -13,13 +13,14 @@ from splitbrain.checkers.sessions.versions import Edge, Version
 
 
 def circle(edges: Iterable[Edge]) -> list[Edge] | None:
-    """A shortest cycle of edges, each ending where the next begins; None (in linear time) if the versions can be ordered."""
+    """Return a shortest cycle of edges, each ending where the next begins. Return None, in linear time, if the versions can be ordered."""
     out: dict[Version, dict[Version, Edge]] = {}
     into: dict[Version, int] = {}
     for edge in edges:
         if edge.older != edge.newer and edge.newer not in out.setdefault(edge.older, {}):
             out[edge.older][edge.newer] = edge
             into[edge.newer] = into.get(edge.newer, 0) + 1
+    # A topological sort leaves exactly the versions that are on a cycle or come after one.
     ready = [version for version in out if not into.get(version)]
     while ready:
         for newer in out.get(ready.pop(), ()):
@@ -31,6 +32,7 @@ def circle(edges: Iterable[Edge]) -> list[Edge] | None:
 
 
 def _shortest(left: list[Version], out: dict[Version, dict[Version, Edge]]) -> list[Edge]:
+    """Return a shortest cycle among these versions, by a breadth-first search from each."""
     best: list[Edge] = []
     inside = set(left)
     for start in left:

@@ -1,7 +1,6 @@
-"""A violation of a session guarantee: the cycle of versions on one key.
+"""A violation of a session guarantee: a cycle of versions on one key.
 
-Why it exists  the four guarantees are checked, explained and verified in the same way.
-Relies on      versions.py for what an edge means.
+All four guarantees use this record, so that they are explained and verified in the same way. versions.py defines the edges.
 """
 
 from __future__ import annotations
@@ -12,7 +11,12 @@ from splitbrain.checkers.sessions.versions import Edge
 
 
 class Broken(NamedTuple):
-    """guarantee: its name; process: whose reads they are (None: all together); circle: edges, each ending where the next begins."""
+    """A violated guarantee.
+
+    guarantee  its name
+    process    the process whose reads show it; None for all processes together
+    circle     the cycle: edges that each end where the next begins
+    """
 
     guarantee: str
     process: Any

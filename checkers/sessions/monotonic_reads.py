@@ -1,12 +1,12 @@
 """Monotonic reads: once a process has read a version, it reads no older one.
 
-Decides    for each process whether an order of each key's versions exists (the initial one first, each process's own writes in the order in
-           which it made them) in which its reads of that key never go back.
-Right      the reads demand: version of one <= version of the next. An order exists exactly if these and the certain order have no cycle.
-Unknown    no process read a key twice; a value with several writers, unless the certain part violates it.
-Rules out  monotonic-reads and all that imply it.
-Source     Terry, Demers, Petersen, Spreitzer, Theimer, Welch: Session guarantees for weakly consistent replicated data, PDIS 1994; each
-           process has an order of its own, as in Brzezinski, Sobaniec, Wawrzyniak: From session causality to causal consistency, 2004.
+Each read of a key demands that its version is no newer than that of the process's next read. The guarantee holds for a process exactly if
+these demands have no cycle with the known order: the initial version first, and each process's writes in the order in which it made them.
+The verdict is `unknown` if no process read a key twice.
+
+Source: Terry, Demers, Petersen, Spreitzer, Theimer, Welch, Session guarantees for weakly consistent replicated data, PDIS 1994. Each
+process may
+have its own order of versions, as in Brzezinski, Sobaniec, Wawrzyniak, From session causality to causal consistency, 2004.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ NAME = "monotonic-reads"
 
 
 def violations(one: KeyVersions, one_order: bool) -> Iterator[Broken]:
-    """The violations on one key: a cycle for each process (or one for all, if all must agree on the order)."""
+    """Yield the violations on one key: a cycle for each process, or a single one if all must agree on the order (`one_order`)."""
     together = [edge for edges in one.reads.values() for edge in edges]
     if (found := circle([*one.given, *together])) is None:
         return
@@ -34,5 +34,5 @@ def violations(one: KeyVersions, one_order: bool) -> Iterator[Broken]:
 
 
 def pairs(one: KeyVersions) -> int:
-    """How many pairs of reads of one process were checked."""
+    """Count the pairs of consecutive reads by one process that are checked."""
     return sum(map(len, one.reads.values()))

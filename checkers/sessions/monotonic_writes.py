@@ -1,13 +1,13 @@
 """Monotonic writes: every process sees the writes of a process in the order in which it made them.
 
-Decides    for each process whether what it read of a key, in the order in which it read, fits an order of versions that keeps the order of
-           every process's own writes.
-Right      reads alone may contradict each other (a, b, a): that does not concern writes. If they contradict each other only together with
-           the order in which processes wrote, the reader saw a process's writes in another order.
-Unknown    no process wrote a key twice, or none read it twice; a value with several writers, unless the certain part violates it.
-Limits     a reader that went back to an older version looks the same from outside: then monotonic reads is reported as violated too.
-Rules out  monotonic-writes and all that imply it.
-Source     Terry et al., PDIS 1994 (see monotonic_reads.py); "all processes observe w1 before w2".
+A process's reads of a key must fit an order of versions that keeps the order of every process's own writes. Reads that contradict each
+other by
+themselves (a, b, a) do not concern this guarantee. If they conflict only with the order in which some process wrote, the reader saw that
+process's writes in another order. A reader that went back to an older version looks the same from outside, so monotonic reads is then
+reported
+as violated too. The verdict is `unknown` if no process wrote a key twice, or none read it twice.
+
+Source: Terry et al., PDIS 1994 (see monotonic_reads.py); "all processes observe w1 before w2".
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ NAME = "monotonic-writes"
 
 
 def violations(one: KeyVersions, one_order: bool) -> Iterator[Broken]:
-    """The violations on one key: a cycle for each reader (or one for all, if all must agree on the order)."""
+    """Yield the violations on one key: a cycle for each reader, or a single one if all must agree on the order (`one_order`)."""
     groups = {None: [edge for edges in one.reads.values() for edge in edges]}
     made = [*one.order, *one.session]
     if circle([*made, *groups[None]]) is None:
         return
-    if (found := circle(made)) is not None:  # against the revisions that the target gave
+    if (found := circle(made)) is not None:  # the target's revisions contradict a process's order of writes
         yield Broken(NAME, None, one.key, found)
         return
     for process, edges in (groups if one_order else one.reads).items():
@@ -38,5 +38,5 @@ def violations(one: KeyVersions, one_order: bool) -> Iterator[Broken]:
 
 
 def pairs(one: KeyVersions) -> int:
-    """How many pairs of writes of one process could have been seen out of order."""
+    """Count the pairs of writes by one process that could have been seen out of order."""
     return len(one.session) if any(one.reads.values()) or any(edge.rule == REVISION for edge in one.order) else 0

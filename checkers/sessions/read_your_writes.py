@@ -1,11 +1,12 @@
 """Read your writes: what a process reads is no older than what it wrote before.
 
-Decides    for each process whether an order of each key's versions exists (the initial one first, each process's own writes in the order in
-           which it made them) in which no read of it gives a version older than one that it had written before.
-Right      its last write before a read demands: that version <= the version read. Earlier writes of it are older still.
-Unknown    no process read a key that it had written; a value with several writers, unless the certain part violates it.
-Rules out  read-your-writes and all that imply it.
-Source     Terry et al., PDIS 1994 (see monotonic_reads.py).
+Each read demands that its version is no older than the process's last write of that key; its earlier writes are older still. The guarantee
+holds
+for a process exactly if these demands have no cycle with the known order: the initial version first, and each process's writes in the order
+in
+which it made them. The verdict is `unknown` if no process read a key that it had written.
+
+Source: Terry et al., PDIS 1994 (see monotonic_reads.py).
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ NAME = "read-your-writes"
 
 
 def violations(one: KeyVersions, one_order: bool) -> Iterator[Broken]:
-    """The violations on one key: a cycle for each process (or one for all, if all must agree on the order)."""
+    """Yield the violations on one key: a cycle for each process, or a single one if all must agree on the order (`one_order`)."""
     together = [edge for edges in one.own.values() for edge in edges]
     if (found := circle([*one.given, *together])) is None:
         return
@@ -33,5 +34,5 @@ def violations(one: KeyVersions, one_order: bool) -> Iterator[Broken]:
 
 
 def pairs(one: KeyVersions) -> int:
-    """How many pairs of a write and a later read of one process were checked."""
+    """Count the pairs of a write and a later read by one process that are checked."""
     return sum(map(len, one.own.values()))

@@ -1,7 +1,6 @@
-"""Explains a violated guarantee: each step of the cycle of versions, with the ops that prove it.
+"""Explains a violated guarantee: each edge of the cycle of versions, with the operations that show it.
 
-Why it exists  "reads are not monotonic" explains nothing; the reader needs to see which process read what after what.
-Relies on      the edges' own rules (versions.py).
+"Reads are not monotonic" explains nothing. The reader needs to see which process read what after what.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ MEANING = {
 
 
 def tell(program: Program, broken: Broken) -> Anomaly:
-    """The anomaly of a violated guarantee."""
+    """Build the anomaly for a violated guarantee."""
     steps = "; ".join(_step(program, edge) for edge in broken.circle)
     message = f"{MEANING[broken.guarantee]}: {steps}. So no order of the versions explains this"
     if broken.guarantee in ("monotonic-reads", "monotonic-writes") and any(edge.rule == SESSION for edge in broken.circle):
@@ -49,7 +48,7 @@ def tell(program: Program, broken: Broken) -> Anomaly:
 
 
 def _version(program: Program, edge: Edge, *, older: bool) -> Any:
-    """The value of a version: the initial value, the written value, or (by revision) the revision itself."""
+    """Return one end of an edge as it appears in the witness: its value or, if revisions order the versions, its revision."""
     version = edge.older if older else edge.newer
     if isinstance(version, tuple):
         return {"revision": version[1]}

@@ -1,14 +1,16 @@
-"""The versions of a key and their certain order: which op wrote or read which, and which came first.
+"""The versions of each key, what is known of their order, and what the session guarantees demand of it.
 
-Why it exists  every session guarantee compares older and newer versions; only this file decides what makes one newer.
-Relies on      sequential/programs.py for the writer of each read. A version is the write that made it (-1: the initial one); with
-               `versions` = "ext" it is the revision that the target gave, in `ext` of the completion, as {"revision": n}.
+Every session guarantee compares older and newer versions, and only this module decides what makes one newer. A version is identified by the
+write that made it, or -1 for the initial one. With `versions` = "ext" it is instead the revision that the target returned in the
+completion's
+`ext`, as {"revision": n}.
 
-The order of versions (edges, each with the two ops that prove it):
+The known order consists of these edges, each with the operations that show it:
+
     first      the initial version is the oldest
-    session    a process's writes of a key, in the order in which it made them (an op with unknown outcome comes before nothing)
+    session    a process's writes of a key, in the order in which it made them; a crashed write precedes nothing
     real-time  only with `versions` = "realtime": one write was acknowledged before the other was invoked
-    revision   only with `versions` = "ext": the target's revisions
+    revision   only with `versions` = "ext": the order of the target's revisions
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ Version = Any  # place of the write in the program, INITIAL, or ("revision", n)
 
 
 class Edge(NamedTuple):
-    """`older` is no newer than `newer`: by which rule, and the ops (places in the program) that prove it."""
+    """States that `older` is no newer than `newer`, with the rule and the operations (places in the program) that show it."""
 
     older: Version
     newer: Version
@@ -36,11 +38,15 @@ class Edge(NamedTuple):
 
 
 class KeyVersions(NamedTuple):
-    """The edges of one key: `order` is certain; `session` as well, unless the target's revisions say otherwise; `given` both, or
-    revisions alone.
+    """The edges of one key.
 
-    Then the demands: from the reads of each process, from its reads after own writes, and from writes that follow reads. The processes in
-    `unsure` have a read with uncertain version, so their reads may contradict each other anyway.
+    order    the edges that are certain: first, real-time and revision
+    session  each process's writes in its own order
+    given    the known order: `order`, and `session` unless revisions order the versions
+    reads    process -> the demands of its consecutive reads
+    own      process -> the demands of its reads after its own writes
+    follows  the demands of writes that follow reads
+    unsure   the processes with a read of an ambiguous version, whose reads may contradict each other unnoticed
     """
 
     key: Any
@@ -54,14 +60,14 @@ class KeyVersions(NamedTuple):
 
 
 class Seen(NamedTuple):
-    """What each node read and wrote, as versions; a node with unknown version is in neither."""
+    """The version that each node read, and the version that each wrote. Nodes whose version is unknown are absent."""
 
     read: dict[int, Version]
     wrote: dict[int, Version]
 
 
 def versions_seen(program: Program, sources: Sources, revisions: Mapping[int, int] | None) -> Seen:
-    """The versions by each read's writer, or by the target's revisions (node -> revision)."""
+    """Identify the versions by each read's writer or, if `revisions` (node -> revision) is given, by the target's revisions."""
     happened = set(sources.happened(program))
     if revisions is None:
         return Seen(dict(sources.source.items()), {place: place for place in happened})
@@ -83,10 +89,11 @@ def versions_seen(program: Program, sources: Sources, revisions: Mapping[int, in
 
 
 def by_key(program: Program, seen: Seen, versions: str) -> list[KeyVersions]:
-    """All keys, in order of their first operation; edges in order of the ops that prove them.
+    """Return the edges of each key, with keys in order of their first operation.
 
-    Before a read only the process's last write counts, since its writes are in order; before a write all its reads since its previous write
-    count. If revisions order the versions, the newest counts.
+    A read is compared only with the process's last write, since its writes are in order. A write is compared with all the process's reads
+    since its
+    previous write. If revisions order the versions, only the newest write or read counts.
     """
     keys: dict[Any, KeyVersions] = {}
     last_read: dict[tuple[Any, Any], int] = {}
@@ -127,14 +134,14 @@ def by_key(program: Program, seen: Seen, versions: str) -> list[KeyVersions]:
 
 
 def _newest(places: list[int], table: Mapping[int, Version], versions: str) -> list[int]:
-    """By revisions the node with the newest version alone, else all of them."""
+    """Return only the node with the newest version if revisions order the versions, else all the nodes."""
     if versions != "ext":
         return places
     return [max(places, key=lambda place: -1 if table[place] == INITIAL else table[place][1])]
 
 
 def _by_revision(one: KeyVersions, seen: Seen) -> list[Edge]:
-    """The revisions that were written or read on the key, in order."""
+    """Return edges that chain the revisions written or read on the key, in order."""
     groups = [one.order, one.follows, *one.reads.values(), *one.own.values()]
     of_key = {op for edges in groups for edge in edges for op in edge.ops}
     example: dict[int, int] = {}
@@ -150,10 +157,10 @@ def _by_revision(one: KeyVersions, seen: Seen) -> list[Edge]:
 
 
 def _by_time(program: Program, writes: list[int]) -> list[Edge]:
-    """Acknowledged before invoked. Enough edges: from a write to those invoked after its return and before any of these returned."""
+    """Return the real-time edges between writes, without those that follow by transitivity."""
     found: list[Edge] = []
     by_return = sorted((write for write in writes if not program.nodes[write].op.crashed), key=lambda write: program.nodes[write].op.ret)
-    recent: list[int] = []  # those that returned and have not yet been followed by one that returned
+    recent: list[int] = []  # returned writes that no other returned write has followed yet
     at = 0
     for write in writes:
         op = program.nodes[write].op

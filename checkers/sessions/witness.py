@@ -1,7 +1,6 @@
-"""Verifies a witness: each quoted edge from the ops that it names, and the cycle that they form.
+"""Verifies a witness: checks each quoted edge against the operations that it names, and that the edges form a cycle.
 
-Why it exists  a second, simple implementation must agree that the quoted ops show the violation.
-Relies on      no code of versions.py or cycles.py: it checks the quoted ops by the definitions alone.
+This second, simple implementation works from the definitions alone, and shares no code with versions.py or cycles.py.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ CERTAIN = {"first", "session", "real-time", "revision"}
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted edges hold, demand what the guarantee demands, and form a cycle."""
+    """Return True if the quoted edges hold, are demanded by the guarantee or certain, and form a cycle."""
     witness = anomaly.witness
     process, revision = _read_calls(history)
     keys = by_key(history, witness["keyed"], "nothing", witness["register"])
@@ -45,7 +44,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
 @remembered
 def _read_calls(history: History) -> tuple[dict[int, Any], dict[int, int]]:
-    """By the index of each invocation: its process, and the revision in its completion, if any."""
+    """Return two maps from the index of an invocation: to its process, and to the revision in its completion, if any."""
     process, revision = {}, {}
     for invoke, done in history.calls():
         process[invoke.index] = invoke.process
@@ -55,13 +54,13 @@ def _read_calls(history: History) -> tuple[dict[int, Any], dict[int, int]]:
 
 
 class _Looking:
-    """The ops of one key."""
+    """Verifies quoted edges against the operations on one key."""
 
     def __init__(self, ops: Mapping[int, Operation], process: Mapping[int, Any], revision: Mapping[int, int], initial: Any) -> None:
         self.ops, self.process, self.revision, self.initial = ops, process, revision, initial
 
     def holds(self, edge: Mapping[str, Any]) -> bool:
-        """Whether the ops of an edge show that its first version is no newer than its second."""
+        """Return whether an edge's operations show that its first version is no newer than its second."""
         if not all(index in self.ops for index in edge["ops"]):
             return False
         first, last = self.ops[edge["ops"][0]], self.ops[edge["ops"][-1]]
@@ -87,7 +86,7 @@ class _Looking:
         return "revision" in version and self.revision.get(op.index) == version["revision"]
 
     def _wrote(self, op: Operation, version: Mapping[str, Any]) -> bool:
-        """The op made the version: it certainly took place."""
+        """Return whether the operation certainly took effect and made this version."""
         if op.f not in (WRITE, CAS):
             return False
         if "revision" in version:
@@ -97,7 +96,7 @@ class _Looking:
         return op.written == value and (not op.crashed or (seen and len(self._writers(value)) == 1))
 
     def _read(self, op: Operation, version: Mapping[str, Any]) -> bool:
-        """The op saw the version, which only one write can have made."""
+        """Return whether the operation saw this version, which only one write can have made."""
         if op.crashed or op.f not in (READ, CAS):
             return False
         if "revision" in version:

@@ -1,13 +1,14 @@
 """Writes follow reads: every process sees a write as newer than what its writer had read before.
 
-Decides    whether an order of each key's versions exists (the initial one first, each process's own writes in the order in which it made
-           them) in which each write is newer than what its process had read of that key before; and whether each process's reads fit such
-           an order.
-Right      a read followed by a write demands: version read <= version written. A cas that succeeded read its old value. This guarantee does
-           not concern a reader whose reads contradict each other, or the order of writes, without these demands.
-Unknown    no process wrote a key after reading it; a value with several writers, unless the certain part violates it.
-Rules out  writes-follow-reads and all that imply it.
-Source     Terry et al., PDIS 1994 (see monotonic_reads.py).
+A read followed by a write of the same key demands that the version read is no newer than the version written. A successful cas has read its
+old
+value. These demands must have no cycle with the known order (the initial version first, each process's writes in its own order), nor with
+that
+and any one process's reads. A reader whose reads already contradict each other or the known order does not concern this guarantee. The
+verdict
+is `unknown` if no process wrote a key after reading it.
+
+Source: Terry et al., PDIS 1994 (see monotonic_reads.py).
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ NAME = "writes-follow-reads"
 
 
 def violations(one: KeyVersions, one_order: bool) -> Iterator[Broken]:
-    """The violations on one key: a cycle of the writes alone, or for each reader (or one for all)."""
+    """Yield the violations on one key: a cycle of the writes alone, or one for each reader (for all together with `one_order`)."""
     groups = {None: [edge for edges in one.reads.values() for edge in edges]}
     demanded = [*one.given, *one.follows]
     if circle([*demanded, *groups[None]]) is None:
@@ -38,5 +39,5 @@ def violations(one: KeyVersions, one_order: bool) -> Iterator[Broken]:
 
 
 def pairs(one: KeyVersions) -> int:
-    """How many pairs of a read and a later write of one process were checked."""
+    """Count the pairs of a read and a later write by one process that are checked."""
     return len(one.follows)

@@ -1,9 +1,12 @@
-"""The ops of a history on a set: what may have been added and removed when, and what each read returned.
+"""The operations on a set: what may have been added and removed when, and what each read returned.
 
-Why it exists  the rules need, per element, only a few moments (indices of ops); collecting them once keeps the rules short.
-Relies on      a failed op certainly having no effect; one with unknown outcome may take effect at any later moment.
+The rules need only a few history positions per element, and collecting those once keeps them short. A failed operation certainly had no
+effect.
+One with an unknown outcome may take effect at any later moment.
 
-An element is any JSON value. Ints and strings stand for themselves, all others for their JSON text as bytes: 1, true and 1.0 differ.
+An element is any JSON value. Integers and strings are represented by themselves, and all others by their JSON text as bytes, so that 1,
+true and
+1.0 differ.
 """
 
 from __future__ import annotations
@@ -43,18 +46,18 @@ class Read(NamedTuple):
 
     @property
     def place(self) -> str:
-        """Where it was read, as text."""
+        """The text " on NODE" for a message, or "" if the node is unknown."""
         return f" on {self.node}" if self.node else ""
 
 
 class Calls:
-    """One set's ops.
+    """The operations on one set.
 
-    adds, removes  element -> those that did not fail, by invocation
-    failed         element -> invocation of an add of it that failed
-    reads          by completion
-    outcomes       outcome -> number of adds
-    sound          how many more elements there are, which are left out of adds and reads (sift.py)
+    adds, removes  element -> its adds or removes that did not fail, in order of invocation
+    failed         element -> the invocation of a failed add of it
+    reads          the successful reads, in order of completion
+    outcomes       outcome -> the number of adds
+    prefiltered    the number of further elements, which are certainly fine and were left out of `adds` and `reads` (prefilter.py)
     """
 
     def __init__(self) -> None:
@@ -67,9 +70,9 @@ class Calls:
 
 
 def by_key(history: History) -> dict[Any, Calls]:
-    """The sets of a history by key; the only set of a history without keys is at None.
+    """Return the sets of a history by key. A history without keys has one set, with the key None.
 
-    Raises: HistoryError for an op that a set does not have, or a read that did not return a collection.
+    Raises HistoryError for an operation that a set does not have, or a read that did not return a collection.
     """
     sets: dict[Any, Calls] = defaultdict(Calls)
     tuples = answers_by_tuples(history.ops, {"read"})
@@ -128,27 +131,27 @@ def _elements(call: Call, tuples: bool) -> Sequence[Any]:
 
 
 def keys_of(values: Sequence[Any]) -> Sequence[Any]:
-    """The key of each element."""
+    """Return the hashable form of each value."""
     return values if set(map(type, values)) <= PLAIN else [key_of(value) for value in values]
 
 
 def key_of(value: Any) -> Hashable:
-    """An element's key."""
+    """Return the hashable form of a value."""
     return value if type(value) is int or type(value) is str else msgspec.json.encode(value, order="deterministic")
 
 
 def value_of(element: Hashable) -> Any:
-    """The JSON value of an element's key."""
+    """Return the JSON value of an element in its hashable form."""
     return json.loads(element) if isinstance(element, bytes) else element
 
 
 def show(element: Hashable) -> str:
-    """An element as text."""
+    """Format an element for a message."""
     return element.decode() if isinstance(element, bytes) else json.dumps(element, ensure_ascii=False)
 
 
 def last_reads(reads: Collection[Read]) -> list[Read]:
-    """The read of each node that began last; in a history without nodes, the one that began last."""
+    """Return for each node the read that began last. A history without nodes has one such read."""
     latest: dict[str | None, Read] = {}
     for read in sorted(reads, key=lambda read: read.call):
         latest[read.node] = read

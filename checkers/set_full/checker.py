@@ -1,11 +1,10 @@
-"""The set-full checker: each set of a history by the rules, against the promised model, with figures on staleness.
+"""The set-full checker: applies the rules to each set of a history, compares the findings with the promised model, and measures staleness.
 
-Decides    see the package's docstring.
-Right      lost, phantom and duplicate elements violate every model of a set; stale reads, an element that comes back for a while after its
-           removal, and reads that contradict each other violate only those that imply linearizability.
-Unknown    no read that succeeded; nothing observed about any added element.
-Rules out  linearizable, strict-serializable.
-Source     Jepsen's set and set-full; final reads are judged for each node.
+Lost, phantom and duplicate elements violate every model of a set. Stale reads, an element that comes back for a while after its removal,
+and
+reads that contradict each other violate the models that imply linearizability. It follows Jepsen's set and set-full, but checks the final
+reads
+of each node separately.
 """
 
 from __future__ import annotations
@@ -45,8 +44,12 @@ class _Found(NamedTuple):
 
 
 class SetFull:
-    """Option: mode set-full | set | elements. `set` judges only the last read (of each node, if ops name nodes), and does not see stale
-    reads. `elements` judges all reads, but each element by itself: a read need not be a snapshot."""
+    """Checks sets in one of three modes.
+
+    set-full  all reads, as snapshots
+    set       only the last read (of each node, if operations name nodes), so it does not see stale reads
+    elements  all reads, but each element by itself, so a read need not be a snapshot
+    """
 
     name: ClassVar[str] = "set-full"
 
@@ -57,7 +60,7 @@ class SetFull:
 
     @staticmethod
     def warm(history: History) -> None:
-        """Read a long run before the fork: a checker's budget of memory is for what it needs beside the history."""
+        """Read a long run before the fork, because a checker's memory budget is for what it needs beyond the history."""
         if history.lines is not None:
             from splitbrain.checkers.set_full.sift import sifted
 
@@ -66,10 +69,10 @@ class SetFull:
                 iter(history.ops)  # decodes them all
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Holds: linearizable, of a valid history without removes that was judged by it.
+        """Return the verdict. A valid history without removes holds as linearizable, if it was checked for that.
 
+        Anomalies come with the worst type first, at most 8 of a type. The counts are of elements; for `nonlinearizable`, of keys.
         Facts: {"adds": {outcome: n}, "reads", "elements", "known", "seen", "lost", "stale", "never_read", "stale_ms"?, "most_stale"?}.
-        Anomalies: the worst type first, at most 8 of a type; counts: elements (of nonlinearizable: keys).
         """
         if (verdict := unordered(history)) is not None:
             return verdict
@@ -87,6 +90,7 @@ class SetFull:
             sets.append((key, calls, sweep))
             of_set = findings(calls, sweep, final)
             if context.unfinished and not strict(context.expected):
+                # In an unfinished run, a missing element may only be late.
                 of_set = [one._replace(type=STALE, lasts=False) if one.type == LOST else one for one in of_set]
             gone += count_at_end(at_end, history, sweep, final, of_set, context.nodes)
             found += [_Found(key, calls, final, finding) for finding in of_set]
@@ -134,7 +138,7 @@ def _sets(history: History) -> dict[Any, Calls]:
 
 
 def _look_at_pairs(verdict: Verdict, sets: list[tuple[Hashable, Calls, Sweep]]) -> None:
-    """Each element is right by itself; check pairs too. If these are right, a set without removes is linearizable."""
+    """Check pairs of elements too, and update the verdict. If they pass, a set without removes is linearizable."""
     pairs = [tell_pair(key, calls, found) for key, calls, sweep in sets if (found := contradiction(calls, sweep)) is not None]
     if pairs:
         verdict.valid, verdict.reason, verdict.not_models = False, "", weakest(RULED_OUT)
@@ -145,12 +149,12 @@ def _look_at_pairs(verdict: Verdict, sets: list[tuple[Hashable, Calls, Sweep]]) 
 
 
 def strict(expected: str) -> bool:
-    """Whether the model promised implies linearizability; no name means linearizable."""
+    """Return whether the promised model implies linearizability. An empty name means linearizable."""
     return not expected or "linearizable" in promised(expected)
 
 
 def promised(expected: str) -> frozenset[str]:
-    """The promised model and all that it implies, as a model of single objects."""
+    """Return the promised model and all that it implies, taken as a model of single objects."""
     known = table()
     name = {other.lower(): model for other, model in known.names.items()}.get(expected.lower(), "")
     return known.implies.get(name, frozenset())
@@ -172,7 +176,7 @@ def _tolerated(counts: Counter[str], expected: str) -> str:
 
 
 def _final_reads(history: History, calls: Calls, context: CheckContext) -> list[Read]:
-    """Each node's last read in the final phase of a run (a node may be read several times there); in a file, each process's."""
+    """Return each node's last read in the final phase of a run; for a history file, each process's last final read."""
     if not context.phases and not context.is_run:
         changes = (change for table in (calls.adds, calls.removes) for of_element in table.values() for change in of_element)
         written = (int(change.ret) if change.ret < INFINITY else change.call for change in changes)
@@ -183,7 +187,7 @@ def _final_reads(history: History, calls: Calls, context: CheckContext) -> list[
 
 
 def _shown(ranked: list[_Found]) -> list[_Found]:
-    """The first 8; if some are on no node and others on some nodes, two of the latter are among them."""
+    """Return the first 8 findings. If none of those is missing on only some nodes, up to two such findings replace the last."""
     partly = [one for one in ranked[SHOWN:] if one.finding.kind == PARTLY][:2] if ranked[SHOWN - 1 :] else []
     if not partly or any(one.finding.kind == PARTLY for one in ranked[: SHOWN - 1]):
         return ranked[:SHOWN]
@@ -191,14 +195,14 @@ def _shown(ranked: list[_Found]) -> list[_Found]:
 
 
 def _worst_first(history: History, found: list[_Found]) -> list[_Found]:
-    """The stalest first; for lost ones those that are on no node; the others by the moment at which they were read."""
+    """Sort findings of one type: stale ones by staleness; others by position, with elements that some node still has last."""
     if found and found[0].finding.type == STALE:
         return sorted(found, key=lambda one: -staleness(history, one.finding))
     return sorted(found, key=lambda one: (one.finding.kind == PARTLY, one.finding.known or one.finding.reads[0].ret))
 
 
 def _stale_facts(history: History, found: list[_Found]) -> dict[str, Any]:
-    """How late stale elements appeared, in ms: quantiles, and the 8 worst."""
+    """Return how late the stale elements appeared, in milliseconds: quantiles, and the 8 worst."""
     stale = sorted(((staleness(history, one.finding), one) for one in found if one.finding.type == STALE), key=lambda pair: -pair[0])
     if not stale:
         return {}

@@ -1,7 +1,7 @@
-"""Counts where a set's acknowledged elements are at the end: on no node, only on some nodes, or on all but late.
+"""Counts where a set's acknowledged elements are at the end: on no node, on only some nodes, or on all of them but late.
 
-Why it exists  there is a finding for each element; users want to know how many are gone, and which node lacks which.
-Relies on      the last final read of each node. In a file, which has no final phase, an element is gone if no later read has it.
+There is a finding for each element, but users want to know how many are gone and which node lacks which. The last final read of each node
+decides. A history file has no final phase, so there an element is gone if no later read has it.
 """
 
 from __future__ import annotations
@@ -20,9 +20,11 @@ from splitbrain.harness.verdict import AtEnd
 def count_at_end(
     at_end: AtEnd, history: History, sweep: Sweep, final: Collection[Read], found: Sequence[Finding], nodes: Sequence[str]
 ) -> list[Gap]:
-    """Add one set. Counts only elements that must be there: acknowledged before the reads began, with no remove that may have happened.
+    """Add one set's counts to `at_end`, and return when the elements that are on no node disappeared.
 
-    nodes: all that should have been read. Returns when those that are on no node disappeared.
+    Only elements that must be present count: those acknowledged before the reads began, with no remove that may have happened. `nodes` are
+    all
+    the nodes that should have been read.
     """
     calls = sweep.calls
     if not calls.reads:
@@ -52,6 +54,6 @@ def count_at_end(
 
 
 def _written(sweep: Sweep, elements: Collection[Hashable]) -> dict[Hashable, tuple[int, int]]:
-    """Element -> its first acknowledged add: the positions of the invocation and the completion."""
+    """Map each element to the positions of the invocation and the completion of its first acknowledged add."""
     adds = ((element, min(sweep.calls.adds[element], key=lambda add: add.ret)) for element in elements)
     return {element: (add.call, int(add.ret)) for element, add in adds}

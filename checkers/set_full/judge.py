@@ -1,13 +1,15 @@
-"""Turns the results of the walk into findings: which missing elements are lost, which appeared late, and which were never read.
+"""Classifies the results of the sweep (sweep.py) as findings: which missing elements are lost, which appeared late, and which were never
+read.
 
-Why it exists  the same misses mean different things: no later read has the element (lost), a later one has it (stale), or a node still
-               lacks it when the run reads every node at the end (lost, whatever other nodes return).
-Relies on      `sweep.py`; a read that may have taken place later counts as later, so a loss is never claimed in doubt.
+An element that a read misses is lost if no later read has it, and stale if one does. It is also lost if a node still lacks it in the run's
+final
+reads, whatever other nodes return. A read that may have taken effect later counts as later, so a loss is never claimed in doubt.
 
-Rules, for a known element:
-  lost-write   a final read misses it; or some read misses it, and every read that has it had completed before that one was invoked
-  stale-read   some read misses it, and it is not lost
-  never-read   acknowledged, no remove of it that may have happened, in no read, and no read was invoked after it was acknowledged
+The rules, for a known element:
+
+    lost-write  a final read misses it; or some read misses it, and every read that has it had completed before that one was invoked
+    stale-read  some read misses it, and it is not lost
+    never-read  it was acknowledged, may not have been removed, is in no read, and no read was invoked after it was acknowledged
 """
 
 from __future__ import annotations
@@ -30,13 +32,13 @@ SEVERITY = (LOST, PHANTOM, RESURRECTED, DUPLICATE, STALE, NEVER)
 class Finding(NamedTuple):
     """What is wrong with one element.
 
-    known   the moment from which it had to be there (0 if that does not matter)
-    reads   those that show the problem, by invocation; of many that miss the element, the first and the last
-    times   how many reads show it
-    first   for a loss that a final read shows: the first read that misses it
-    own     for a stale read: where a process contradicts its own ops
-    lasts   for a removed element: it is in a final read, or in the read that began last; False for a stale read
-    kind    for a loss that final reads show: on-no-node, or on-some-nodes if another node's final read has it
+    known  the position from which it had to be present; 0 if that does not matter
+    reads  the reads that show the problem, in order of invocation; of many that miss the element, the first and the last
+    times  how many reads show it
+    lasts  whether the problem persists: for a removed element, that it is in a final read or the last read; False for a stale read
+    first  for a loss that a final read shows, the first read that misses it
+    own    for a stale read, the session guarantees that it violates
+    kind   for a loss that final reads show: on-no-node, or on-some-nodes if another node's final read has it
     """
 
     type: str
@@ -51,7 +53,7 @@ class Finding(NamedTuple):
 
 
 def findings(calls: Calls, sweep: Sweep, final: Collection[Read]) -> list[Finding]:
-    """All findings, in the order in which the elements were known. `final`: the reads of every node at the end of a run."""
+    """Return all findings. Within a type, missing elements are in the order in which they became known. `final` has each node's final read."""
     last = max((read.call for read in calls.reads), default=-1)
     at_end = {read.call for read in final} or {last}
     found = [*_lost_or_stale(sweep, final)]
@@ -87,7 +89,7 @@ def _lost_or_stale(sweep: Sweep, final: Collection[Read]) -> list[Finding]:
 
 
 def _lacking(sweep: Sweep, final: Collection[Read]) -> dict[Hashable, list[Read]]:
-    """Elements missing from final reads that must have them -> those reads."""
+    """Map each element to the final reads that must have it and do not."""
     found: dict[Hashable, list[Read]] = {}
     for read in sorted(final, key=lambda read: read.call):
         for element in frozenset(sweep.missing).difference(read.elements):

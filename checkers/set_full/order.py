@@ -1,16 +1,17 @@
-"""Checks pairs of elements: reads that no order of the adds explains, although each element by itself is right.
+"""Checks pairs of elements: finds reads that no order of the adds explains, although each element is fine by itself.
 
-Why it exists  with it the checker is complete for sets without removes: valid then means linearizable.
-Relies on      being called only if no element has a finding. Elements that may have been removed are left out (so with removes it is sound,
-               not complete).
+It may be called only if no element has a finding. There are two rules:
 
-Rules
-  order  a read has f and misses e, although e was known before the first add of f that may have happened was invoked
-  fork   one read has a and misses b, another has b and misses a
+    order  a read has f and misses e, although e was known before the first add of f that may have happened was invoked
+    fork   one read has a and misses b, and another has b and misses a
 
-Complete: if neither is found, reads by inclusion, then by invocation, are an order that respects real time; each add goes right before the
-first read that has it, and whatever would forbid that is one of the rules, here or in sweep.py. bench/prove_set_full.py tries it against a
-search of all orders.
+With these the checker is complete for sets without removes. If neither applies, sorting the reads by inclusion and then by invocation gives
+an
+order that respects real time. Each add goes right before the first read that has it, and whatever would forbid that is one of the rules
+here or
+in sweep.py. The validation of set-full in bench/ compares this with a search of all orders.
+
+Elements that may have been removed are ignored, so with removes the rules are sound but not complete.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from splitbrain.checkers.set_full.sweep import Sweep
 
 
 class Contradiction(NamedTuple):
-    """The reads and the two elements: for `order` e, f and the moment from which e was known, for `fork` a, b (and 0)."""
+    """A violated rule, with its reads and two elements: (e, f) and the position from which e was known, or (a, b) for `fork`."""
 
     rule: str
     reads: tuple[Read, ...]
@@ -34,12 +35,12 @@ class Contradiction(NamedTuple):
 
 
 def contradiction(calls: Calls, sweep: Sweep) -> Contradiction | None:
-    """The first one, or None."""
+    """Return the first contradiction, or None."""
     return _order(calls, sweep) or _fork(calls, sweep)
 
 
 def _order(calls: Calls, sweep: Sweep) -> Contradiction | None:
-    """Only adds invoked while the read was open can show it, and only elements known meanwhile."""
+    """Apply the rule `order`. Only adds invoked during the read, and elements that became known during it, can show a violation."""
     first, last = min((read.call for read in calls.reads), default=0), max((read.ret for read in calls.reads), default=0)
     begun = sorted(
         (adds[0].call, number, element) for number, (element, adds) in enumerate(calls.adds.items()) if first < adds[0].call < last
@@ -65,7 +66,7 @@ def _order(calls: Calls, sweep: Sweep) -> Contradiction | None:
 
 
 def _fork(calls: Calls, sweep: Sweep) -> Contradiction | None:
-    """Sets that include each other form a chain: by size, each must include the one before."""
+    """Apply the rule `fork`: sorted by size, each read must include the one before it."""
     removable = calls.removes.keys()
     stays = [(read, [e for e in read.elements if e not in removable] if removable else read.elements) for read in calls.reads]
     stays.sort(key=lambda pair: len(pair[1]))

@@ -1,11 +1,12 @@
-"""Checks a late element against a process's own ops: models without real time forbid some stale reads too.
+"""Checks stale elements against each process's own operations, because models without real time forbid some stale reads too.
 
-Why it exists  without a promise of real time a stale read is allowed, but not for the client that added the element, or had read it before.
-Relies on      the ops of a process being one after the other; elements that may have been removed being left out.
+Without a promise of real time a stale read is allowed, but not by the client that added the element or had read it before. The rules, for a
+successful read r by process p that misses e:
 
-Rules, for an ok read r of process p that misses e
-  read-your-writes   an ok add of e by p had completed before r was invoked
-  monotonic-reads    an ok read by p that has e had completed before r was invoked
+    read-your-writes  a successful add of e by p had completed before r was invoked
+    monotonic-reads   a successful read by p that has e had completed before r was invoked
+
+Elements that may have been removed are ignored.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ READ_YOUR_WRITES, MONOTONIC_READS = "read-your-writes", "monotonic-reads"
 
 
 class Contradicted(NamedTuple):
-    """The first read that contradicts its own process by this guarantee; before: invocation of the add or read that it contradicts."""
+    """The first read that violates a guarantee for an element. `before` is the invocation of the add or read that it contradicts."""
 
     guarantee: str
     read: Read
@@ -27,7 +28,7 @@ class Contradicted(NamedTuple):
 
 
 def contradicted(calls: Calls, elements: Collection[Hashable]) -> dict[Hashable, list[Contradicted]]:
-    """The elements that a process misses although its own ops had them, at most one for each guarantee. Cost: O(elements of all reads)."""
+    """Map each element to the guarantees that it violates, with one read for each. The cost is linear in the size of all reads."""
     wanted = frozenset(element for element in elements if element not in calls.removes)
     found: dict[Hashable, dict[str, Contradicted]] = {}
     adds: dict[Any, list[tuple[float, int, Hashable]]] = {}
@@ -35,7 +36,7 @@ def contradicted(calls: Calls, elements: Collection[Hashable]) -> dict[Hashable,
         for add in calls.adds.get(element, ()):
             adds.setdefault(add.process, []).append((add.ret, add.call, element))
     reads: dict[Any, list[Read]] = {}
-    for read in calls.reads:  # by completion, so of one process one after the other
+    for read in calls.reads:  # in order of completion, which for one process is also the order of invocation
         reads.setdefault(read.process, []).append(read)
     for process, of_process in reads.items():
         own = sorted(adds.get(process, ()), key=lambda add: add[:2])

@@ -1,8 +1,10 @@
-"""Sifts a long run's set on arrays, so that the rules see only the elements of which something may be wrong.
+"""Prefilters a long run's set on arrays, so that the rules see only the elements about which something may be wrong.
 
-Why it exists  a run of ten minutes adds millions of elements, and the rules, element by element, would take minutes and gigabytes.
-Relies on      an element being *sound* if it was added once, acknowledged before any read that succeeded began, and is once in every such
-               read. No rule has a finding about it, and as all reads have it, it tells no two of them apart.
+A run of ten minutes adds millions of elements, for which the rules would need minutes and gigabytes. An element is dropped as *sound* if it
+was
+added once, was acknowledged before any successful read began, and is in every such read exactly once. No rule has a finding about it, and
+since
+all reads have it, it distinguishes no two of them.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ class _Answer(msgspec.Struct):
 
 
 def sifted(lines: RunLines) -> Calls | None:
-    """The set without its sound elements; None unless the run only adds integers to one set and reads them."""
+    """Return the set's operations without its sound elements, or None unless the run only adds integers to one set and reads them."""
     outline = lines.outline
     try:
         call, done = outline.calls()
@@ -59,6 +61,6 @@ def sifted(lines: RunLines) -> Calls | None:
 
 
 def _once(wanted: Ints, elements: Ints) -> NDArray[np.bool_]:
-    """Whether each is exactly once among the elements."""
+    """Return for each wanted value whether it occurs exactly once among the elements."""
     ordered = np.sort(elements)
     return np.isin(wanted, ordered) & ~np.isin(wanted, ordered[1:][ordered[1:] == ordered[:-1]])

@@ -1,7 +1,6 @@
-"""Turns a finding into an anomaly: the message, the ops that it names, and the witness for the verifier.
+"""Turns a finding into an anomaly: the message, the operations that it names, and the witness.
 
-Why it exists  users check a verdict by hand; each message names the add, the moment it was known, and the reads, by op number.
-Relies on      `judge.py` for what is wrong.
+Users check a verdict by hand, so each message names by number the add, the operation from which the element was known, and the reads.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ QUOTED = 8  # reads named in one message
 
 
 def tell(history: History, key: Hashable, calls: Calls, finding: Finding, final: Collection[Read]) -> Anomaly:
-    """The anomaly of a finding."""
+    """Build the anomaly for a finding."""
     element = finding.element
     reads = finding.reads[:QUOTED]
     at_end = {read.call for read in final}
@@ -47,12 +46,12 @@ def tell(history: History, key: Hashable, calls: Calls, finding: Finding, final:
 
 
 def ruled_out(finding: Finding) -> list[str]:
-    """Models that the finding violates: those with real time, and the guarantees that a process's own ops show to be violated."""
+    """Return the models that a finding violates: those with real time, and any session guarantees."""
     return [*(one.guarantee for one in finding.own), *RULED_OUT]
 
 
 def tell_pair(key: Hashable, calls: Calls, found: Contradiction) -> Anomaly:
-    """The anomaly of reads that no order of the adds explains."""
+    """Build the anomaly for reads that no order of the adds explains."""
     first, second = (show(element) for element in found.elements)
     read = found.reads[0]
     ops = {index for each in found.reads for index in (each.call, each.ret)} | {calls.adds[element][0].call for element in found.elements}
@@ -135,5 +134,5 @@ def _read(read: Read) -> str:
 
 
 def staleness(history: History, finding: Finding) -> int:
-    """Nanoseconds from the moment the element was known to the invocation of the last read that misses it."""
+    """Return the nanoseconds from when the element became known to the invocation of the last read that misses it."""
     return max(0, history.ops[finding.reads[-1].call].time - history.ops[finding.known].time)

@@ -1,14 +1,29 @@
-"""One walk over the reads in real-time order, which finds missing elements and elements that must not be there.
+"""One sweep over a set's reads in real-time order, which finds missing elements and elements that must not be there.
 
-Why it exists  a read of 100,000 elements is compared by set operations; only elements with a finding are checked one by one.
-Relies on      an element is *known* from the completion of its first ok add, or of the first ok read that has it, whichever comes first.
+An element is *known* from the completion of its first successful add, or of the first successful read that has it, whichever is earlier.
+The
+rules, for an element and a successful read r:
 
-Rules, for an ok read r:
-  missing      known before r was invoked, not in r, and no remove of it that may have happened was invoked before r completed
-  phantom      in r, and no add of it that may have happened was invoked before r completed
-  duplicate    more than once in r
-  resurrected  in r, an ok remove of it completed before r was invoked, and every add of it that may have happened and was invoked before
-               r completed had completed before that remove was invoked
+    missing      it was known before r was invoked, is not in r, and no remove of it that may have happened was invoked before r completed
+    phantom      it is in r, and no add of it that may have happened was invoked before r completed
+    duplicate    it is in r more than once
+    resurrected  it is in r, a successful remove of it completed before r was invoked, and every add of it that may have happened and was
+                 invoked before r completed had completed before that remove was invoked
+
+The sweep visits the invocations and completions of reads. Invariant: `_known_order` lists the elements known so far, in the order in which
+they
+became known. So what a read must contain is a prefix of that list, whose length is noted at its invocation. The comparison is then a few
+set
+operations even for 100,000 elements, and only elements with a finding are handled one by one.
+
+Example:
+
+    add 1  |---|                       1 is known from here on
+    add 2    |------------...          outcome unknown
+    read          |---|  {1, 2}        2 is known from here on
+    read                   |---|  {1}  misses 2
+
+Source: Jepsen's set-full; see the package's docstring for the differences.
 """
 
 from __future__ import annotations
@@ -23,7 +38,7 @@ from splitbrain.checkers.set_full.calls import INFINITY, Calls, Change, Read
 
 
 class Miss(NamedTuple):
-    """A known element and the reads that miss it: the one invoked first, the one invoked last, and how many."""
+    """The reads that miss a known element: the one invoked first, the one invoked last, and their number."""
 
     first: Read
     last: Read
@@ -31,15 +46,15 @@ class Miss(NamedTuple):
 
 
 class Sweep:
-    """The results of the walk, by element.
+    """Runs the sweep on construction, and holds its results by element.
 
-    known        the moment from which the element must be there
-    missing      the reads that miss it
-    phantoms, duplicates   the first read that shows it
-    resurrected  the read that shows it and was invoked last
-    seen         known, and in some read
-    gone         removed, and missing from some read that began later
-    first_remove invocation of the first remove that may have happened
+    known                 element -> the position from which it must be present
+    missing               element -> the reads that miss it
+    phantoms, duplicates  element -> the first read that shows the problem
+    resurrected           element -> the read that shows the problem and was invoked last
+    seen                  the known elements that are in some read
+    gone                  the removed elements that are absent from some read that began later
+    first_remove          element -> the invocation of its first remove that may have happened
     """
 
     def __init__(self, calls: Calls) -> None:
@@ -51,7 +66,7 @@ class Sweep:
         self.resurrected: dict[Hashable, Read] = {}
         self.seen: set[Hashable] = set()
         self.gone: set[Hashable] = set()
-        self._unseen: set[Hashable] = set()
+        self._unseen: set[Hashable] = set()  # acknowledged, but in no read so far
         self._missed: list[tuple[Read, list[Hashable]]] = []
         self._order: list[Hashable] = []  # known elements, in the order in which they were known
         self._first_call = {element: adds[0].call for element, adds in calls.adds.items()}
@@ -68,6 +83,7 @@ class Sweep:
         known_before: dict[int, int] = {}
         at = 0
         for moment, number, begin in sorted(begins + ends):
+            # First register the adds that were acknowledged before this event.
             until = bisect_left(acks, moment, at, key=itemgetter(0))
             self._acknowledge(acks[at:until])
             at = until
@@ -79,6 +95,7 @@ class Sweep:
         self._gather()
 
     def _acknowledge(self, acks: Sequence[tuple[float, Hashable]]) -> None:
+        """Mark the elements of these acknowledged adds as known."""
         known, newly = self.known, len(self._order)
         for ret, element in acks:
             if element not in known:
@@ -87,7 +104,7 @@ class Sweep:
         self._unseen.update(self._order[newly:])
 
     def _look(self, read: Read, known_before: int) -> None:
-        """Judge one read when it completes; it must have the elements known before it was invoked."""
+        """Check a read at its completion. It must have the first `known_before` known elements."""
         there = frozenset(read.elements)
         must = self._order[:known_before]
         whole = there.issuperset(must)
@@ -96,6 +113,7 @@ class Sweep:
             if self.first_remove:
                 missed = [element for element in missed if self.first_remove.get(element, INFINITY) > read.ret]
             self._missed.append((read, missed))
+        # Elements that are not yet known become known now, or are phantoms. There are none if the read equals the prefix.
         for element in _in_order(there.difference(self.known)) if len(there) > len(must) or not whole else ():
             if self._first_call.get(element, INFINITY) < read.ret:
                 self.known[element] = read.ret
@@ -115,7 +133,7 @@ class Sweep:
             self._look_for_removed(there, read)
 
     def _gather(self) -> None:
-        """Convert misses by read to misses by element, all at once: a store that lost everything misses every element in every read."""
+        """Convert the misses per read to misses per element, in bulk: a database that lost everything misses each element in every read."""
         self._missed.sort(key=lambda pair: pair[0].call)
         first: dict[Hashable, Read] = {}
         last: dict[Hashable, Read] = {}
@@ -128,10 +146,11 @@ class Sweep:
         self.missing = {element: Miss(first[element], last[element], times[element]) for element in self._order if element in times}
 
     def reads_missing(self, elements: Set[Hashable]) -> int:
-        """How many reads miss one of these elements that they must have."""
+        """Count the reads that miss one of these elements although they must have it."""
         return sum(not elements.isdisjoint(missed) for _, missed in self._missed)
 
     def _look_for_removed(self, there: frozenset[Hashable], read: Read) -> None:
+        """Check a read for elements whose removal had completed before it began."""
         for element, removes in self._removed.items():
             before = [remove for remove in removes if remove.ret < read.call]
             if not before:
@@ -142,11 +161,12 @@ class Sweep:
             newest = max(remove.call for remove in before)
             adds = [add for add in self.calls.adds.get(element, ()) if add.call < read.ret]
             shown = self.resurrected.get(element)
+            # An add that had not completed before that remove began may have put the element back.
             if adds and all(add.ret < newest for add in adds) and (shown is None or read.call > shown.call):
                 self.resurrected[element] = read
 
     def last_seen(self, elements: frozenset[Hashable]) -> dict[Hashable, int]:
-        """For each element that some read has, the latest completion of such a read."""
+        """Map each of these elements that some read has to the latest completion of such a read."""
         found: dict[Hashable, int] = {}
         for read in self.calls.reads:
             found.update(dict.fromkeys(elements.intersection(read.elements), read.ret))
@@ -154,7 +174,7 @@ class Sweep:
 
 
 def _in_order(elements: Set[Hashable]) -> list[Hashable]:
-    """So that the examples in a verdict do not depend on hashes."""
+    """Sort elements, so that the examples in a verdict do not depend on hash order."""
     return sorted(elements, key=lambda element: (type(element).__name__, element))
 
 

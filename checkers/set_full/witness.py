@@ -1,7 +1,8 @@
-"""Verifies a witness from the history alone, op by op.
+"""Verifies a witness from the history alone.
 
-Why it exists  a second, simple implementation must agree that the quoted reads show the violation.
-Relies on      no code of sweep.py or judge.py: it checks every op of the history for the one element.
+This second, simple implementation must agree that the quoted reads show the violation. It shares no code with sweep.py or classify.py, and
+checks
+every operation of the history for the one element.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ class _Op(NamedTuple):
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted reads are in the history and show the anomaly. Cost: one pass over the history."""
+    """Return True if the quoted reads are in the history and show the anomaly. It takes one pass over the history."""
     witness = anomaly.witness
     key = anomaly.key
     ops = [_op(call, key) for call in history.calls() if call.outcome != "fail" and (key is None or _same(_key(call), key))]
@@ -55,7 +56,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
 
 def _contradicts(one: dict[str, Any], element: Any, ops: list[_Op], removes: list[_Op]) -> bool:
-    """Whether the read misses an element that its own process had added or read before it began."""
+    """Return whether the read misses an element that its own process had added or read before it began."""
     read, before = (next(op for op in ops if op.call == one[name]) for name in ("read", "before"))
     if one["guarantee"] == "read-your-writes":
         had = before.f == "add" and _same(before.value, element)
@@ -66,7 +67,7 @@ def _contradicts(one: dict[str, Any], element: Any, ops: list[_Op], removes: lis
 
 
 def _no_order(witness: dict[str, Any], ops: list[_Op], quoted: list[_Op]) -> bool:
-    """Two reads of which each has an element that the other misses; or one that has a later element and misses an earlier one."""
+    """Return whether two reads each have an element that the other misses, or one read has a later element and misses an earlier one."""
     first, second = witness["elements"]
     if any(op.f == "remove" and _same(op.value, first) for op in ops):
         return False
@@ -81,7 +82,7 @@ def _no_order(witness: dict[str, Any], ops: list[_Op], quoted: list[_Op]) -> boo
 
 
 def _gone(read: _Op, adds: list[_Op], removes: list[_Op]) -> bool:
-    """Some remove was over before the read began, and every add of it before that remove began."""
+    """Return whether some remove completed before the read began, and began after every add that could affect the read had completed."""
     before = [m for m in removes if m.ret is not None and m.ret < read.call]
     started = [a for a in adds if a.call < _ret(read)]
     return bool(started) and any(all(a.ret is not None and a.ret < m.call for a in started) for m in before)
@@ -98,7 +99,7 @@ def _op(call: Call, key: Any) -> _Op:
 
 
 def _key(call: Call) -> Any:
-    """Of a history with keys: in {"key": k, "value": v}, or in Jepsen's [k, v]."""
+    """Return an operation's key, from {"key": k, "value": v} or from Jepsen's [k, v]."""
     value = call.invoke.value
     return value.get("key") if isinstance(value, dict) else value[0] if isinstance(value, list) and value else None
 
@@ -114,7 +115,7 @@ def _count(read: _Op, element: Any) -> int:
 
 
 def _same(a: Any, b: Any) -> bool:
-    """The same JSON value: 1 is neither true nor 1.0."""
+    """Return whether two JSON values are equal in type and value: 1 is neither true nor 1.0."""
     if type(a) is not type(b):
         return False
     if isinstance(a, list):

@@ -1,7 +1,8 @@
 """Shrinks histories of Kafka-type logs: a value is removed together with its send, and from every poll that returned it.
 
-Right      positions in a log are ranks among the offsets that hold a value, so a removed value leaves no gap; a poll that is empty then
-           observed nothing. Ops that move a consumer (assign, subscribe, crash) stay.
+Positions in a log are ranks among the offsets that hold a value, so a removed value leaves no gap. A poll that becomes empty observed
+nothing.
+Operations that move a consumer (assign, subscribe, crash) stay.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ Value = tuple[Hashable, Hashable]
 
 
 def of_log(history: History, fine: bool) -> Parts:
-    """Parts by key and value; ops without any value are one part that stays."""
+    """Split a log's history into one part per key and value. The operations without any value are one part that stays."""
     parts: dict[Value, set[int]] = {}
     others: list[int] = []
     for number, call in enumerate(history.calls()):
@@ -34,7 +35,7 @@ def of_log(history: History, fine: bool) -> Parts:
 
 
 def _values(value: Any) -> list[Value]:
-    """(key, value) of all sends and of all values that polls returned."""
+    """Return (key, value) for all sends and for everything that polls returned."""
     found: list[Value] = []
     for mop in value if isinstance(value, list) else []:
         if isinstance(mop, list) and len(mop) == 3 and mop[0] == "send":
@@ -45,7 +46,7 @@ def _values(value: Any) -> list[Value]:
 
 
 def _sent(value: Any) -> Any:
-    """The sent value, from the invocation or from the completion with its offset."""
+    """Return the value that was sent, from an invocation or from a completion with its offset."""
     return value[1] if isinstance(value, list) and len(value) == 2 else value
 
 
@@ -62,7 +63,7 @@ class _Log(Parts):
 
 
 def _stripped(mop: Any, stay: set[Value]) -> Any:
-    """The micro-op without removed values; None for a removed send."""
+    """Return the micro-op without the removed values; None for a removed send."""
     if not isinstance(mop, list) or not mop:
         return mop
     if mop[0] == "send" and len(mop) == 3:

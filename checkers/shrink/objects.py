@@ -1,10 +1,12 @@
-"""Shrinks histories of objects: registers, sets, queues and similar ones.
+"""Shrinks histories of registers, sets, queues and similar objects.
 
-Right      Registers: a write or cas can be removed with all ops that read or compared its value; a refusal that observes needs all writes
-           of its key. Strings with appends: a read needs all appends whose text it contains.
-           Sets: all ops on one element are one part, and the element is removed from all reads.
-           Queues, stacks, priority queues: all ops on one value are one part; an op that found nothing is its own part. Ops that took an
-           unknown value stay, and so do those that drained the rest.
+- Registers: a write or cas can be removed with all operations that read or compared its value. A failed cas needs all writes of its key.
+  For
+  strings with appends, a read needs all appends whose text it contains.
+- Sets: all operations on one element are one part, and the element is removed from all reads.
+- Queues, stacks and priority queues: all operations on one value are one part, and one that found nothing is a part by itself. Operations
+  that
+  took an unknown value stay, and so do drains.
 """
 
 from __future__ import annotations
@@ -23,8 +25,8 @@ from splitbrain.harness.op import OK, Op
 
 ASK = frozenset(
     {"read", "get", "dequeue", "deq", "pop", "poll", "peek", "drain", "pop_front", "pop_back", "peek_front", "peek_back"}
-)  # ask for a value
-MANY = frozenset({"read", "drain", "elements", "dump"})  # complete with a list of elements
+)  # these request a value
+MANY = frozenset({"read", "drain", "elements", "dump"})  # these complete with a list of elements
 Atom = tuple[Hashable, Hashable]
 UNKNOWN: Atom = ("nobody knows", ())
 ELEMENTS = frozenset(
@@ -35,13 +37,16 @@ OBSERVE = frozenset({"read", "get", "peek", "contains", "value", "generate", "el
 
 
 def keys_in_tuples(history: History) -> bool:
-    """Jepsen's independent keys, in invocation and completion: an op with [k, nil] and a list of elements as answer has none."""
+    """Return whether values are Jepsen's [key, value] in both invocations and completions.
+
+    An invocation with [k, nil] that completes with a list of elements is not keyed.
+    """
     answers = [call.completion for call in history.calls() if call.invoke.f in ASK and call.outcome == OK]
     return keyed_by_tuples(history.ops, ASK) and all(isinstance(op.value, list) and len(op.value) == 2 for op in answers if op is not None)
 
 
 def of_registers(history: History, fine: bool) -> Parts:
-    """Parts of reads, writes, cas, gets, puts and appends, with keys or without."""
+    """Split a history of reads, writes, cas, gets, puts and appends, with or without keys, into one part per operation."""
     calls = list(history.calls())
     tuples = keys_in_tuples(history)
     by_key: dict[Hashable, list[tuple[int, str]]] = {}
@@ -81,14 +86,14 @@ def _split(op: Op, tuples: bool) -> tuple[Hashable, Any]:
 
 
 def _answer(call: Call, done: Op, tuples: bool) -> tuple[Hashable, Any]:
-    """(key, returned value); the completion may omit the key."""
+    """Return (key, returned value). The completion may omit the key."""
     if tuples or (isinstance(done.value, dict) and "key" in done.value):
         return _split(done, tuples)
     return _split(call.invoke, tuples)[0], done.value
 
 
 class _Elements(Parts):
-    """All ops on one element of one key together; elements of removed parts are removed from the lists in the rest."""
+    """Parts that each hold all operations on one element of one key. A removed element is also removed from the lists that remain."""
 
     def __init__(
         self, history: History, members: list[list[int]], needs: dict[int, list[int]], elements: dict[int, Atom], tuples: bool
@@ -98,7 +103,7 @@ class _Elements(Parts):
         self._gone: frozenset[Atom] = frozenset()
 
     def of(self, kept: Collection[int]) -> History:
-        """The remaining history, with its ops renumbered."""
+        """Return the history of the kept parts, renumbered."""
         there = set(kept)
         self._gone = frozenset(element for part, element in self.elements.items() if part not in there)
         return super().of(kept)
@@ -114,7 +119,7 @@ class _Elements(Parts):
 
 
 def of_elements(history: History, fine: bool) -> Parts:
-    """Parts of a set, a queue, a stack, a bag: by value; ops that found nothing, or many elements, are their own parts."""
+    """Split the history of a set, queue, stack or bag by value. An operation that found nothing, or many elements, is a part by itself."""
     tuples = keys_in_tuples(history)
     parts: dict[Atom, list[int]] = {}
     alone: list[list[int]] = []
@@ -132,7 +137,7 @@ def of_elements(history: History, fine: bool) -> Parts:
 
 
 def _element(call: Call, tuples: bool) -> Atom | None:
-    """(key, value) that a call is about; None for one that found nothing, or reads many; UNKNOWN for one that took an unknown value."""
+    """Return the (key, value) that a call concerns; None if it found nothing or reads many; UNKNOWN if it took an unknown value."""
     if call.invoke.f == "drain":
         return UNKNOWN
     key, asked = _split(call.invoke, tuples)

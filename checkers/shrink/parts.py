@@ -1,7 +1,6 @@
-"""A history in parts: calls that can only be left out together, and parts that need others.
+"""A history split into *parts*: calls that can only be dropped together, and the dependencies between them.
 
-Why it exists  what the families of histories share: which part has an op, which parts belong together, and the remaining history.
-Relies on      ops of faults proving nothing about data: they are always left out.
+All families of histories share this. The nemesis's operations show nothing about data, so they are always dropped.
 """
 
 from __future__ import annotations
@@ -15,14 +14,14 @@ from splitbrain.harness.op import Op
 
 
 class Parts:
-    """Calls of a history by part.
+    """The calls of a history, grouped into parts.
 
-    calls   the client calls in order of invocation
-    members calls (their numbers) of each part
+    calls    the client calls in order of invocation
+    members  part -> the numbers of its calls
     """
 
     def __init__(self, history: History, members: Sequence[Collection[int]], needs: Mapping[int, Collection[int]]) -> None:
-        """needs: part -> parts that it needs."""
+        """Create the parts. `needs` maps each part to the parts that must stay if it does."""
         self.history, self.members = history, members
         self.calls: list[Call] = list(history.calls())
         self._needs = needs
@@ -35,21 +34,21 @@ class Parts:
         return len(self.members)
 
     def holding(self, ops: Collection[int]) -> set[int]:
-        """The parts with at least one of these op indices."""
+        """Return the parts that contain at least one of these operation indices."""
         wanted = set(ops)
         numbers = {number for number, call in enumerate(self.calls) if wanted & {op.index for op in call if op is not None}}
         return {part for part, members in enumerate(self.members) if not numbers.isdisjoint(self._call_numbers(members))}
 
     def with_needed(self, parts: Iterable[int]) -> set[int]:
-        """These and all that they need."""
+        """Return these parts and all that they need."""
         return _closed(parts, self._needs)
 
     def with_needing(self, parts: Iterable[int]) -> set[int]:
-        """These and all that need them."""
+        """Return these parts and all that need them."""
         return _closed(parts, self._needed_by)
 
     def of(self, kept: Collection[int]) -> History:
-        """The remaining history, with its ops renumbered."""
+        """Return the history of the kept parts, renumbered."""
         numbers = {number for part in kept for number in self._call_numbers(self.members[part])}
         ops: list[Op] = []
         for number in sorted(numbers):
@@ -57,13 +56,13 @@ class Parts:
         ops.sort(key=lambda op: op.index)
         ops = [msgspec.structs.replace(op, index=index) for index, op in enumerate(ops)]
         header = {name: value for name, value in self.history.header.items() if name != "first_txn" or 0 in numbers}
-        return History(ops, header)  # if the first transaction was removed, no other precedes all
+        return History(ops, header)  # `first_txn` is dropped with the first transaction: no other precedes all
 
     def _call_numbers(self, members: Collection[int]) -> Collection[int]:
         return members
 
     def _op(self, number: int, op: Op, kept: Collection[int]) -> Op:
-        """The op as it is in the remaining history."""
+        """Return the operation as it appears in the shrunk history."""
         return op
 
 
@@ -79,7 +78,9 @@ def _closed(parts: Iterable[int], edges: Mapping[int, Collection[int]]) -> set[i
 
 
 def needs_of(observed: Sequence[Iterable[Hashable]], written: Sequence[Iterable[Hashable]]) -> dict[int, list[int]]:
-    """An op that observes a value needs all its writers: if one of two were removed, the other might not be the one that was read."""
+    """Map each part to all writers of the values that it observes: if one of two were dropped, the other might not be the one that was
+    read.
+    """
     writers: dict[Hashable, list[int]] = {}
     for part, atoms in enumerate(written):
         for atom in atoms:

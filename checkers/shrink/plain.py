@@ -1,9 +1,13 @@
-"""Simple ways to shrink a history: leave out ops that only observe, whole keys, independent ops, or pairs of acquire and release.
+"""Simple ways to shrink a history: drop read-only operations, whole keys, independent operations, or pairs of acquire and release.
 
-Right      An op that only observes changes nothing for others. Objects with different keys are independent. Ops of unique ids, of a growing
-           value, and of inserts by a predicate are judged in pairs: without one op, the other pairs remain. A bank's read is compared with
-           a total that no transfer changes, or with another read's total: leaving out a transfer changes neither. Before an acquire and
-           after its release the lock was free.
+Each keeps a valid history valid:
+
+- A read-only operation changes nothing for the others.
+- Objects with different keys are independent.
+- Operations for unique ids, monotonic values and inserts by predicate are checked in pairs, and the other pairs remain without one
+  operation.
+- A bank's read is compared with a fixed total or with another read's total, and dropping a transfer changes neither.
+- A lock was free before an acquire and after its release.
 """
 
 from __future__ import annotations
@@ -19,12 +23,12 @@ from splitbrain.harness.op import OK
 
 
 def of_each(history: History, fine: bool) -> Parts:
-    """Each op by itself."""
+    """Make each operation a part by itself."""
     return Parts(history, [[number] for number, _ in enumerate(history.calls())], {})
 
 
 def of_keys(history: History, fine: bool) -> Parts:
-    """All ops of a key together."""
+    """Make all operations on a key one part."""
     tuples = keys_in_tuples(history)
     keys: dict[Hashable, list[int]] = {}
     for number, call in enumerate(history.calls()):
@@ -33,7 +37,7 @@ def of_keys(history: History, fine: bool) -> Parts:
 
 
 def of_observations(history: History, fine: bool) -> Parts:
-    """Only ops that observe can be removed; all others are one part that is removed last."""
+    """Make each read-only operation a part. All others form one part, which is removed last."""
     calls = list(history.calls())
     observing = [[number] for number, call in enumerate(calls) if call.invoke.f in OBSERVE]
     others = [number for number, call in enumerate(calls) if call.invoke.f not in OBSERVE]
@@ -41,7 +45,7 @@ def of_observations(history: History, fine: bool) -> Parts:
 
 
 def of_locks(history: History, fine: bool) -> Parts:
-    """Parts of a lock: an acquire with its release, both ok; all other ops stay."""
+    """Make each successful acquire and its successful release one part. All other operations stay."""
     pairs: list[list[int]] = []
     others: list[int] = []
     held: dict[object, int] = {}
@@ -58,7 +62,7 @@ def of_locks(history: History, fine: bool) -> Parts:
 
 
 def of_model(history: History, fine: bool) -> Parts:
-    """Parts of a history that was judged by a model: by its names of operations; for a user's model, by the ops that only observe."""
+    """Split a history that was checked against a model, by its operation names. For a user's model, only read-only operations can go."""
     fs = {op.f for op in history.ops if op.is_client}
     if fs <= {"read", "write", "cas", "get", "put", "append"}:
         return of_registers(history, fine)

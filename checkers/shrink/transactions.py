@@ -1,9 +1,11 @@
 """Shrinks histories of transactions on registers and lists.
 
-Right      Registers: a transaction, or one of its micro-ops, can be removed with all ops that read its writes. In an order that explained
-           the whole, any later read of the key reads a later write, or was removed too. Lists: an append can be removed if its element is
-           removed from all lists that were read: an order that explained the whole still explains the rest.
-Fine       first whole transactions are parts, then micro-ops.
+- Registers: a transaction, or one of its micro-ops, can be removed with all operations that read its writes. In an order that explained the
+  whole history, any later read of the key reads a later write or was removed too.
+- Lists: an append can be removed if its element is removed from all lists that were read. An order that explained the whole history still
+  explains the rest.
+
+The parts are first whole transactions and then, with `fine`, single micro-ops.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ Atom = tuple[Hashable, Hashable]
 
 
 def of_registers(history: History, fine: bool) -> Parts:
-    """Parts of a history of ["w", k, v] and ["r", k, v]."""
+    """Split a history of ["w", k, v] and ["r", k, v] into parts."""
     calls = list(history.calls())
     places = _places(calls, fine)
     written = [[_atom(mop) for mop in _mops(calls, place) if mop[0] != READ] for place in places]
@@ -31,19 +33,19 @@ def of_registers(history: History, fine: bool) -> Parts:
 
 
 def of_whole_registers(history: History, fine: bool) -> Parts:
-    """The same, but transactions are never split: a read of several keys only counts as a whole."""
+    """Split a history of register transactions into whole transactions only, for checkers that need each read of several keys intact."""
     return of_registers(history, False)
 
 
 def of_lists(history: History, fine: bool) -> Parts:
-    """Parts of a history of ["append", k, e] and ["r", k, [e, ...]]."""
+    """Split a history of ["append", k, e] and ["r", k, [e, ...]] into parts."""
     calls = list(history.calls())
     places = _places(calls, fine)
     return _MicroOps(history, places, {}, frozenset(_atom(mop) for place in places for mop in _mops(calls, place) if mop[0] == APPEND))
 
 
 def _places(calls: list[Call], fine: bool) -> list[list[tuple[int, int]]]:
-    """The micro-ops of each part, as (number of the call, position)."""
+    """Return the micro-ops of each part, as (number of the call, position in it)."""
     places = []
     for number, call in enumerate(calls):
         own = [(number, at) for at in range(len(_value(call)))]
@@ -53,7 +55,7 @@ def _places(calls: list[Call], fine: bool) -> list[list[tuple[int, int]]]:
 
 
 def _value(call: Call) -> list[Any]:
-    """The micro-ops of the completion, if known."""
+    """Return a call's micro-ops, from its completion if that has them."""
     value = told(call)[0].value
     return value if isinstance(value, list) and all(isinstance(mop, list) and len(mop) == 3 for mop in value) else []
 
@@ -67,7 +69,7 @@ def _atom(mop: Any) -> Atom:
 
 
 class _MicroOps(Parts):
-    """Parts of micro-ops; `elements` for lists: those that are removed from all reads with their appends."""
+    """Parts made of micro-ops. For lists, `elements` are the appended elements, which leave all reads when their append is dropped."""
 
     def __init__(
         self, history: History, places: list[list[tuple[int, int]]], needs: dict[int, list[int]], elements: frozenset[Atom]
@@ -79,7 +81,7 @@ class _MicroOps(Parts):
         self._gone: frozenset[Atom] = frozenset()
 
     def of(self, kept: Collection[int]) -> History:
-        """The remaining history, with its ops renumbered."""
+        """Return the history of the kept parts, renumbered."""
         self._stay = {}
         for part in kept:
             for number, at in self.places[part]:

@@ -1,17 +1,24 @@
 """Measured staleness: how far behind each read of a register was, in versions and in seconds; and whether that stays within a bound.
 
-Decides    for each read that returned version v and was invoked at time t: how many writes newer than v had been acknowledged before t
-           (versions behind), and how long before t the first of these was acknowledged (seconds behind; 0 if there was none).
-Right      the order of versions keeps real time: of two writes the one acknowledged before the other was invoked is the older. If they
-           overlap, either may be older, so each figure has a least and a greatest value over all orders that keep real time. Least: only
-           writes invoked after v's acknowledgement are newer. Greatest: all but those acknowledged before v was invoked are. Both are
-           reached: real time is an interval order, and an element of a partial order can be placed as late (right before its successors) or
-           as early (right after its predecessors) as its own relations allow. A read's least and greatest may need different orders. The
-           initial version is the oldest; a write with unknown outcome is never acknowledged.
-Unknown    a bound that only the greatest value exceeds; reads of a value with several writers; no read of a version.
-Rules out  no named model: bounded staleness is not in the table of models. A read of a value whose write had not begun violates every
-           bound.
-Source     Golab, Li, Shah: Analyzing consistency properties for fun and profit, PODC 2011 (delta and k atomicity, measured read by read).
+Take a read that was invoked at time t and returned version v. It is as many *versions* behind as writes newer than v had been acknowledged
+before t. It is as many *seconds* behind as the first of those was acknowledged before t, or 0 if there is none.
+
+The order of versions keeps real time: a write that was acknowledged before another was invoked is the older one. Of overlapping writes
+either
+may be older, so each measure has a least and a greatest value over all such orders:
+
+- Least: only the writes invoked after v was acknowledged are newer.
+- Greatest: all writes are newer except those acknowledged before v was invoked.
+
+Both are attained, though perhaps by different orders: real time is a partial order, and an element of one can be placed right before its
+successors or right after its predecessors. The initial version is the oldest, and a write with an unknown outcome is never acknowledged.
+
+The verdict is `unknown` if only the greatest value exceeds a bound, if a value that was read has several writers, or if no read could be
+measured. A read of a value whose write had not begun violates every bound. Bounded staleness is not in the table of models, so no named
+model
+is ruled out.
+
+Source: Golab, Li, Shah, Analyzing consistency properties for fun and profit, PODC 2011 (delta and k atomicity, here measured per read).
 """
 
 from __future__ import annotations

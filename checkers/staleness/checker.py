@@ -1,7 +1,4 @@
-"""How many versions and seconds each read was behind, at least and at most.
-
-The package's docstring says what is decided, and why it is right.
-"""
+"""Measures how many versions and seconds each read was behind, at least and at most. The package's docstring has the definitions."""
 
 from __future__ import annotations
 
@@ -29,14 +26,14 @@ class Writes:
     """The writes of one key that may have taken place, sorted so that each method costs a few binary searches."""
 
     def __init__(self, writes: Sequence[Operation]) -> None:
-        """writes: in order of invocation."""
+        """Index the writes, which must be in order of invocation."""
         self.calls = [op.call for op in writes]
         self.crashed = [op.call for op in writes if op.ret >= INFINITY]
         self.returns = sorted(op.ret for op in writes if op.ret < INFINITY)
         self.earliest = [INFINITY] * (len(writes) + 1)  # the first acknowledgement among the i-th write and all invoked later
         for at in range(len(writes) - 1, -1, -1):
             self.earliest[at] = min(self.earliest[at + 1], writes[at].ret)
-        self.open_at: dict[int, list[int]] = {}  # at an acknowledgement: when those that were open then were acknowledged
+        self.open_at: dict[int, list[int]] = {}  # an acknowledgement -> the later acknowledgements of the writes pending at it
         running: list[int] = []
         following = 0
         done = [op.ret for op in writes]
@@ -49,22 +46,23 @@ class Writes:
             self.open_at[ret] = list(running)
 
     def certainly_newer(self, seen: Operation, before: int) -> int:
-        """How many invoked after the write's acknowledgement were acknowledged before a position."""
+        """Count the writes that were invoked after `seen` was acknowledged, and acknowledged before a position."""
         if seen.ret >= before:
             return 0
+        # Take all writes acknowledged before the position, less those among them that were invoked before `seen` returned.
         open_ = self.open_at[seen.ret]
         unfinished = len(open_) - bisect_left(open_, before) + bisect_left(self.crashed, seen.ret)
         earlier = bisect_left(self.calls, seen.ret) - unfinished
         return bisect_left(self.returns, before) - earlier
 
     def possibly_newer(self, seen: Operation, before: int) -> int:
-        """How many acknowledged before a position were not acknowledged before the write's invocation; without itself."""
+        """Count the other writes that were acknowledged before a position, but not before `seen` was invoked."""
         older = bisect_left(self.returns, min(seen.call, before))
         return bisect_left(self.returns, before) - older - (seen.ret < before)
 
 
 def measure(key: Hashable, read: Operation, seen: Operation | None, writes: Writes, times: Sequence[int]) -> Behind:
-    """The figures of one read. times: of each op of the history, ns."""
+    """Return the staleness of a read that saw the write `seen`, or the initial value if None. `times` has each operation's time in ns."""
 
     def age(acknowledged: int) -> int:
         return max(0, times[read.call] - times[acknowledged]) if acknowledged < read.call else 0
@@ -88,7 +86,7 @@ class _Found(NamedTuple):
 
 
 def measured(keys: dict[Any, list[Operation]], initial: Any, times: Sequence[int]) -> _Found:
-    """All reads of all keys: measured ones, those of a value with several writers, those of a value whose write had not begun."""
+    """Measure all reads of all keys, setting aside those of a value with several writers or whose write had not begun."""
     found = _Found([], [], [])
     for key, operations in keys.items():
         changing = [op for op in operations if op.f in (WRITE, CAS)]
@@ -110,13 +108,13 @@ def measured(keys: dict[Any, list[Operation]], initial: Any, times: Sequence[int
 
 
 def _last_acknowledged(operations: Sequence[Operation]) -> tuple[int, int] | None:
-    """The positions of the invocation and the acknowledgement of the write that was acknowledged last."""
+    """Return the positions of the invocation and the acknowledgement of the write that was acknowledged last."""
     done = [(int(op.ret), op.call) for op in operations if op.f in (WRITE, CAS) and op.ret < INFINITY]
     return max(done)[::-1] if done else None
 
 
 class Staleness:
-    """Options: max_versions, max_seconds (bounds; without them it only measures); register, keyed, initial as of the register checker."""
+    """Measures staleness, and checks it against `max_versions` and `max_seconds` if either is given."""
 
     name: ClassVar[str] = "staleness"
     options: ClassVar[dict[str, str]] = {
@@ -146,12 +144,14 @@ class Staleness:
         self.register, self.keyed, self.initial = register, keyed, freeze(initial)
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: "unsure"; of all reads what `distribution` gives, and the same by "nodes", "keys" (the 8 worst), kinds of "faults".
+        """Return the verdict, with at most 8 anomalies of type too-stale or garbage-read. The facts are:
 
-        before: of a run, how many of those behind came before the first fault.
-
-        histogram: of what is certain, [[at most so far behind, how many reads], ..]. worst: the 8 stalest reads. Anomalies: too-stale,
-        garbage-read, 8 of each.
+        reads, behind, versions, seconds  the distribution over all reads
+        nodes, keys, faults               the same per node, key and kind of fault, for the 8 worst of each
+        unsure                            the number of reads of a value with several writers
+        before                            in a run, how many stale reads came before the first fault
+        histogram                         of the least values: [[upper bound, number of reads], ...]
+        worst                             the 8 stalest reads
         """
         if (verdict := unordered(history)) is not None:
             return verdict
@@ -180,7 +180,7 @@ class Staleness:
         return verdict
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
-        """What a register starts as, what a read of null means."""
+        """Yield other assumptions, about the initial value or reads of null, that might explain the anomalies."""
         return of_registers(history, verdict, thaw(self.initial), self.nil)
 
     def _verdict(self, found: _Found, facts: dict[str, Any], timed: bool) -> Verdict:
@@ -207,7 +207,7 @@ class Staleness:
         return Verdict(True, facts=facts)
 
     def _beyond(self, one: Behind, which: int) -> bool:
-        """Whether the least (0) or the greatest (1) figures exceed a bound."""
+        """Return whether a read's least (`which` = 0) or greatest (1) staleness exceeds a bound."""
         if self.max_versions is not None and one.versions[which] > self.max_versions:
             return True
         return self.max_seconds is not None and one.nanoseconds[which] > self.max_seconds * 1e9
@@ -236,7 +236,7 @@ class Staleness:
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted read missed that many newer versions for that long, counted write by write from the definition."""
+    """Return True if the quoted read missed that many newer versions for that long, counted write by write from the definition."""
     witness = anomaly.witness
     operations = by_key(history, witness["keyed"], "nothing", witness["register"]).get(freeze(anomaly.key), [])
     if anomaly.type == "garbage-read":
@@ -256,7 +256,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
 
 def _was_never_written(operations: Sequence[Operation], index: int, initial: Any) -> bool:
-    """Whether this op observed a value that is not the initial one, and whose write had not begun when it returned."""
+    """Return whether the operation observed a value that is not the initial one and whose write had not begun when it returned."""
     read = next((op for op in operations if op.index == index and op.f in (READ, CAS) and not op.crashed), None)
     if read is None or read.a == initial:
         return False

@@ -1,7 +1,8 @@
-"""The results of the checker `staleness` as text and as a histogram.
+"""Formats the results of the `staleness` checker as text and as a histogram.
 
-Why it exists  "99 of 100 reads are at most 2 versions behind" is what a team needs for a decision; the quantiles are in results.json.
-Relies on      the facts alone (docs/checkers.md). It shows only what is certain: the least figures.
+"99 of 100 reads are at most 2 versions behind" is what a team needs for a decision. The quantiles themselves are in results.json. This
+module
+uses only the checker's facts (docs/checkers.md), and shows only what is certain: the least values.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ Facts = Mapping[str, Any]
 
 
 def staleness_text(facts: Facts, in_full: bool) -> list[str]:
-    """Lines: all reads, each kind of fault, each node; in full also a histogram. None if nothing was measured."""
+    """Return lines on all reads, each kind of fault and each node, and with `in_full` a histogram. Empty if nothing was measured."""
     if not facts.get("reads"):
         return []
     if not facts["behind"]:
@@ -34,17 +35,18 @@ def staleness_text(facts: Facts, in_full: bool) -> list[str]:
 
 
 def _group(facts: Facts) -> str:
-    """How many were behind, and within which bounds the reads of a group stayed."""
+    """Describe how many reads of a group were behind, and within which bounds they stayed."""
     if not facts["behind"]:
         return f"none of {facts['reads']} reads behind"
     bounds = _within(facts["versions"]["least"], lambda count: f"{count} version{'s' * (count > 1)}")
-    bounds += _within(facts["seconds"]["least"], _ms) if "seconds" in facts else []  # apart: the oldest need not miss the most versions
+    # separately: the oldest read need not miss the most versions
+    bounds += _within(facts["seconds"]["least"], _ms) if "seconds" in facts else []
     behind = f"{facts['behind']} of {facts['reads']} reads behind ({share(facts['behind'], facts['reads'])})"
     return "; ".join([behind, *bounds])
 
 
 def _within(quantiles: Mapping[str, Any], text: Callable[[Any], str]) -> list[str]:
-    """For each bound the largest share of reads within it, as one phrase."""
+    """Return a phrase that gives, for each bound, the largest share of reads within it."""
     named = {text(quantiles[quantile]): name for quantile, name in TOLD if quantiles[quantile]}
     return [", ".join(f"{name} within {bound}" for bound, name in named.items())] if named else []
 
@@ -54,7 +56,7 @@ def _ms(seconds: float) -> str:
 
 
 def _bars(rows: Sequence[Sequence[Any]], whole: bool) -> list[str]:
-    """whole: the figures are whole numbers, so that between 1 and 2 there is none."""
+    """Return the lines of a histogram. `whole` means that the values are integers, so a bucket of width one is a single value."""
     most = max(count for _, count in rows)
     lines, below = [], None
     for bound, count in rows:

@@ -30,9 +30,9 @@ KNOWN = {
 
 
 def make_model(name: str, settings: Mapping[str, Any]) -> Model:
-    """A model by its name, or from a user's file (`./my_model.py:Class`), with its settings.
+    """Create a model with its settings, by name or from a user's file (`./my_model.py:Class`).
 
-    Raises: UsageError for an unknown name, a class that is not a model, or an unknown setting.
+    Raises UsageError for an unknown name, a class that is not a model, or an unknown setting.
     """
     if name in KNOWN:
         module, _, attribute = KNOWN[name].partition(":")

@@ -1,8 +1,7 @@
-"""What queues, stacks and other containers share: values go in and come out, and null means empty.
+"""The base class of queues, stacks and other containers: values go in and come out, and null means empty.
 
-Why it exists  the rules about reads, useless crashed ops and what may be left out are the same for all of them.
-Relies on      no container needing one element to be present for an act on another: a legal series stays legal when all acts on some values
-               are left out.
+The rules on read-only acts, needless crashed acts and shrinking are the same for all of them. They hold because no act on one element needs
+another element to be present, so a legal sequence stays legal when all acts on some values are dropped.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from splitbrain.harness.errors import HistoryError
 
 
 class Container(Model):
-    """`puts`, `takes` and `peeks` are f; take and peek return the value, or null if the container is empty."""
+    """A container whose functions are in `puts`, `takes` and `peeks`. A take or peek returns a value, or null if it is empty."""
 
     puts: ClassVar[frozenset[str]]
     takes: ClassVar[frozenset[str]]
@@ -29,28 +28,31 @@ class Container(Model):
         cls.silent, cls.asks = cls.puts, cls.takes | cls.peeks
 
     def admit(self, act: Act, where: str) -> None:
-        """A put has a value."""
+        """Require a put to have a value."""
         if act.f in self.puts and act.argument is None:
             raise HistoryError(f"{where}: {act.f} of null, but null means that a {self.name} is empty", way_out="give each element a value")
 
     def reads(self, act: Act) -> bool:
-        """A peek, and a take that found nothing."""
+        """Return True for a peek, and for a take that found nothing."""
         return act.f in self.peeks or (act.f in self.takes and act.result is None)
 
     def observes(self, act: Act) -> Iterable[Any]:
-        """The values that were returned."""
+        """Return the value that a take or peek received."""
         return () if act.f in self.puts or act.result is UNKNOWN else (act.result,)
 
     def needless(self, crashed: Act, observed: frozenset[Any]) -> bool:
-        """A put of a value that no op ever got: without it, and without the crashed take that may have removed it, all others stay
-        legal."""
+        """Return True for a put of a value that nobody received.
+
+        Without it, and without the crashed take that may have removed it, all other acts stay legal.
+        """
         return crashed.f in self.puts and crashed.argument not in observed
 
     def helps(self, state: Any, crashed: Act, wanted: Act) -> bool:
-        """If a new element can be taken at once: a put of the wanted value, or a take of the element in its way.
+        """Return True for a put of the wanted value, or a take of an element in its way. Always True unless `one_end` is set.
 
-        A crashed put can wait until its element is taken; a crashed take can wait until the element below is taken, which is the first op
-        that it is in the way of. An extra element forbids nothing else.
+        A crashed put can wait until its element is taken. A crashed take can wait until the element below is taken, which is the first act
+        that the
+        extra element blocks. An extra element forbids nothing else.
         """
         if not self.one_end:
             return True
@@ -59,20 +61,20 @@ class Container(Model):
         return crashed.f in self.takes or bool(crashed.argument == wanted.result)
 
     def in_the_way(self, state: Any, wanted: Act) -> bool:
-        """Whether the container is empty or another element than the wanted one comes first."""
+        """Return whether the container would return something other than the wanted result."""
         return not wanted.answers(self.next(state, wanted))
 
     def part(self, act: Act) -> Hashable:
-        """The value; an empty container stays empty whatever was left out."""
+        """Return the act's value. An empty container stays empty whatever is dropped."""
         value = act.argument if act.f in self.puts else act.result
         return ANY_PART if value is None or value is UNKNOWN else ("value", value)
 
     def state_text(self, state: Any) -> str:
-        """`holds [1, 2]`"""
+        """Describe the content, such as `holds [1, 2]`."""
         return f"holds {show(('[', *state))}" if state else "is empty"
 
     def why_not(self, state: Any, act: Act) -> str:
-        """What the container holds instead of the returned value."""
+        """Say what the container holds instead of the returned value."""
         if act.f in self.puts:
             return ""
         there = self.next(state, act)
@@ -80,5 +82,5 @@ class Container(Model):
         return f"it got {seen}, and {'nothing is there' if there is None else f'{show(there)} comes first'}"
 
     def next(self, state: Any, act: Act) -> Any:
-        """What a take or a peek returns in the state; null if it is empty."""
+        """Return what a take or peek would return in this state; None if it is empty."""
         raise NotImplementedError

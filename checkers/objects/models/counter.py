@@ -1,7 +1,7 @@
-"""Counter: add a number, increment, decrement, read; linearizable (the `counter` checker judges eventually consistent ones by bounds).
+"""Counter: a linearizable counter with add, increment, decrement and read. (The `counter` checker handles eventually consistent ones.)
 
-add, increment and decrement return nothing; add-and-get returns the new value, get-and-add the old one. A read of null found no
-counter, and counts as the initial value.
+add, increment and decrement return nothing. add-and-get returns the new value, and get-and-add the old one. A read of null means that the
+counter did not exist yet, and counts as the initial value.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ class Counter(Model):
         self.initial = initial
 
     def admit(self, act: Act, where: str) -> None:
-        """Whole numbers."""
+        """Require integers."""
         if act.f != "read" and not (act.argument is None and act.f in ("increment", "decrement")):
             whole_number(act.argument, where, f"what {act.f} adds")
         if act.result is not UNKNOWN and not (act.f == "read" and act.result is None):
             whole_number(act.result, where, f"what {act.f} answered")
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
-        """One state or none."""
+        """Return the new count, or nothing if the result contradicts the state."""
         if act.f == "read" and act.result is None:
             return [state] if state == self.initial else []
         after = state + amount(act)
@@ -46,20 +46,20 @@ class Counter(Model):
         return [after]
 
     def canonical(self, act: Act) -> Act:
-        """All ops that return nothing become `add`."""
+        """Turn every update without a result into `add`."""
         known = act.f != "read" and (isinstance(act.argument, int) or (act.argument is None and act.f in ("increment", "decrement")))
         return act._replace(f="add", argument=amount(act)) if known else act
 
     def reads(self, act: Act) -> bool:
-        """read, and adding nothing."""
+        """Return True for a read, and for adding zero."""
         return amount(act) == 0
 
     def commute(self, one: Act, other: Act) -> bool:
-        """Ops that return nothing."""
+        """Return True for two updates without results."""
         return one.result is UNKNOWN is other.result and "read" not in (one.f, other.f)
 
     def helps(self, state: Any, crashed: Act, wanted: Act) -> bool:
-        """Ops that move the count towards the wanted value: of several, such a one can come first."""
+        """Return whether the act moves the count towards the wanted value. Of several crashed acts, such a one can go first."""
         if wanted.result is UNKNOWN:
             return False
         result = self.initial if wanted.result is None else wanted.result
@@ -67,12 +67,12 @@ class Counter(Model):
         return bool(distance * amount(crashed) > 0)
 
     def why_not(self, state: Any, act: Act) -> str:
-        """What it needs."""
+        """Say what the act returned."""
         return f"it answered {show(act.result)}"
 
 
 def amount(act: Act) -> int:
-    """What an act adds."""
+    """Return what an act adds to the count."""
     if act.f == "read":
         return 0
     number = 1 if act.argument is None else int(act.argument)

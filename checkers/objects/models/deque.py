@@ -25,7 +25,7 @@ class Deque(Container):
     initial: Any = ()
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
-        """One state or none."""
+        """Return the deque after the act, or nothing if it returned the wrong element."""
         if act.f == "push_front":
             return [(act.argument, *state)]
         if act.f == "push_back":
@@ -37,12 +37,14 @@ class Deque(Container):
         return [state[1:] if act.f == "pop_front" else state[:-1]]
 
     def next(self, state: Any, act: Act) -> Any:
-        """The element at that end."""
+        """Return the element at the act's end of the deque."""
         return state[0 if act.f.endswith("front") else -1] if state else None
 
     def commute(self, one: Act, other: Act) -> bool:
-        """On different ends: two pushes; a push and a pop or peek of another value; two pops or peeks with known values, unless one peeks
-        at the element that the other pops."""
+        """Return True for two equal pops with known results, and for acts on different ends that cannot interfere.
+
+        Those are two pushes, two pops of known values, and any two acts on different known values.
+        """
         (what, end), (another, other_end) = one.f.split("_"), other.f.split("_")
         if end == other_end:
             return one == other and what == "pop" and one.result is not UNKNOWN

@@ -1,7 +1,7 @@
-"""Fenced mutex: a mutex where each acquire returns a fencing token that is greater than all before.
+"""Fenced mutex: a mutex whose acquires each return a fencing token greater than all earlier ones.
 
-The token is the value of acquire's completion: a whole number, or an object that has it as `token` or `fence`; or the completion's `ext`
-has it so. Setting: holder, as of a mutex.
+The token is in the value or the `ext` of the acquire's completion, either as an integer or as the field `token` or `fence` of an object.
+The setting `holder` is the same as for a mutex.
 """
 
 from __future__ import annotations
@@ -23,17 +23,17 @@ class FencedMutex(Mutex):
     initial: Any = (None, None)
 
     def result_of(self, op: Operation) -> Any:
-        """The token, or false."""
+        """Return the token, or false for a refused acquire."""
         return op.result if op.result == NO else freeze(_token(op.result) if _token(op.result) is not None else _token(op.ext))
 
     def admit(self, act: Act, where: str) -> None:
-        """Each granted acquire has a token."""
+        """Require each granted acquire to have a token."""
         super().admit(act, where)
         if act.f == "acquire" and act.result is not UNKNOWN and act.result != NO and not isinstance(act.result, int):
             raise HistoryError(f"{where}: acquire without a token", way_out="its value (or ext.token) is a whole number; else --as mutex")
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
-        """One state or none; for a crashed acquire the smallest possible token, which forbids the least."""
+        """Return the next state, or nothing if the act is illegal. A crashed acquire gets the smallest token, which forbids the least."""
         holder, last = state
         after = [*super().step(holder, act)]
         if not after or act.f == "release" or act.result == NO:
@@ -43,15 +43,15 @@ class FencedMutex(Mutex):
         return [(after[0], act.result)] if last is None or act.result > last else []
 
     def part(self, act: Act) -> Hashable:
-        """The process, as for a mutex: a subset of rising tokens still rises."""
+        """Return the process, as for a mutex: a subsequence of increasing tokens still increases."""
         return super().part(act)
 
     def state_text(self, state: Any) -> str:
-        """`is free, last token 7`"""
+        """Describe the state, such as `is free, last token 7`."""
         return super().state_text(state[0]) + ("" if state[1] is None else f", last token {state[1]}")
 
     def why_not(self, state: Any, act: Act) -> str:
-        """Which process holds it, or which token came before."""
+        """Say that the lock is held, or that the token is too low."""
         if state[0] is None and act.f == "acquire" and act.result != NO:
             return f"it got token {show(act.result)}, which is not greater than the last one"
         return super().why_not(state[0], act)

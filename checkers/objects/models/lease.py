@@ -1,8 +1,11 @@
-"""Lease: a lock that may be lost at any time; only the process that got it last may say that it holds it.
+"""Lease: a lock that may expire at any time, so only the process that acquired it last may claim to hold it.
 
-A mutex must be released before another process gets it, so a lock that expires is not a mutex: here an acquire is always possible, and ends
-the previous lease. `holds` with the answer true, and `use` (the next number of what the lock protects), are possible only for the last
-holder; numbers rise. A refused op says nothing, except a refused acquire: some process held the lease.
+A mutex must be released before another process gets it, so a lock that expires is not a mutex. Here an acquire is always legal, and ends
+the
+previous lease. `holds` with the answer true and `use` are legal only for the last holder. `use` returns the next number of a counter that
+the
+lock protects, and these numbers must increase. A refusal says nothing, except that a refused acquire shows that some process held the
+lease.
 """
 
 from __future__ import annotations
@@ -30,12 +33,12 @@ class Lease(Model):
     initial: Any = (None, None)
 
     def admit(self, act: Act, where: str) -> None:
-        """A use returns a number."""
+        """Require `use` to return an integer."""
         if act.f == "use" and act.result is not UNKNOWN and not isinstance(act.result, int):
             raise HistoryError(f"{where}: use gave {show(act.result)}", way_out="its value is a whole number, each greater than all before")
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
-        """One state or none."""
+        """Return the next state, or nothing if the act is illegal."""
         holder, last = state
         if act.f == "release":
             return [(None, last)] if holder == act.process else [state]
@@ -50,22 +53,22 @@ class Lease(Model):
         return [(holder, act.result)] if last is None or act.result > last else []
 
     def reads(self, act: Act) -> bool:
-        """Ops that change neither holder nor number."""
+        """Return True for acts that change neither the holder nor the number."""
         return bool(act.f == "holds" or act.result == NO or (act.f == "use" and act.result is UNKNOWN))
 
     def tells(self, act: Act) -> bool:
-        """Ops that say who holds it, or that some process does."""
+        """Return True for acts that show who holds the lease, or that some process does."""
         if act.f == "acquire":
             return bool(act.result == NO)
         return act.f != "release" and act.result is not UNKNOWN and act.result != NO
 
     def state_text(self, state: Any) -> str:
-        """`was given to process 3 last, last number 7`"""
+        """Describe the state, such as `was given to process 3 last, last number 7`."""
         holder, last = state
         return ("is free" if holder is None else f"was given to process {holder} last") + ("" if last is None else f", last number {last}")
 
     def why_not(self, state: Any, act: Act) -> str:
-        """Which process holds it, or which number came before."""
+        """Say which process holds the lease, or which number came before."""
         holder, last = state
         if act.f == "acquire":
             return "it was told that somebody has it"

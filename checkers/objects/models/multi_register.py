@@ -1,7 +1,9 @@
-"""Multi-register: several registers; an op reads and writes some of them at one moment.
+"""Multi-register: several registers, some of which each operation reads and writes atomically.
 
-`txn` has micro-ops ["r", k, null] and ["w", k, v], one after the other, completed with the values read; `read` and `write` have an object
-of keys and values ({"x": null} or a list of keys to read). Each register starts as null, unless the setting `initial` names it.
+`txn` has a sequence of micro-ops ["r", k, null] and ["w", k, v], and completes with the values read. `read` and `write` have an object of
+keys
+and values; a read may be invoked with {"x": null} or with a list of keys. Each register starts as null, unless the setting `initial` names
+it.
 """
 
 from __future__ import annotations
@@ -40,11 +42,11 @@ class MultiRegister(Model):
         self.known: dict[Act, Effect] = {}
 
     def admit(self, act: Act, where: str) -> None:
-        """The formats in the module's docstring."""
+        """Require one of the formats in the module's docstring."""
         self.known[act] = _effect(act, where)
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
-        """One state or none."""
+        """Return the state after the act's writes, or nothing if its reads contradict the state."""
         effect, values = self._of(act), dict(state)
         if not effect.possible or any(values.get(key) != value for key, value in effect.reads.items()):
             return []
@@ -58,28 +60,28 @@ class MultiRegister(Model):
         return found
 
     def reads(self, act: Act) -> bool:
-        """Ops that write nothing."""
+        """Return whether the act writes nothing."""
         return not self._of(act).writes
 
     def tells(self, act: Act) -> bool:
-        """Ops that read something."""
+        """Return whether the act read something."""
         return act.result is not UNKNOWN and bool(self._of(act).reads)
 
     def commute(self, one: Act, other: Act) -> bool:
-        """If neither writes a key that the other one uses."""
+        """Return whether neither act writes a key that the other one uses."""
         first, second = self._of(one), self._of(other)
         return not (first.writes.keys() & second.keys or second.writes.keys() & first.keys)
 
     def observes(self, act: Act) -> Iterable[Any]:
-        """The values read, by key."""
+        """Return the (key, value) pairs that the act read."""
         return self._of(act).reads.items()
 
     def needless(self, crashed: Act, observed: frozenset[Any]) -> bool:
-        """No op read anything that it wrote."""
+        """Return whether nobody read anything that the act wrote."""
         return observed.isdisjoint(self._of(crashed).writes.items())
 
     def split(self, acts: Sequence[Act]) -> Sequence[Hashable] | None:
-        """Groups of registers that no op connects are separate objects."""
+        """Label the acts by connected group of registers, using union-find. Groups that no act connects are separate objects."""
         leader: dict[Any, Any] = {}
 
         def find(key: Any) -> Any:
@@ -94,13 +96,13 @@ class MultiRegister(Model):
         return [("registers", find(keys[0])) if keys else ("registers",) for keys in touched]
 
     def state_text(self, state: Any) -> str:
-        """`is {x: 1, y: null}`"""
+        """Describe the state, such as `is {x: 1, y: 2}`."""
         return "is " + (
             "{" + ", ".join(f"{show(key)}: {show(value)}" for key, value in sorted(state, key=repr)) + "}" if state else "all null"
         )
 
     def why_not(self, state: Any, act: Act) -> str:
-        """Which of the values it read are not there."""
+        """Say which of the values that the act read are not in the state."""
         effect, values = self._of(act), dict(state)
         if not effect.possible:
             return "it does not read what it wrote itself"
@@ -122,7 +124,7 @@ def _effect(act: Act, where: str) -> Effect:
 
 
 def _replay(micro: Sequence[tuple[str, Any, Any]], seen: bool) -> Effect:
-    """Run the micro-ops in turn: which values they need before, and what they leave."""
+    """Run the micro-ops in turn, and return what they require and what they write. Reads count only if their results were `seen`."""
     reads: dict[Any, Any] = {}
     writes: dict[Any, Any] = {}
     possible = True
@@ -137,7 +139,7 @@ def _replay(micro: Sequence[tuple[str, Any, Any]], seen: bool) -> Effect:
 
 
 def _micro(value: Any, where: str) -> list[tuple[str, Any, Any]]:
-    """[(r or w, key, value)] of frozen micro-ops."""
+    """Parse frozen micro-ops into [("r" or "w", key, value)]."""
     items = value[1:] if isinstance(value, tuple) and value[0] == "[" else None
     if items is None or not all(isinstance(one, tuple) and one[0] == "[" and len(one) == 4 and one[1] in READS | WRITES for one in items):
         raise HistoryError(f"{where}: {show(value)} is not a list of micro-ops", way_out='["r", key, null] and ["w", key, value] are known')
@@ -145,7 +147,7 @@ def _micro(value: Any, where: str) -> list[tuple[str, Any, Any]]:
 
 
 def _object(value: Any, where: str, *, keys: bool = False) -> list[tuple[Any, Any]]:
-    """[(key, value)] of a frozen object; reads may give a list of keys."""
+    """Parse a frozen object into [(key, value)]. With `keys`, a list of keys is accepted too."""
     if keys and value is None:
         return []
     if keys and isinstance(value, tuple) and value[0] == "[":

@@ -34,7 +34,9 @@ class Mutex(Model):
         self.by_process = holder == "process"  # type: ignore[misc]
 
     def admit(self, act: Act, where: str) -> None:
-        """All acquires have the same argument: several locks must be given as keys, because one may be taken while another is held."""
+        """Require all acquires to have the same argument. Several locks must be given as keys, since one may be taken while another is
+        held.
+        """
         if act.f != "acquire" or act.argument is None:
             return
         if self.asked not in (None, act.argument):
@@ -43,11 +45,11 @@ class Mutex(Model):
         self.asked = act.argument
 
     def result_of(self, op: Operation) -> Any:
-        """Only false is a result."""
+        """Return false for a refused acquire. No other value is a result."""
         return NO if op.result == NO else UNKNOWN
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
-        """One state or none."""
+        """Return the next holder, or nothing if the act is illegal."""
         who = act.process if self.by_process else True
         if act.f == "release":
             return [None] if state == who else []
@@ -56,23 +58,23 @@ class Mutex(Model):
         return [who] if state is None else []
 
     def reads(self, act: Act) -> bool:
-        """A refused acquire."""
+        """Return True for a refused acquire."""
         return bool(act.result == NO)
 
     def tells(self, act: Act) -> bool:
-        """Each op depends on the holder."""
+        """Return True, because every act depends on the holder."""
         return True
 
     def part(self, act: Act) -> Hashable:
-        """The process: in a legal series no other process acts between its acquire and its release."""
+        """Return the process: in a legal sequence no other process changes the lock between its acquire and its release."""
         return ("process", act.process) if self.by_process and act.result != NO else None
 
     def state_text(self, state: Any) -> str:
-        """`is free`"""
+        """Describe the state, such as `is free`."""
         return "is free" if state is None else f"is held by process {state}" if self.by_process else "is held"
 
     def why_not(self, state: Any, act: Act) -> str:
-        """Which process holds it."""
+        """Say why the holder forbids the act."""
         if act.f == "release":
             return "it is not held" if state is None else "another process holds it"
         return "it was refused as if it were held" if act.result == NO else "it must be free"

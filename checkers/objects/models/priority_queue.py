@@ -18,7 +18,7 @@ from splitbrain.harness.errors import HistoryError
 
 
 class PriorityQueue(Container):
-    """The state is the sorted tuple of (rank, value). Setting: smallest_first."""
+    """The state is a sorted tuple of (rank, tie-breaker, value). Setting: smallest_first."""
 
     name: ClassVar[str] = "priority-queue"
     names: ClassVar[dict[str, str]] = {"enqueue": "insert", "enq": "insert", "add": "insert", "dequeue": "poll", "deq": "poll"}
@@ -32,7 +32,7 @@ class PriorityQueue(Container):
         self.kind: type | None = None
 
     def admit(self, act: Act, where: str) -> None:
-        """Inserted values can be compared."""
+        """Require the inserted values to be comparable with each other."""
         super().admit(act, where)
         if act.f != "insert":
             return
@@ -44,7 +44,7 @@ class PriorityQueue(Container):
         self.kind = kind
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
-        """One state or none."""
+        """Return the possible states after the act; none if it returned the wrong element."""
         if act.f == "insert":
             values = list(state)
             insort(values, (thaw(act.argument), str(act.argument), act.argument), key=lambda item: item[:2])
@@ -55,7 +55,7 @@ class PriorityQueue(Container):
         return [state if act.f == "peek" else state[:chosen] + state[chosen + 1 :] for chosen in best if act.answers(state[chosen][2])]
 
     def _best(self, state: Any) -> list[int]:
-        """Positions of the elements with the first rank: 1 and 1.0 are two values of one rank."""
+        """Return the positions of the elements of the first rank. 1 and 1.0 are two values of one rank."""
         if not state:
             return []
         first = state[self.end][0]
@@ -63,19 +63,19 @@ class PriorityQueue(Container):
         return [*takewhile(lambda at: state[at][0] == first, places)]
 
     def next(self, state: Any, act: Act) -> Any:
-        """An element of the first rank."""
+        """Return an element of the first rank."""
         return state[self.end][2] if state else None
 
     def in_the_way(self, state: Any, wanted: Act) -> bool:
-        """1 and 1.0 are of one rank: either may come first."""
+        """Return whether the wanted result is not among the elements of the first rank, any of which may come first."""
         return not any(wanted.answers(state[at][2]) for at in self._best(state)) if state else wanted.result is not None
 
     def state_text(self, state: Any) -> str:
-        """`holds [1, 2]`"""
+        """Describe the content, such as `holds [1, 2]`."""
         return super().state_text(tuple(item[2] for item in state))
 
     def commute(self, one: Act, other: Act) -> bool:
-        """Two inserts; two equal polls; an insert that ranks after the polled element."""
+        """Return True for two inserts, for two equal polls, and for an insert that ranks after the polled element."""
         if one.f == other.f:
             return one.f == "insert" or one.result == other.result is not UNKNOWN
         put, got = (one, other) if one.f == "insert" else (other, one)
@@ -86,6 +86,6 @@ class PriorityQueue(Container):
 
 
 def _kind(value: Any) -> type | None:
-    """The type that it can be compared with: float for all numbers, str; None if it has no rank."""
+    """Return the type that a value can be compared with: float for all numbers, str for strings, else None."""
     plain = thaw(value)
     return str if isinstance(plain, str) else float if isinstance(plain, int | float) and not isinstance(plain, bool) else None

@@ -27,7 +27,7 @@ class Queue(Container):
     own_search: ClassVar[Any] = staticmethod(search_queue)
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
-        """One state or none."""
+        """Return the queue after the act, or nothing if it returned the wrong element."""
         if act.f == "enqueue":
             return [(*state, act.argument)]
         if not act.answers(self.next(state, act)):
@@ -35,11 +35,11 @@ class Queue(Container):
         return [state[1:] if act.f == "dequeue" else state]
 
     def next(self, state: Any, act: Act) -> Any:
-        """The oldest element."""
+        """Return the oldest element."""
         return state[0] if state else None
 
     def commute(self, one: Act, other: Act) -> bool:
-        """An enqueue and a dequeue or peek of another value; two equal dequeues."""
+        """Return True for an enqueue and a dequeue or peek of another value, and for two equal dequeues."""
         if one.f == other.f:
             return one.f == "dequeue" and one.result == other.result is not UNKNOWN
         put, got = (one, other) if one.f == "enqueue" else (other, one)

@@ -14,7 +14,7 @@ from splitbrain.harness.errors import HistoryError
 
 
 class Register(Model):
-    """read, write. Setting: initial."""
+    """A register with read and write. Setting: initial."""
 
     name: ClassVar[str] = "register"
     fs: ClassVar[frozenset[str]] = frozenset({"read", "write"})
@@ -26,12 +26,12 @@ class Register(Model):
         self.initial = freeze(initial)
 
     def admit(self, act: Act, where: str) -> None:
-        """A cas has two values."""
+        """Require a cas to have two values."""
         if act.f == "cas" and not (isinstance(act.argument, tuple) and act.argument[0] == "[" and len(act.argument) == 3):
             raise HistoryError(f"{where}: cas of {show(act.argument)}", way_out="a cas has [old, new]")
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
-        """One state or none."""
+        """Return the next value, or nothing if the act is illegal."""
         if act.f == "read":
             return [state] if act.answers(state) else []
         if act.f == "write":
@@ -42,15 +42,15 @@ class Register(Model):
         return [new] if state == old else []
 
     def reads(self, act: Act) -> bool:
-        """Reads and refused cas."""
+        """Return True for a read and for a failed cas."""
         return act.f == "read" or act.failed
 
     def tells(self, act: Act) -> bool:
-        """Reads and cas."""
+        """Return True for a read and for a cas."""
         return act.f != "write"
 
     def observes(self, act: Act) -> Iterable[Any]:
-        """The value that was read or compared; a refused cas observes any other value."""
+        """Return the value that was read or compared. A failed cas may have observed any other value."""
         if act.f == "read":
             return (act.result,)
         if act.failed:
@@ -58,25 +58,25 @@ class Register(Model):
         return (act.argument[1],) if act.f == "cas" else ()
 
     def needless(self, crashed: Act, observed: frozenset[Any]) -> bool:
-        """A write of a value that no op observes."""
+        """Return whether the act writes a value that nobody observes."""
         return REFUSED not in observed and (crashed.argument if crashed.f == "write" else crashed.argument[2]) not in observed
 
     def why_not(self, state: Any, act: Act) -> str:
-        """What it needs."""
+        """Say which value the act needs."""
         if act.f == "read":
             return f"it read {show(act.result)}"
         return f"it {'was refused, though it found' if act.failed else 'needs'} {show(act.argument[1])}" if act.f == "cas" else ""
 
 
 class CasRegister(Register):
-    """read, write, cas [old, new]."""
+    """A register with read, write and cas [old, new]."""
 
     name: ClassVar[str] = "cas-register"
     fs: ClassVar[frozenset[str]] = frozenset({"read", "write", "cas"})
 
 
 class _Refused:
-    """Observed by a refused cas."""
+    """Stands for what a failed cas observed."""
 
 
 REFUSED = _Refused()

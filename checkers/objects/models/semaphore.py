@@ -32,11 +32,11 @@ class Semaphore(Model):
         self.permits, self.initial = permits, permits or 0
 
     def result_of(self, op: Operation) -> Any:
-        """NO for a refused acquire, else UNKNOWN."""
+        """Return `REFUSED` for a refused acquire, else UNKNOWN."""
         return NO if op.result in (NO, 0) else UNKNOWN
 
     def admit(self, act: Act, where: str) -> None:
-        """The number of permits is valid, and the number at the start is known."""
+        """Require a valid number of permits, and that the initial number is known."""
         if act.f in ONES:
             return
         if self.permits is None:
@@ -47,7 +47,7 @@ class Semaphore(Model):
                 raise HistoryError(f"{where}: {act.f} of {act.argument} permits", way_out="one or more, or null for one")
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
-        """One state or none; a crashed acquire took them if it happened."""
+        """Return the new number of free permits, or nothing if the act is illegal. A crashed acquire counts as granted."""
         many = amount(act)
         if act.f in ("release", "incr"):
             return [state + many]
@@ -56,34 +56,34 @@ class Semaphore(Model):
         return [state - many] if state >= many else []
 
     def reads(self, act: Act) -> bool:
-        """A refused acquire."""
+        """Return True for a refused acquire."""
         return bool(act.result == NO)
 
     def tells(self, act: Act) -> bool:
-        """Acquires, granted or refused."""
+        """Return True for an acquire, granted or refused."""
         return act.f in ("acquire", "decr")
 
     def commute(self, one: Act, other: Act) -> bool:
-        """Two releases; two granted acquires."""
+        """Return True for two releases, and for two granted acquires."""
         if NO in (one.result, other.result):
             return False
         return (one.f in ("release", "incr")) == (other.f in ("release", "incr"))
 
     def helps(self, state: Any, crashed: Act, wanted: Act) -> bool:
-        """Releases help an acquire; a release needs no help."""
+        """Return True if a release may enable an acquire, or any act a refusal. A release needs no help."""
         if wanted.f in ("release", "incr"):
             return False
         return wanted.result == NO or crashed.f in ("release", "incr")
 
     def state_text(self, state: Any) -> str:
-        """`has 2 permits`"""
+        """Describe the state, such as `has 2 permits`."""
         return f"has {state} permit{'' if state == 1 else 's'}"
 
     def why_not(self, state: Any, act: Act) -> str:
-        """How many it needs."""
+        """Say how many permits the act needs."""
         return f"it was refused as if there were not {amount(act)}" if act.result == NO else f"it needs {amount(act)}"
 
 
 def amount(act: Act) -> int:
-    """How many permits an act takes or adds."""
+    """Return how many permits an act takes or adds."""
     return 1 if act.f in ONES or act.argument is None else int(act.argument)

@@ -28,14 +28,14 @@ class Set(Model):
     initial: Any = frozenset()
 
     def result_of(self, op: Operation) -> Any:
-        """For add and remove only true and false are results, alone or after the element as in text files."""
+        """Return the result. For add and remove only true and false count, alone or after the element as in text files."""
         result = op.result
         if op.f != "read" and isinstance(result, tuple) and result[:1] == ("[",) and result[1:] in ((op.argument, YES), (op.argument, NO)):
             return result[2]
         return result if op.f in ("contains", "read") or result in (YES, NO) else UNKNOWN
 
     def admit(self, act: Act, where: str) -> None:
-        """contains answers true or false, read gives a list."""
+        """Require contains to return true or false, and read to return a list."""
         if act.result is UNKNOWN:
             return
         if act.f == "contains" and act.result not in (YES, NO):
@@ -44,7 +44,7 @@ class Set(Model):
             raise HistoryError(f"{where}: read gave {show(act.result)}", way_out="its completion's value is the list of all elements")
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
-        """One state or none."""
+        """Return the set after the act, or nothing if its result is wrong."""
         if act.f == "read":
             return [state] if act.result is UNKNOWN or (len(act.result) - 1 == len(state) and state == {*act.result[1:]}) else []
         there = act.argument in state
@@ -55,27 +55,27 @@ class Set(Model):
         return [state | {act.argument} if act.f == "add" else state - {act.argument}]
 
     def reads(self, act: Act) -> bool:
-        """contains, read, and an add or remove that changed nothing."""
+        """Return True for contains, read, and an add or remove that changed nothing."""
         return act.f in ("contains", "read") or act.result == NO
 
     def commute(self, one: Act, other: Act) -> bool:
-        """Ops on different elements; two equal ops without a result."""
+        """Return True for acts on different elements, and for two equal acts without a result."""
         if "read" in (one.f, other.f):
             return False
         return one.argument != other.argument or (one.f == other.f and one.result is UNKNOWN is other.result)
 
     def observes(self, act: Act) -> Iterable[Any]:
-        """Elements whose presence the op shows."""
+        """Return the elements whose presence or absence the act shows."""
         if act.f == "read":
             return () if act.result is UNKNOWN else (ALL, *((element,) for element in act.result[1:]))
         return () if act.result is UNKNOWN else ((act.argument,),)
 
     def needless(self, crashed: Act, observed: frozenset[Any]) -> bool:
-        """An add of an element that no op saw; a remove of an element that no op could have missed."""
+        """Return True for an add of an element that nobody saw, and for a remove of one that nobody could have missed."""
         return (crashed.argument,) not in observed and (crashed.f == "add" or ALL not in observed)
 
     def helps(self, state: Any, crashed: Act, wanted: Act) -> bool:
-        """Ops that add or remove the wanted element."""
+        """Return whether the act adds or removes an element that the wanted result depends on."""
         if wanted.result is UNKNOWN:
             return False
         if wanted.f != "read":
@@ -84,19 +84,19 @@ class Set(Model):
         return there == (crashed.f == "add") and there != (crashed.argument in state)
 
     def split(self, acts: Sequence[Act]) -> Sequence[Hashable] | None:
-        """Each element is a separate object, unless an op read them all."""
+        """Label each element as a separate object, unless some act read them all."""
         return None if any(act.f == "read" for act in acts) else [("element", act.argument) for act in acts]
 
     def part(self, act: Act) -> Hashable:
-        """The element."""
+        """Return the element, or None for a read of all."""
         return None if act.f == "read" else ("element", act.argument)
 
     def state_text(self, state: Any) -> str:
-        """`holds [1, 2]`"""
+        """Describe the content, such as `holds [1, 2]`."""
         return f"holds {show(('[', *sorted(state, key=repr)))}" if state else "is empty"
 
     def why_not(self, state: Any, act: Act) -> str:
-        """Which elements are there, or missing."""
+        """Say which elements the result wrongly includes or omits."""
         if act.f == "read":
             missing = sorted(state - {*act.result[1:]}, key=repr)
             extra = [element for element in act.result[1:] if element not in state]

@@ -23,7 +23,7 @@ class Stack(Container):
     initial: Any = ()
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
-        """One state or none."""
+        """Return the stack after the act, or nothing if it returned the wrong element."""
         if act.f == "push":
             return [(*state, act.argument)]
         if not act.answers(self.next(state, act)):
@@ -31,5 +31,5 @@ class Stack(Container):
         return [state[:-1] if act.f == "pop" else state]
 
     def next(self, state: Any, act: Act) -> Any:
-        """The newest element."""
+        """Return the newest element."""
         return state[-1] if state else None

@@ -20,7 +20,7 @@ class UnorderedQueue(Container):
     initial: Any = frozenset()
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
-        """For a dequeue with unknown result one state for each different value; else one or none."""
+        """Return the possible states after the act. A dequeue with an unknown result gives one state per distinct value."""
         counts = dict(state)
         if act.f == "enqueue":
             counts[act.argument] = counts.get(act.argument, 0) + 1
@@ -32,34 +32,34 @@ class UnorderedQueue(Container):
         return [_without(counts, act.result)] if act.result in counts else []
 
     def commute(self, one: Act, other: Act) -> bool:
-        """Unless one may take the other's element, or sees whether the queue is empty."""
+        """Return True unless one act may take the other's element, or sees whether the queue is empty."""
         if one.f == other.f == "enqueue":
             return True
         values = [act.argument if act.f == "enqueue" else act.result for act in (one, other)]
         return None not in values and UNKNOWN not in values and (values[0] != values[1] or one.f == other.f)
 
     def needless(self, crashed: Act, observed: frozenset[Any]) -> bool:
-        """Also a dequeue, if no op ever found the queue empty: an extra element forbids nothing else."""
+        """Return True also for a dequeue, if nobody ever found the queue empty: an extra element forbids nothing else."""
         return super().needless(crashed, observed) or (crashed.f == "dequeue" and None not in observed)
 
     def in_the_way(self, state: Any, wanted: Act) -> bool:
-        """Any element, if the wanted result is "empty"; else whether the wanted element is missing."""
+        """Return whether the wanted element is missing or, if the wanted result is "empty", whether any element is present."""
         return bool(state) if wanted.result is None else wanted.result not in dict(state)
 
     def split(self, acts: Sequence[Act]) -> Sequence[Hashable] | None:
-        """Each value is a separate object, if no op found the queue empty and no element of unknown value was taken."""
+        """Label each value as a separate object, unless some act found the queue empty."""
         if any(act.f == "dequeue" and act.result is None for act in acts):
             return None
         return [("value", act.argument if act.f == "enqueue" else act.result) for act in acts]
 
     def why_not(self, state: Any, act: Act) -> str:
-        """What the queue holds instead."""
+        """Say how the result contradicts the content."""
         if act.f == "enqueue":
             return ""
         return f"it got {'nothing, but something is there' if act.result is None else 'an element that is not there'}"
 
     def state_text(self, state: Any) -> str:
-        """`holds [1, 1, 2]`"""
+        """Describe the content, such as `holds [1, 1, 2]`."""
         return super().state_text(tuple(value for value, count in sorted(state, key=repr) for _ in range(count)))
 
 

@@ -1,7 +1,7 @@
-"""A user's model: any class with `initial` and `step(state, act)`, from the user's file.
+"""Adapts a user's model, any class with `initial` and `step(state, act)`, to the `Model` interface.
 
-Why it exists  `splitbrain check FILE --as ./my_model.py:Class` judges objects that Splitbrain has no model of.
-Relies on      only these two; `reads` is used if the class has it.
+With it, `splitbrain check FILE --as ./my_model.py:Class` checks objects for which Splitbrain has no model. `reads` is used if the class has
+it.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from splitbrain.harness.errors import UsageError
 
 
 class UsersModel(Model):
-    """Values come as plain JSON: lists are lists. Class attributes of Model (`names`, `fs`, `silent`, ...) are taken over."""
+    """Wraps a user's model, which gets values as plain JSON. Its attributes `names`, `fs`, `silent` and so on are copied."""
 
     typed: ClassVar[bool] = False
 
@@ -39,15 +39,15 @@ class UsersModel(Model):
         self.names = dict(getattr(theirs, "names", {}))  # type: ignore[misc]
 
     def step(self, state: Any, act: Act) -> Iterable[Any] | None:
-        """Theirs."""
+        """Call the user's `step`."""
         after: Iterable[Any] | None = self.theirs.step(state, act)
         return after
 
     def reads(self, act: Act) -> bool:
-        """The user's `reads`, if there is one."""
+        """Call the user's `reads`, if there is one."""
         return bool(getattr(self.theirs, "reads", super().reads)(act))
 
     def state_text(self, state: Any) -> str:
-        """The state as Python shows it."""
+        """Describe the state by its `repr`."""
         text = repr(state)
         return f"is {text if len(text) <= 200 else text[:150] + '… ' + show(len(text)) + ' characters'}"
