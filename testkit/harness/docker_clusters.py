@@ -17,7 +17,7 @@ TOP = Path(__file__).parents[2]
 
 
 def why_not():
-    """Why there is no Docker here; "" if there is."""
+    """Return why Docker is unavailable here, or "" if it is available."""
     try:
         docker.from_env(timeout=5).close()
     except Exception as error:
@@ -31,7 +31,7 @@ def images():
 
 
 def make(tmp, run_id, target=None, **more):
-    """A cluster, not up, with its events in `.events`."""
+    """Return a cluster that is not up yet, and that collects its events in `.events`."""
     events = []
     nodes = [] if more.get("attach") else [Node(f"n{i + 1}", i) for i in range(3)]
 
@@ -44,7 +44,7 @@ def make(tmp, run_id, target=None, **more):
 
 
 async def until(condition, seconds):
-    """Wait until something holds; how long that took."""
+    """Wait until the condition holds, and return how long that took."""
     start = time.monotonic()
     while True:
         with contextlib.suppress(OSError, TimeoutError, TypeError):
@@ -56,7 +56,7 @@ async def until(condition, seconds):
 
 
 def left_of(client, run_id):
-    """Names of what exists with a run's label."""
+    """Return the names of the objects that have a run's label."""
     wanted = {"label": f"splitbrain.run={run_id}"}
     kinds = (client.containers.list(all=True, filters=wanted), client.networks.list(filters=wanted), client.volumes.list(filters=wanted))
     return [thing.name for kind in kinds for thing in kind]

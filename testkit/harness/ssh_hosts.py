@@ -1,7 +1,7 @@
-"""Real ssh hosts for tests: containers with sshd, made from Debian's packages, on a network of their own.
+"""Real ssh hosts for tests: containers with sshd, built from Debian's packages, on their own network.
 
-n1 is reached as root; n2 as an ordinary user with sudo; n3 through n1, for it lets nobody else in. The controller's side is a HOME of its
-own: keys, known_hosts and config of whoever runs the tests are never read.
+n1 is reached as root, n2 as an ordinary user with sudo, and n3 only through n1. The controller gets its own HOME, so the keys, known_hosts
+and config of the user who runs the tests are never read.
 """
 
 import contextlib
@@ -19,8 +19,8 @@ from splitbrain.harness.clusters.docker.images import make_ready, recipe_tag
 from splitbrain.harness.target import Recipe, Target
 
 LABEL = "splitbrain-test-ssh"
-CAPABILITIES = ["NET_ADMIN", "SYS_PTRACE", "SYS_NICE"]  # beside Docker's own: what root on a machine can do here
-DISKS = {  # and what it needs for file systems of its own, on a disk that is none of Docker's layers
+CAPABILITIES = ["NET_ADMIN", "SYS_PTRACE", "SYS_NICE"]  # added to Docker's defaults, to match root on a real machine
+DISKS = {  # extra settings for hosts that create file systems, on a disk outside Docker's layers
     "cap_add": [*CAPABILITIES, "SYS_ADMIN", "MKNOD"],
     "device_cgroup_rules": ["b 7:* rmw", "c 10:237 rmw"],
     "security_opt": ["seccomp=unconfined", "apparmor=unconfined"],
@@ -65,7 +65,7 @@ print("looked")
 
 
 class SshHost(Target):
-    """What such a host has; the cluster `docker` knows how to make its image, once, by the hash of this recipe."""
+    """A target whose recipe describes such a host, so that the Docker cluster builds and caches its image."""
 
     name: ClassVar[str] = "ssh_host"
 
@@ -74,7 +74,7 @@ class SshHost(Target):
 
 
 def prepare():
-    """The image, made where it is missing; its name."""
+    """Build the image if it is missing, and return its name."""
     engine, target = Engine(), SshHost({})
     tag = recipe_tag(target, target.recipe())
     try:
@@ -86,7 +86,7 @@ def prepare():
 
 
 def until_said(run, name, script, mark, limit_s=20):
-    """What a script says, asked until its answer has a mark: the Engine loses the words of a short command now and then."""
+    """Run a script until its output contains `mark`, and return that. The Engine sometimes loses a short command's output."""
     deadline = time.monotonic() + limit_s
     while mark not in (said := run(name, script)):
         assert time.monotonic() < deadline, f"{name}: {script[:80]}: {said!r}"
@@ -95,7 +95,7 @@ def until_said(run, name, script, mark, limit_s=20):
 
 
 class Hosts:
-    """Three hosts; also how they are reached: `env` for a splitbrain process, `home` for ours. `disks`: who has loop devices."""
+    """Three hosts. `env` reaches them from a splitbrain process, and `home` from this one. `disks` names those with loop devices."""
 
     def __init__(self, home, disks=()):
         self.disks = disks
@@ -152,27 +152,27 @@ class Hosts:
             until_said(self.run, name, "ss -Hltn 'sport = :22'", "LISTEN")
 
     def enter(self, name):
-        """What stands before a command of ours that shall speak from a host's network."""
+        """Return the command prefix that runs a local command in a host's network namespace."""
         self.containers[name].reload()
         return ["nsenter", f"--net=/proc/{self.containers[name].attrs['State']['Pid']}/ns/net"]
 
     def run(self, name, script):
-        """A shell script inside a host, beside ssh: what it printed."""
+        """Run a shell script inside a host, bypassing ssh, and return its output."""
         return self.containers[name].exec_run(["sh", "-c", script]).output.decode()
 
     @property
     def env(self):
-        """For a process of ours that reaches the hosts: no agent, no HOME but this one."""
+        """The environment for a process that connects to the hosts: no ssh agent, and this HOME."""
         cache = os.environ.get("SPLITBRAIN_CACHE", str(Path.home() / ".cache" / "splitbrain"))
         return {"HOME": str(self.home), "SSH_AUTH_SOCK": "", "SPLITBRAIN_CACHE": cache}
 
     def left(self):
-        """What is on the hosts that a run made: directories, tables, processes; empty when nothing is."""
+        """Return the directories, tables and processes that runs have left on the hosts."""
         said = {name: until_said(self.python, name, LEFT, "looked").splitlines() for name in self.containers}
         return [f"{name}: {line}" for name, lines in said.items() for line in lines if line not in ("", "looked")]
 
     def python(self, name, program):
-        """A Python program inside a host, as root and beside ssh: what it printed."""
+        """Run a Python program inside a host as root, bypassing ssh, and return its output."""
         return self.containers[name].exec_run(["python3", "-c", program]).output.decode()
 
     def close(self):

@@ -11,7 +11,7 @@ CONNECT = "import socket,sys; socket.create_connection((sys.argv[1], 7000), 0.4)
 
 
 def hand(containers, kind, lasts_s=0.6, nodes=(), seed=3, **params):
-    """One fault on these containers, not begun."""
+    """Return a manual fault on these containers that has not started yet."""
     plan = Plan("by-hand", cluster="docker", containers=[each.name for each in containers], seed=seed)
     line = {"fault": kind, **({} if "shape" in params else {"target": "all"}), **params}
     return ManualFault(plan, line, list(nodes), lasts_s, FaultView(silent=True))

@@ -6,7 +6,7 @@ import sys
 
 RUN, PORT = f"relay{os.getpid()}", 7071
 NET = f"127.77.{os.getpid() % 250}."
-# a node: answers each line with its own name, and on "call ADDRESS" in its stdin prints what the node there answers, or nothing in time
+# A node answers each line with its name. On "call ADDRESS" in its stdin it prints that node's answer, or "nothing" after a timeout.
 NODE = """
 import asyncio, sys
 me, listen, port = sys.argv[1], sys.argv[2], int(sys.argv[3])

@@ -1,4 +1,4 @@
-"""Several agents as one: what each is asked, what their answers become; and real agents, each in the namespace of its own node."""
+"""Tests the fleet of fault agents: how commands are split and answers merged, and real agents in their nodes' namespaces."""
 
 import asyncio
 import os
@@ -108,7 +108,9 @@ async def test_all_hosts_stand_still_before_the_first_disk_goes_dark_and_go_on_i
     (still,) = {token for do, _, token in said if do == "pause"}
     order = ["pause", "pause", *([] if refuses == "pause" else ["disk", "disk"]), "undo", "undo"]
     assert [do for do, _, _ in said] == order and {name for _, name, _ in said} == {"n1", "n2"}
-    assert still != "7" and {token for do, _, token in said if do == "undo"} == {still}  # what is dark stays frozen by its own token
+    assert still != "7" and {token for do, _, token in said if do == "undo"} == {
+        still
+    }  # nodes without power stay paused by the fault itself
 
 
 @pytest.fixture(scope="module")

@@ -1,4 +1,4 @@
-"""The plane over a real agent and real nodes in namespaces: what it says was broken is seen broken from outside, and whole again after."""
+"""Tests the fault backend with a real agent and real nodes in namespaces. Each fault and its heal are observed from the nodes."""
 
 import asyncio
 import os
@@ -60,8 +60,8 @@ async def test_a_cut_is_seen_by_the_nodes_and_counted_per_pair(lab, plane):
     assert figures["exercised"] and figures["in_place"] and figures["idle"] == []
     assert all(pair["dropped"] > 5 for pair in figures["pairs"])
     assert lab.hears("n2") == {"1", "1v6", "3", "3v6"}
-    assert lab.ask("n1")["errors"] == []  # a cut is silence: the sender sees no error
-    assert await plane.undo("7") == {"exercised": False, "in_place": True}  # twice is once
+    assert lab.ask("n1")["errors"] == []  # a partition is silent: the sender sees no error
+    assert await plane.undo("7") == {"exercised": False, "in_place": True}  # a second call does nothing
     assert await plane.traces() == []
 
 
@@ -88,7 +88,7 @@ async def test_pause_kill_and_clock_overlap_and_one_heal_ends_all(lab, plane):
     await asyncio.sleep(0.1)
     healed = await plane.heal(closing=True)
     assert healed["healed"] and healed["left"] == []
-    # n2 slept, so nobody was there to send: but n1's own packets to it were dropped
+    # n2 was paused and sent nothing, but n1's packets to it were dropped
     assert {token: figures["exercised"] for token, figures in healed["tokens"].items()} == dict.fromkeys("1234", True)
     assert abs(lab.ask("n1")["skew"]) < 1_000_000
     assert lab.hears("n3") == {"1", "1v6", "2", "2v6"}
@@ -109,7 +109,7 @@ async def test_a_node_that_starts_inside_the_window_has_the_wrong_clock_too(lab,
 
 
 async def test_a_paused_node_that_is_started_again_was_not_held(lab, plane):
-    """Kill and start inside a pause: the node runs, so nothing may say that it stood still to the end."""
+    """A node that is killed and started during a pause runs again, so the evidence must not say that it stayed paused."""
     await plane.pause("1", ["n1", "n2"])
     await plane.pause("2", ["n1"])
     await plane.kill("3", ["n1"])
@@ -124,7 +124,7 @@ async def test_a_paused_node_that_is_started_again_was_not_held(lab, plane):
 
 @pytest.fixture
 def firewall(lab):
-    """n2 lets nothing in but its service's own packets."""
+    """Make n2 drop everything except its service's own packets."""
     inside = ["nsenter", "--net=" + lab.netns("n2"), "nft"]
     rule = "table inet theirs { chain i { type filter hook input priority 0; udp dport != 9000 drop; }; }"
     subprocess.run([*inside, "-f", "-"], input=rule, text=True, check=True)
@@ -133,7 +133,7 @@ def firewall(lab):
 
 
 async def test_a_firewall_that_lets_no_probes_through_is_not_held_against_the_heal(lab, plane, firewall):
-    """What did not arrive before the cut need not arrive after it."""
+    """Probes that did not arrive before the partition need not arrive after it."""
     evidence = await plane.cut("1", [("n1", "n2"), ("n2", "n1")])
     assert evidence["in_place"] and [pair["proof"] for pair in evidence["pairs"]] == ["rule", "probe"]
     assert "1" not in lab.hears("n2")
@@ -197,7 +197,7 @@ async def test_what_is_asked_while_an_agent_is_replaced_waits_for_the_new_one(la
 
 
 async def test_a_fault_that_comes_just_as_the_agent_is_found_dead_is_the_new_ones(lab, plane):
-    """It was noted for the dead one, made by the new one, and then never undone before the run's end."""
+    """The fault must be filed under the new agent, or else it would not be undone before the run ends."""
     os.kill(plane.agent_pids[0], signal.SIGKILL)
     await plane._link.gone.wait()
     plane._watcher.cancel()  # nobody has replaced it yet

@@ -1,4 +1,4 @@
-"""What stands beside a target in its project: found by the port that nobody listens on, never asked, no finding when it ends. No Engine."""
+"""Tests containers that are not members of the target: they are found by their closed port, never queried, and may exit. No Engine."""
 
 import asyncio
 import socket
@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 
 class Doors:
-    """Where nodes listen on this machine: a port each, open or not. Started `ago` seconds ago."""
+    """Fake node endpoints on this machine: one port each, open or closed. The nodes started `ago` seconds ago."""
 
     def __init__(self, ago, **nodes):
         self.sockets = {node: socket.create_server(("127.0.0.1", 0)) for node in nodes}
@@ -88,7 +88,7 @@ DOWN = container("web", status="Exited (1) 1 second ago", command="web")
     ("ended", "code", "apart", "known", "kind"),
     [
         (JOB, 0, {"n1"}, True, "job-finished"),
-        (JOB, 0, {}, False, "job-finished"),  # by hand, where no target says who is who
+        (JOB, 0, {}, False, "job-finished"),  # a manual fault, with no target to identify members
         (JOB, 0, {}, True, "unexpected-exit"),  # a database that ends is a finding, whatever its code
         (DOWN, 1, {"n1"}, True, "exit-apart"),
         (DOWN, 1, {}, True, "unexpected-exit"),
@@ -109,7 +109,7 @@ def test_another_run_that_is_over_by_now_may_have_ended_it(monkeypatch):
     others = Others(None, "run", {"n1": web, "n2": db}.get)
     others.signalled("n1")
     others.signalled("n2")
-    held.clear()  # it took its record along
+    held.clear()  # the other run has removed its record
     assert others.may_have_ended(web) and not others.may_have_ended(db)
     others.signalled("n1")  # somebody else, later
     assert not others.may_have_ended(web)

@@ -1,4 +1,4 @@
-"""A project as people write it, on a real Engine: a sidecar, a container on its host's network, a job, a node that is down."""
+"""Tests attaching to a typical project on a real Engine: a sidecar, a container on the host's network, a job, and a stopped node."""
 
 import asyncio
 import os
@@ -33,7 +33,7 @@ def client():
 
 @pytest.fixture
 def project(client):
-    """a, b, c on a network; side in a's network and process namespace; host on its host's network. All run."""
+    """Start a, b and c on a network, `side` in a's network and pid namespaces, and `host` on the host's network."""
     DockerCluster.prepare(Echo({}), False, print)
     image, mark = recipe_tag(Echo({}), Echo({}).recipe()), f"project{os.getpid()}"
     network, made = client.networks.create(mark), {}
@@ -97,7 +97,7 @@ async def test_a_cut_names_who_is_struck_with_it_and_who_cannot_be(project):
     running = asyncio.ensure_future(one.run())
     assert await until(lambda: one.result.in_place)
     names = {label.split("_")[1]: node for node, label in one.result.nodes.items()}
-    assert set(one.result.evidence["left_whole"]) == {names["host"], names["alone"]}  # and from far there is no link
+    assert set(one.result.evidence["left_whole"]) == {names["host"], names["alone"]}  # `far` has no link to it
     assert one.result.evidence["along"] == {names["a"]: [names["side"]]}
     assert not await asyncio.to_thread(reaches, side, b) and await asyncio.to_thread(reaches, project["c"], b)
     one.stop.set()
@@ -114,7 +114,7 @@ async def test_who_is_down_when_others_are_cut_comes_back_cut(project, tmp_path)
         assert evidence["in_place"], evidence
         assert {pair["dst"] for pair in evidence["pairs"] if pair.get("waits") and pair["src"] == "n1"} == {"n2"}
         assert not await asyncio.to_thread(reaches, a, c)
-        b.start()  # its owner does, say
+        b.start()  # as its owner might
         assert await until(lambda: not reaches(a, b)) and await asyncio.to_thread(reaches, c, b)
         assert (await cluster.plane.undo("1"))["in_place"] and await asyncio.to_thread(reaches, a, b)
     finally:

@@ -1,4 +1,4 @@
-"""What an attached run must not touch: links that are not a node's own, and names that are commands. No Engine, no node."""
+"""Tests that an attached run leaves shared links alone, and never executes names as commands. No Engine and no nodes."""
 
 import contextlib
 import json
@@ -24,7 +24,7 @@ EFFECTS = ("links", "shape:delay", "reset", "flap", "dns", "pause")
 
 
 class Host:
-    """Two nodes; n2's links are its host's."""
+    """Two nodes, of which n2 uses its host's network."""
 
     run_id, links, nodes = "t", None, ()
 
@@ -72,7 +72,7 @@ async def test_processes_of_such_a_node_can_be_stopped_all_the_same():
     [
         ({"on_host": True, "guest_of": ""}, "the network of its host"),
         ({"on_host": False, "guest_of": "c9" * 32}, "not a node"),
-        ({"on_host": False, "guest_of": "c1"}, ""),  # of a node: their links are theirs together
+        ({"on_host": False, "guest_of": "c1"}, ""),  # shared with a node: the links belong to both
         ({"on_host": False, "guest_of": ""}, ""),
         ({"on_host": False, "guest_of": "", "addresses": ()}, "it has no network"),
         ({"on_host": False, "guest_of": "", "addresses": (), "running": False}, ""),  # it is down
@@ -115,7 +115,7 @@ def test_labels_that_are_commands_are_only_compared():
 
 
 def test_a_container_that_its_owner_removes_is_down_and_may_come_again():
-    """As `docker compose up --force-recreate` does: for a moment there is none of that name, and the run must not be lost for it."""
+    """During `docker compose up --force-recreate` the container is briefly missing, and that must not end the run."""
     there = Seen("c1", True, False, 7, None, "running", False, (), {}, {}, False, "")
     answers = [there, NotFound("no such container"), there]
 
@@ -136,5 +136,5 @@ def test_a_container_that_its_owner_removes_is_down_and_may_come_again():
     with pytest.raises(SetupError, match="was removed from outside the run"):
         nodes.start(node)
     nodes.seen.clear()
-    with pytest.raises(NotFound):  # one that was never there is a mistake
+    with pytest.raises(NotFound):  # a container that never existed is an error
         nodes.look(node)

@@ -1,4 +1,4 @@
-"""Behind a proxy, faults also choose the services that it connects to."""
+"""Tests that behind a proxy, faults also select the services that the proxy connects to."""
 
 import socket
 from random import Random
@@ -19,7 +19,7 @@ def endpoint(node, port, mapped):
 
 
 def table(node, listens, *connections, mapped=False):
-    """connections: (local port, remote node, remote port, state)."""
+    """Return a node's socket table. Each connection is (local port, remote node, remote port, state)."""
     rows = [f"0: 00000000:{listens:04X} 00000000:0000 0A 0:0\n"]
     rows += [f"1: {endpoint(node, own, mapped)} {endpoint(peer, port, mapped)} {state} 0:0\n" for own, peer, port, state in connections]
     return HEADER + "".join(rows) + HEADER

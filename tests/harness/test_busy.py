@@ -1,4 +1,4 @@
-"""Time limits hold on a busy machine."""
+"""Tests that time limits are extended on a busy machine."""
 
 import asyncio
 import sys
@@ -21,7 +21,7 @@ for line in sys.stdin:
 
 @pytest.fixture
 def load(monkeypatch):
-    """The load of a machine with two CPUs: set load[0]."""
+    """Fake the load of a machine with two CPUs; tests set load[0]."""
     value = [0.0]
     monkeypatch.delenv(busy.VARIABLE, raising=False)
     monkeypatch.setattr(busy, "measure_load", lambda: value[0])

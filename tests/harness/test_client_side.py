@@ -1,4 +1,4 @@
-"""The relay between clients and nodes, with a server as the node: what a cut does, how it is proved and counted, how it ends."""
+"""Tests the relay between clients and nodes: what a partition does, how it is verified and counted, and how it ends."""
 
 import asyncio
 import contextlib
@@ -22,7 +22,7 @@ BOTH = [(ALL, "n1"), ("n1", ALL)]
 
 
 class Server:
-    """A node that repeats what it gets, and remembers it."""
+    """A node that echoes and records what it receives."""
 
     def __init__(self):
         self.got, self.came = b"", 0
@@ -70,7 +70,7 @@ async def connected(side, server, home="n1", node=N1):
 
 
 async def silent(coming, limit_s=0.15):
-    """True if nothing comes for so long."""
+    """Return True if nothing arrives within the limit."""
     with contextlib.suppress(TimeoutError):
         await asyncio.wait_for(coming, limit_s)
         return False
@@ -89,7 +89,7 @@ async def test_a_cut_is_silence_and_what_was_sent_arrives_after_it(side, node):
     assert figures["exercised"] and figures["in_place"] and side.traces() == []
     assert {(pair["src"], pair["dst"]): pair["dropped"] > 0 for pair in figures["pairs"]} == {(ALL, "n1"): True, ("n1", ALL): False}
     assert await asyncio.wait_for(reader.readexactly(4), 5) == b"late"
-    assert await side.undo("1") == {"exercised": False, "in_place": True}  # twice is once
+    assert await side.undo("1") == {"exercised": False, "in_place": True}  # a second call does nothing
 
 
 async def test_lost_answers_leave_the_request_executed(side, node):
@@ -185,7 +185,7 @@ async def test_a_relay_that_was_killed_is_replaced_and_its_cut_does_not_count(si
 
 
 class Between:
-    """The plane of a cluster, with what it was asked."""
+    """A fake cluster fault backend that records its calls."""
 
     def __init__(self):
         self.asked = []
@@ -224,7 +224,7 @@ async def test_a_partition_cuts_clients_and_nodes_and_both_are_healed(node):
 
 
 class Named:
-    """A site whose node calls itself by a name and an address of its own network."""
+    """A site whose node announces a name and an address on its own network."""
 
     nodes = (N1, N2)
 

@@ -1,4 +1,4 @@
-"""Commands that a run executes on this machine: their end in every case, how a run names them before, and how reports tell of them."""
+"""Tests the commands that a run executes on this machine: that they always end, are shown beforehand, and appear in reports."""
 
 import asyncio
 import os

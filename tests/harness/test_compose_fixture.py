@@ -1,4 +1,4 @@
-"""The pytest fixture's compose projects come up, with the Compose that is installed."""
+"""Tests that the pytest fixture brings compose projects up with the installed version of Compose."""
 
 import subprocess
 

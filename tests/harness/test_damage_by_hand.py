@@ -1,4 +1,4 @@
-"""Damage to files of somebody's containers: what was not named stays as it is, and what was damaged is said by name."""
+"""Tests file damage in existing containers: files that were not selected stay intact, and damaged files are reported by name."""
 
 import os
 
@@ -18,7 +18,7 @@ SOURCE = "def add(a, b): return a + b\n" * 20
 
 @pytest.fixture(scope="module")
 def theirs(tmp_path_factory):
-    """Three containers of a developer: all have the sources and the logs, and the third has data of its own."""
+    """Start three containers that share a developer's sources and logs. The third also has its own data."""
     DockerCluster.prepare(Echo({}), False, print)
     image, mark = recipe_tag(Echo({}), Echo({}).recipe()), f"damage{os.getpid()}"
     host, client, made = tmp_path_factory.mktemp("host").resolve(), docker.from_env(), []

@@ -1,4 +1,4 @@
-"""`splitbrain diff`: planted differences of live nodes are found and named, a repair ends them, a node that is down is told."""
+"""Tests `splitbrain diff`: planted differences between live nodes are found, a repair removes them, and stopped nodes are reported."""
 
 import asyncio
 import json
@@ -72,13 +72,13 @@ def site(tmp_path):
 
 
 def diff(capsys, site, *arguments):
-    """The exit code, and what was printed."""
+    """Run the command, and return its exit code and output."""
     code = main(["diff", "quorum_store", ",".join(site.listen(node) for node in site.nodes), *arguments])
     return code, capsys.readouterr().out
 
 
 async def write_while_n3_is_down(lab):
-    """What n3 misses: one key that it never had, one that it has an older value of."""
+    """Make n3 miss two writes: a new key, and a newer value of an existing one."""
     lab.start()
     await lab.ready()
     client = await lab.client("n1")
@@ -122,7 +122,7 @@ def test_planted_differences_are_found_and_a_full_repair_ends_them(site, capsys)
 
 @pytest.mark.slow
 def test_the_cluster_of_a_kept_run_is_compared_and_its_report_says_the_same(tmp_path):
-    """A partition with w=1 and nothing that repairs: the run holds its nodes until Ctrl-C, which is no interruption."""
+    """Uses a partition with w=1 and no repair. The run keeps its nodes until Ctrl-C, which does not count as an interruption."""
     run = begin("run", "quorum_store", "--workload", "set", "-o", "mode=lww", "-o", "w=1", "--nemesis", "partition", "--interval", 2,
                 "--healthy", 1, "--time-limit", 3, "--seed", 11, "--store", tmp_path, "--keep", "--json")  # fmt: skip
     try:
@@ -145,7 +145,7 @@ def test_the_cluster_of_a_kept_run_is_compared_and_its_report_says_the_same(tmp_
 
 
 async def write_apart(names, target):
-    """A key with another value on each, once it serves."""
+    """Write a different value of one key to each node, once it serves."""
     async with containers(Attach(containers=tuple(names)), [], target.opt, False) as site:
         for access in site.accesses(5.0):
             while await target.ready(access) is not None:
@@ -159,7 +159,7 @@ async def write_apart(names, target):
 @pytest.mark.docker
 @pytest.mark.skipif(bool(why_not()), reason=why_not() or "Docker")
 def test_containers_are_compared_as_a_runs_and_as_somebodys(tmp_path, capsys):
-    """Two etcds that know nothing of each other, labelled as a kept run's nodes; one of them dies."""
+    """Uses two unrelated etcds, labelled as the nodes of a kept run; one of them dies."""
     target = Etcd({"version": "3.4.23", "reads": "linearizable"})
     DockerCluster.prepare(target, False, lambda line: None)
     run_id, engine = secrets.token_hex(3), Engine()

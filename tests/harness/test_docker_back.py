@@ -1,4 +1,4 @@
-"""Attached containers on a real Engine come back as they were: running, at their addresses, whatever ended them."""
+"""Tests on a real Engine that attached containers are restored, running and at their addresses, whatever stopped them."""
 
 import contextlib
 import os
@@ -35,7 +35,7 @@ def client():
 
 @pytest.fixture
 def theirs(client):
-    """Four containers on two networks, whose order differs from one to the other; one that had an address before them has ended."""
+    """Start four containers on two networks, in a different address order on each. An earlier container has freed a lower address."""
     name = f"back{os.getpid()}"
     networks = [client.networks.create(f"{name}_{each}") for each in ("front", "back")]
     run = {"detach": True, "network": networks[0].name, "restart_policy": {"Name": "unless-stopped"}}
@@ -52,7 +52,7 @@ def theirs(client):
 
 
 def state(container):
-    """All that its owner sees of it, but for what is new at each start."""
+    """Return everything that the container's owner sees of it, except what changes at each start."""
     container.reload()
     shown = container.attrs
     networks = {name: {**each, "EndpointID": ""} for name, each in shown["NetworkSettings"]["Networks"].items()}
@@ -83,7 +83,7 @@ async def test_an_address_that_somebody_took_meanwhile_is_told(tmp_path, client,
         await made.up()
         was = state(theirs[0])[-1][network]["IPAddress"]
         await made.plane.kill("1", ["n1"])
-        for _ in range(3):  # the place of the one that has ended, then ours
+        for _ in range(3):  # takes the exited container's address, then ours
             thief = client.containers.run(BASE, ["sleep", "60"], detach=True, network=network, labels={"thief": made.run_id})
             if state(thief)[-1][network]["IPAddress"] == was:
                 break
@@ -98,7 +98,7 @@ async def test_an_address_that_somebody_took_meanwhile_is_told(tmp_path, client,
         await made.down()
         for each in client.containers.list(filters={"label": f"thief={made.run_id}"}):
             each.remove(force=True)
-    assert ("address-changed", {"node": "n1", "says": told}) in made.events  # among the last words, too
+    assert ("address-changed", {"node": "n1", "says": told}) in made.events  # also in the final report
 
 
 async def test_what_its_owner_stops_during_a_run_is_no_finding_and_stays_down(tmp_path, client, theirs):
@@ -138,7 +138,7 @@ asyncio.run(main())
 
 
 def of_run(run_id, word):
-    """Pids of the run's processes whose command has this word."""
+    """Return the pids of the run's processes whose command contains this word."""
     found = []
     for path in Path("/proc").glob("[0-9]*/cmdline"):
         with contextlib.suppress(OSError):

@@ -1,4 +1,4 @@
-"""Two harnesses attached to the same containers: who heals leaves down what the other has killed, and says what the other does."""
+"""Tests two harnesses attached to the same containers: a heal leaves the other's killed nodes down, and reports its faults."""
 
 import asyncio
 import contextlib
@@ -26,7 +26,7 @@ pytestmark = [
 
 @pytest_asyncio.fixture
 async def two(tmp_path):
-    """Two clusters of the same two containers."""
+    """Attach two clusters to the same two containers."""
     DockerCluster.prepare(Echo({}), False, print, attach=True)
     client, made, name = docker.from_env(), [], f"beside{os.getpid()}"
     network = client.networks.create(name)

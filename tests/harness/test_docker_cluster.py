@@ -1,4 +1,4 @@
-"""The Docker cluster on a real Engine: what it makes, how faults are made in it, what it leaves alone, and that it leaves nothing."""
+"""Tests the Docker cluster on a real Engine: what it creates, how faults work in it, and that it leaves nothing behind."""
 
 import asyncio
 import contextlib
@@ -57,7 +57,7 @@ async def heard(cluster, i):
 
 
 async def hears(cluster, i, seconds=0.15):
-    """Peers that a node hears now."""
+    """Return the peers from which a node currently receives messages."""
     before = await heard(cluster, i)
     await asyncio.sleep(seconds)
     return {peer for peer, count in (await heard(cluster, i)).items() if count > before.get(peer, 0)}
@@ -84,7 +84,7 @@ async def test_data_and_address_survive_kill_and_start_and_the_log_goes_on(clust
     for name in ("n1", "n2"):
         status = await cluster.status(name)
         assert not status.running and not status.pids and status.exit_code == 137
-    await cluster.kill(["n1"])  # twice is once
+    await cluster.kill(["n1"])  # a second call does nothing
     await cluster.start(["n1", "n2", "n3"])  # n3 runs: it is left
     await until(lambda: ask(cluster, cluster.nodes[0]), 5)
     again = await ask(cluster, cluster.nodes[0])
@@ -156,7 +156,7 @@ async def test_a_killed_helper_is_replaced_and_what_it_held_is_healed(cluster, c
     await plane.pause("2", ["n3"])
     await plane.skew("3", {"n1": ClockChange(offset_ns=9 * SECOND)})
     (helper,) = client.containers.list(filters={"label": [f"splitbrain.run={cluster.run_id}", "splitbrain.role=helper"]})
-    helper.kill()  # agent and watchdog at once, or nearly: the later one may have begun to heal, before we know of it
+    helper.kill()  # Agent and watchdog die almost together, so the later one may already have begun to heal.
     await until(lambda: ask(cluster, cluster.nodes[2]), 8)
 
     async def healed():
@@ -192,7 +192,7 @@ async def test_where_addresses_are_closed_a_forwarder_is_used(tmp_path, client):
         assert await reach(*made.endpoint(made.nodes[1], PORT), stays_s=0.2) == "refused"
         await made.start(["n2"])  # another pid, another namespace
         await until(lambda: ask(made, made.nodes[1]), 5)
-        assert "n1" not in await heard(made, 1)  # it came back cut, and is reached all the same
+        assert "n1" not in await heard(made, 1)  # it came back isolated, and is still reachable
     finally:
         nft("delete", "table", "inet", table)
         await made.down()
@@ -213,7 +213,7 @@ async def test_a_forwarder_can_publish_its_ports(cluster):
 
 @pytest.fixture
 def theirs(client):
-    """Two containers of somebody, as compose would make them, with a state that must not change."""
+    """Start two containers as compose would, with a state that must not change."""
     project = f"theirs{os.getpid()}"
     pools = [IPAMPool(subnet=f"fd00:5b:{os.getpid() & 0xFFFF:x}::/64")]  # another test run may have one at the same time
     network = client.networks.create(f"{project}_default", enable_ipv6=True, ipam=IPAMConfig(pool_configs=pools))
@@ -242,7 +242,7 @@ def image_of():
 
 
 def identity(container):
-    """What must stay the same of an attached container."""
+    """Return the properties of an attached container that must stay the same."""
     container.reload()
     attrs = container.attrs
     return (
@@ -269,7 +269,7 @@ async def test_attached_containers_are_broken_and_left_as_they_were(tmp_path, cl
         shown += (await made.exec("n1", ["ip", "-o", "address", "show", "scope", "link"])).stdout
         assert len({network for network, _ in place.addresses}) == len(place.bridges) == 2
         assert sorted(address for _, address in place.addresses) == sorted(line.split()[3].split("/")[0] for line in shown.splitlines())
-        assert sum(":" in address for _, address in place.addresses) == 2  # its own, and the link's
+        assert sum(":" in address for _, address in place.addresses) == 2  # its own address, and the link-local one
         cut = await made.plane.cut("1", [("n1", "n2"), ("n2", "n1")])
         assert cut["in_place"] and {pair["proof"] for pair in cut["pairs"]} == {"probe"}, cut
         assert len(await made.plane.traces()) == 2 * (2 * 2 + 2 * 2)  # both ways, each v4 to each v4, each v6 to each v6
@@ -331,7 +331,7 @@ asyncio.run(main())
 
 @contextlib.contextmanager
 def harness(tmp_path, run_id, *attach):
-    """A harness in a process of its own, with its faults in place."""
+    """Start a harness in its own process, with its faults injected."""
     command = [sys.executable, "-P", "-c", HARNESS.format(top=str(TOP)), str(tmp_path), run_id, *attach]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     try:
@@ -348,7 +348,7 @@ def helpers(client, run_id):
 
 
 def healed_of(run_id):
-    """What `heal` says of one run; there may be others on this Engine."""
+    """Return what `heal` prints about one run; there may be others on this Engine."""
     said = []
     DockerCluster.heal_leftovers(False, said.append)
     return [line for line in said if f" {run_id}:" in line]
@@ -382,7 +382,7 @@ async def test_after_kill_9_attached_containers_come_back_or_are_brought_back(tm
             return containers[0].status == "running"
 
         await until(back, 10)
-        containers[0].kill()  # as if even that had been killed: the record says that it was attached to
+        containers[0].kill()  # as if the pipe had been killed too: only the record remains
     await until(lambda: not helpers(client, run_id), 10)
     assert healed_of(run_id) == [f"docker, run {run_id}: 1 container started, 1 thing removed"] and back()  # the record
     assert left_of(client, run_id) == []

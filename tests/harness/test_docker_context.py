@@ -1,4 +1,4 @@
-"""Which Engine is meant, compared with what the program `docker` says of the same settings; and that this one is spoken to, as it wants."""
+"""Tests that the same Engine is selected as by the `docker` command, and that it is reached over TCP, TLS and ssh."""
 
 import datetime
 import hashlib
@@ -28,7 +28,7 @@ PEM = serialization.Encoding.PEM
 
 @pytest.fixture(autouse=True)
 def home(monkeypatch, tmp_path):
-    """Nobody's settings but the test's."""
+    """Isolate the test from the user's Docker settings."""
     for name in ("HOST", "CONTEXT", "CONFIG", "TLS", "TLS_VERIFY", "CERT_PATH"):
         monkeypatch.delenv(f"DOCKER_{name}", raising=False)
     monkeypatch.setenv("HOME", str(tmp_path))
@@ -36,7 +36,7 @@ def home(monkeypatch, tmp_path):
 
 
 def context(folder, name, host, current=False, skip=False, **files):
-    """What `docker context create` writes, and `docker context use`."""
+    """Write the files that `docker context create` and `docker context use` would."""
     ident = hashlib.sha256(name.encode()).hexdigest()
     meta = folder / "contexts" / "meta" / ident
     meta.mkdir(parents=True)
@@ -128,7 +128,7 @@ def test_tls_of_the_environment_and_of_contexts(monkeypatch, home):
 
 
 class Answers(BaseHTTPRequestHandler):
-    """An Engine that knows its version."""
+    """A fake Engine that answers only with its version."""
 
     protocol_version = "HTTP/1.1"
 
@@ -153,7 +153,7 @@ def serve(server):
 
 @pytest.fixture
 def mock():
-    """Engines on loopback."""
+    """Start fake Engines on loopback."""
     made = []
 
     def make(tls=None):
@@ -170,7 +170,7 @@ def mock():
 
 
 def certificate(name, issuer=None):
-    """(certificate, key) as PEM; `issuer`: another such pair that signs it, else it is an authority."""
+    """Return (certificate, key) as PEM, signed by the pair `issuer`, or else a self-signed authority."""
     key, now = ec.generate_private_key(ec.SECP256R1()), datetime.datetime.now(datetime.UTC)
     called = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     by = x509.load_pem_x509_certificate(issuer[0]) if issuer else None
@@ -194,7 +194,7 @@ def certificate(name, issuer=None):
 
 
 def test_a_context_with_tls_is_spoken_to_in_tls_with_its_certificates(monkeypatch, home, mock):
-    """Also where a company's own CA is set for everything else, and a proxy that would not know this Engine."""
+    """This must work even if the environment names a company CA, and a proxy that does not know this Engine."""
     authority = certificate("authority")
     server, client = certificate("engine", authority), certificate("client", authority)
     for name, content in {"ca": authority[0], "cert": server[0], "key": server[1], "other": certificate("other")[0]}.items():
@@ -260,7 +260,7 @@ while data := far.recv(65536): os.write(1, data)
 
 
 def test_an_engine_behind_ssh_is_reached_as_docker_does(monkeypatch, home):
-    """`ssh` is a program of the test's own, and the other side a socket here."""
+    """`ssh` is replaced by a test script, and the remote side by a local socket."""
     (home / "bin").mkdir()
     (home / "bin" / "ssh").write_text(SSH)
     (home / "bin" / "ssh").chmod(0o755)

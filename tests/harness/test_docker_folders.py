@@ -1,4 +1,4 @@
-"""What Docker knows of the folders that a container writes to; and what follows for damage. No Engine, no container."""
+"""Tests what Docker reports about a container's writable folders, and what that means for damage faults. No Engine."""
 
 import contextlib
 import json
@@ -32,7 +32,7 @@ def bind(source, to, **more):
 
 
 class Engine:
-    """Answers as Docker does. containers: name -> its mounts; state, policy, labels: of single ones."""
+    """A fake Engine. `containers` maps names to mounts; `state`, `policy` and `labels` override those of single containers."""
 
     def __init__(self, containers, state=None, volumes=None, declared=(), project=""):
         self.api, self.made = self, []
@@ -68,7 +68,7 @@ class Engine:
 
 
 def folder(mounts, others=None, **more):
-    """The first folder of a container with these mounts, beside others."""
+    """Return the description of the first folder of a container with these mounts, given the other containers."""
     found = whose(Engine({"db": mounts, **(others or {})}, **more), {"n1": "db"})
     return found["n1"]["folders"][0]
 
@@ -140,7 +140,7 @@ def test_a_folder_of_the_host_is_data_only_if_something_says_so(source, path, sa
 
 
 class Host:
-    """Three containers; the agent says that they have their files together."""
+    """Three containers whose files, according to the agent, are shared."""
 
     run_id, links, noted = "t", None, ()
     nodes = tuple(Node(f"n{i}", i - 1, label=f"s{i}") for i in (1, 2, 3))
@@ -197,7 +197,7 @@ async def test_files_that_several_nodes_have_count_for_each_of_them():
     with pytest.raises(Unsupported, match="separate copies"):
         await flip(plane(calls, shared=["s2"]), layout="helix")
     on = plane(calls, shared=["s2", "s3"])
-    outcome = await flip(on)  # by hand there is no verdict that rests on whole copies: who named the path may have it
+    outcome = await flip(on)  # A manual fault has no verdict that needs intact copies, so a path that the user named may be damaged.
     shown = outcome.evidence["nodes"]["n1"]
     assert (outcome.result, shown["damaged"], shown["shared"]) == ("injected", ["/logs/a"], ["s2", "s3"])
     assert on.host.noted == on._disks.damaged == {"n1": ["/logs/a"]}

@@ -1,4 +1,4 @@
-"""What the helper container is made with."""
+"""Tests the settings with which the helper container is created."""
 
 from types import SimpleNamespace
 
@@ -12,7 +12,7 @@ pytestmark = pytest.mark.cluster
 
 
 def settings(security):
-    """The host's side of the request that makes a helper, on an Engine with these security options."""
+    """Return the host configuration of a helper on an Engine with these security options."""
     asked = []
     api = SimpleNamespace(
         api_version="1.41",
@@ -41,5 +41,5 @@ def test_it_is_root_outside_too_where_the_daemon_remaps_users(security, users):
 
 
 def test_apparmor_does_not_keep_it_from_what_runs_unconfined():
-    """Docker's profile (contrib/apparmor/template.go in its source) lets it signal and trace nobody but who is under the same."""
+    """Docker's profile (contrib/apparmor/template.go in its source) allows signalling and tracing only within that profile."""
     assert settings(["name=apparmor", "name=seccomp,profile=default"])["SecurityOpt"] == ["apparmor=unconfined"]

@@ -1,4 +1,4 @@
-"""Containers come back at the addresses that they had: on an address manager in memory that chooses as Docker's does."""
+"""Tests that containers get their previous addresses back, using an in-memory address manager that behaves like Docker's."""
 
 import threading
 from ipaddress import ip_address
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.cluster
 
 
 class Docker:
-    """Networks and containers. A container gets the lowest free address at each start, unless its settings name one."""
+    """Fake networks and containers. At each start a container gets the lowest free address, unless it has a fixed one."""
 
     def __init__(self):
         self.networks, self.containers, self.lock, self.placeholders = {}, {}, threading.RLock(), 0
@@ -27,7 +27,7 @@ class Docker:
         self.networks[name] = {"Name": name, "Scope": "local", "IPAM": {"Driver": "default", "Config": pools}}
 
     def create(self, name, **networks):
-        """networks: name -> addresses that the container's settings name."""
+        """Create a container. `networks` maps each network to the container's fixed addresses there."""
         self.containers[name] = {"running": False, "networks": {net: {"asked": asked, "has": []} for net, asked in networks.items()}}
 
     def start(self, name):
@@ -55,7 +55,7 @@ class Docker:
             for own in self.containers[name]["networks"].values():
                 own["has"] = []
 
-    # What the SDK has of it.
+    # The SDK's interface.
 
     def create_host_config(self, **settings):
         assert settings["auto_remove"]
@@ -98,7 +98,7 @@ def cache(monkeypatch, tmp_path):
 
 
 def come_home(docker, names, start=None):
-    """Start what is down of these where it was when `names` was made."""
+    """Restart those of these containers that are down, at the addresses recorded in `names`."""
     return RestartsInPlace(SimpleNamespace(api=docker), {}, "helper").start(names, start or docker.start)
 
 
@@ -126,7 +126,7 @@ def test_all_come_back_to_their_own_though_their_order_differs_from_network_to_n
 
 
 def test_the_place_of_a_container_that_ended_long_ago_is_not_taken():
-    """A migration that ran once had the first address: whoever starts next would get it."""
+    """A migration that ran once had the first address, which the next container to start would get."""
     docker = Docker()
     docker.network("net")
     for name in ("migrate", "db", "web"):
@@ -140,7 +140,7 @@ def test_the_place_of_a_container_that_ended_long_ago_is_not_taken():
 
 
 def test_a_gateway_that_the_engine_does_not_show_is_found_out():
-    """Docker's first bridge, whose settings say nothing but the subnet."""
+    """This is the case for Docker's default bridge, whose settings show only the subnet."""
     docker = Docker()
     docker.network("bridge")
     for name in "abc":
@@ -237,10 +237,10 @@ def test_an_engine_that_makes_no_placeholder_starts_them_all_the_same_and_it_is_
     [
         ({}, "172.18.0.5", ["172.18.0.2", "172.18.0.4"]),
         ({"IPRange": "172.18.0.4/30"}, "172.18.0.6", ["172.18.0.4", "172.18.0.5"]),
-        ({"IPRange": "172.18.9.0/24"}, "172.18.0.5", []),  # not drawn from it
+        ({"IPRange": "172.18.9.0/24"}, "172.18.0.5", []),  # not assigned from this range
         ({"Scope": "swarm"}, "172.18.0.5", []),
         ({"Driver": "dhcp"}, "172.18.0.5", []),
-        ({}, "172.18.200.5", []),  # more than anybody would hold
+        ({}, "172.18.200.5", []),  # more than the limit on placeholders
         ({}, "10.0.0.1", []),
     ],
     ids=["plain", "range", "outside the range", "swarm", "another manager", "far up", "another subnet"],

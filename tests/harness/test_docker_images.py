@@ -1,4 +1,4 @@
-"""The images that a recipe may name as its base: every form that Docker knows, asked of the registry as `docker pull` would."""
+"""Tests the base images that a recipe may name: every form that Docker knows is requested from the registry as by `docker pull`."""
 
 import threading
 from contextlib import nullcontext
@@ -67,7 +67,7 @@ def test_a_debian_that_cannot_be_pulled_is_built_from_its_own_packages(monkeypat
     ids=["no tag", "tag", "digest", "tag and digest"],
 )
 def test_the_registry_is_asked_for_what_was_named(after, manifest):
-    """A registry on loopback that has nothing: what the Engine asks it for is what counts."""
+    """Uses an empty registry on loopback; only the Engine's request matters."""
     asked = []
 
     class Registry(BaseHTTPRequestHandler):

@@ -1,4 +1,4 @@
-"""Heal finds tables of runs of another version of Splitbrain, whose helper image is the only one here."""
+"""Tests how `heal` finds the leftovers of Docker runs, including those of other Splitbrain versions, and spares live runs."""
 
 import contextlib
 import json
@@ -41,7 +41,7 @@ def test_tables_are_looked_for_with_the_newest_helper_of_any_version(monkeypatch
 
 
 def test_containers_that_a_living_run_attached_to_as_well_are_left_to_it(monkeypatch):
-    """A dead run's heal starts what it had killed and continues what it had stopped; what a living run did there stays."""
+    """Healing a dead run restarts and resumes its containers, but must not undo what a live run did to them."""
     mine = {**own_labels("aaaaaa", os.getpid(), "record"), ATTACHED: "web-1"}
     dead = {**mine, RUN: "dddddd", STARTED: "0", ATTACHED: "web-1,db-1"}
     undone = []
@@ -55,7 +55,7 @@ def test_containers_that_a_living_run_attached_to_as_well_are_left_to_it(monkeyp
 
 
 def test_a_run_that_begins_while_heal_looks_is_not_taken_for_a_dead_one(monkeypatch):
-    """To list tables takes a container, a second or so: whatever begins meanwhile has a table that no run seen before explains."""
+    """Listing tables takes about a second, and a run that starts meanwhile has a table that no earlier listing explains."""
     begun, removed = {}, []
 
     def tables(engine):
@@ -70,7 +70,7 @@ def test_a_run_that_begins_while_heal_looks_is_not_taken_for_a_dead_one(monkeypa
 
 
 def test_an_engine_that_fails_while_it_is_asked_leaves_no_clean_bill(monkeypatch):
-    """Two heals at once remove the same things; whoever meets an error for it does not know that nothing is left."""
+    """Two concurrent heals remove the same objects, and the one that gets an error cannot know that nothing is left."""
     said = []
 
     class Engine:

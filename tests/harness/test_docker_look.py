@@ -1,4 +1,4 @@
-"""What the Engine says of a container's processes: as the host counts them, whatever answers as Docker does."""
+"""Tests reading a container's host pids from Docker and Podman, and finding the secrets to mask in its log."""
 
 from types import SimpleNamespace
 
@@ -15,7 +15,7 @@ SEEN = Seen("c1", True, False, 4242, None, "running", False, (), {}, {}, False, 
 
 
 def looker(components, answers):
-    """answers: what `top` gives for each ps_args, as seen on Docker 20.10 and Podman 4.3."""
+    """Return an inspector whose Engine gives `answers` to `top` for each ps_args, as seen on Docker 20.10 and Podman 4.3."""
     engine = object.__new__(Engine)
     engine.api = SimpleNamespace(version=lambda: {"Components": components}, top=lambda _, ps_args: answers[ps_args])
     return Inspector(engine)
@@ -26,7 +26,7 @@ def looker(components, answers):
     [
         (DOCKER, {"-eo pid": {"Titles": ["PID"], "Processes": [["4242"], ["4250"]]}}, [4242, 4250]),
         (None, {"-eo pid": {"Titles": ["PID"], "Processes": [["4242"]]}}, [4242]),
-        (DOCKER, {"-eo pid": {"Titles": ["PID"], "Processes": [["7"]]}}, []),  # another one's by now: ours has ended
+        (DOCKER, {"-eo pid": {"Titles": ["PID"], "Processes": [["7"]]}}, []),  # the pid was reused: ours has exited
         (
             PODMAN,
             {

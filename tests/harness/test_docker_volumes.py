@@ -1,4 +1,4 @@
-"""What frees the loop devices of a Docker run, asked of an Engine that only notes what it is told."""
+"""Tests freeing the loop devices of a Docker run, against a fake Engine that records its calls."""
 
 import json
 import socket
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.cluster
 
 
 class Noting:
-    """An Engine with one run's volumes, and helper images by name; `says` is what the helper prints."""
+    """A fake Engine with one run's volumes and some helper images. `says` is what the helper prints."""
 
     api_version = "1.41"
     remaps_users = has_cpu_shares = False
@@ -85,6 +85,6 @@ def test_devices_that_could_not_be_freed_are_found_again_by_the_next_heal():
     engine = Noting([], "")
     done, left = remove_run(engine, "r1")
     assert done == 1 and len(left) == 1 and "splitbrain prepare" in left[0]
-    assert engine.removed == ["sb-r1-n1-data"]  # the volume that tells of the devices stays
+    assert engine.removed == ["sb-r1-n1-data"]  # the volume that records the devices stays
     engine = Noting([helper_tag()], json.dumps({"removed": [], "left": ["the volume on /dev/loop3: busy"]}))
     assert remove_run(engine, "r1") == (1, ["the volume on /dev/loop3: busy"])

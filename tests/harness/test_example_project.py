@@ -1,4 +1,4 @@
-"""The example project, copied out of the checkout, with Splitbrain from the wheel: its test passes, and fails when its mistake is back."""
+"""Tests the example project outside the checkout, with Splitbrain from the wheel: its test passes, and fails with its bug restored."""
 
 import shutil
 import subprocess
@@ -19,7 +19,7 @@ INSTALL = "python3 -m venv ../venv && ../venv/bin/pip install -q pytest ./splitb
 
 @pytest.fixture(scope="module")
 def project(tmp_path_factory):
-    """(its folder, the environment of its commands)."""
+    """Return the project's folder, and the environment for its commands."""
     folder = tmp_path_factory.mktemp("project")
     shutil.copytree(TOP / "examples" / "guests", folder / "guests")
     shutil.copy(wheel(), folder / "guests")

@@ -1,4 +1,4 @@
-"""`splitbrain fault`: what is refused before anything is touched; and on somebody's containers: in place, seen from outside, healed."""
+"""Tests `splitbrain fault`: invalid input is refused before anything is touched, and faults on real containers work and are healed."""
 
 import asyncio
 import contextlib
@@ -65,7 +65,7 @@ def test_each_kind_and_each_schedule_is_listed_with_what_it_takes(capsys):
 
 
 class Plane:
-    """Stops nobody for ever, and heals."""
+    """A fake fault backend whose injection never finishes, and whose heal succeeds."""
 
     def __init__(self, **mechanisms):
         self.found, self.asked = mechanisms, asyncio.Event()
@@ -118,7 +118,7 @@ async def test_ctrl_c_ends_an_injection_that_takes_long(capsys):
 
 
 def real(test):
-    """On a real Engine."""
+    """Mark a test as needing a real Engine."""
     return pytest.mark.docker(pytest.mark.skipif(bool(WHY_NOT), reason=WHY_NOT or "Docker")(test))
 
 
@@ -135,7 +135,7 @@ def client():
 
 @pytest.fixture(scope="module")
 def theirs(client):
-    """Containers of somebody: a and b on a network, c on the host's, d in the network of one that is not chosen; their labels are evil."""
+    """Start a and b on a network, c on the host's, and d in an unselected container's. Their labels contain shell syntax."""
     DockerCluster.prepare(Echo({}), False, print)
     image, mark = recipe_tag(Echo({}), Echo({}).recipe()), f"byhand{os.getpid()}"
     network = client.networks.create(mark)
@@ -160,7 +160,7 @@ def connects(source, destination):
 
 
 def tables(*hands):
-    """nft tables of these on this host; other runs may have theirs."""
+    """Return the nftables tables of these faults on this host; other runs may have their own."""
     done = subprocess.run(["nft", "list", "tables"], capture_output=True, text=True)
     return {line.split()[-1] for line in done.stdout.splitlines()} & {f"splitbrain_{each.run_id}" for each in hands}
 
@@ -204,7 +204,7 @@ async def test_two_at_once_on_one_engine_do_not_disturb_each_other(theirs, clien
     both_in_place = second.result.in_place
     first.stop.set()
     await both[0]
-    assert not await asyncio.to_thread(connects, a, b)  # the other's cut holds on
+    assert not await asyncio.to_thread(connects, a, b)  # the other fault's partition remains
     assert len(tables(first, second)) == 1
     second.stop.set()
     told = await both[1]
@@ -235,7 +235,7 @@ def test_ctrl_c_heals(theirs, client):
     def state():
         return Path(f"/proc/{b.attrs['State']['Pid']}/stat").read_text().rpartition(")")[2].split()[0]
 
-    told = next((line for line in process.stdout if "is in place" in line), "")  # a signal before that would find no pause to speak of
+    told = next((line for line in process.stdout if "is in place" in line), "")  # an earlier signal would come before the pause
     assert told and state() == "T"
     process.send_signal(signal.SIGINT)
     out, err = process.communicate(timeout=30)

@@ -1,4 +1,4 @@
-"""Helper containers do not stay behind when the Engine is slow. A fake Engine."""
+"""Tests that helper containers are not left behind when the Engine is slow, using a fake Engine."""
 
 import os
 import subprocess
@@ -15,7 +15,7 @@ from splitbrain.harness.clusters.docker.engine import STARTED, own_labels
 
 
 class SlowEngine:
-    """Has containers by name; `failures` are raised by the first removals."""
+    """A fake Engine with containers by name. The first removals raise `failures`."""
 
     api_version, remaps_users, has_cpu_shares = "1.41", False, False
 

@@ -1,4 +1,4 @@
-"""On a real Engine: what a kill leaves changed in attached containers is reported, and closed ports are not taken for open ones."""
+"""Tests on a real Engine that lasting changes to attached containers are reported, and that closed ports are not taken for open."""
 
 import json
 import secrets
@@ -29,7 +29,7 @@ ONLY_ONCE = f"until mkdir /seeded; do sleep 1; done; {SERVE}"
 
 @pytest.fixture
 def start():
-    """Starts a container with a shell script, and waits for its first output."""
+    """Return a function that starts a container with a shell script, and waits for its first output."""
     DockerCluster.prepare(Echo({}), False, print, attach=True)
     client, made = docker.from_env(), []
 

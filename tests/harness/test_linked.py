@@ -1,4 +1,4 @@
-"""Which links are struck where some nodes have none of their own, or one network together. No cluster."""
+"""Tests which links a fault affects when nodes share a network namespace or have none of their own. No cluster."""
 
 from types import SimpleNamespace
 
@@ -13,7 +13,10 @@ ON_HOST = "it uses the network of its host"
 
 
 def places_of(networks=None, **nodes):
-    """node -> its neighbours; `besides` of n1 is a container that is no node; n9 is on its host's network. networks: node -> its own."""
+    """Return a function that locates fake nodes. `nodes` gives each one's neighbours, and `networks` its networks.
+
+    n1 shares its namespace with a container that is not a node, and n9 is on its host's network.
+    """
 
     async def find(wanted):
         found = {}
@@ -46,7 +49,7 @@ async def test_where_none_can_be_cut_it_is_refused_with_the_reason():
 
 
 async def test_who_shares_no_network_has_no_link_that_would_have_to_be_cut():
-    """A proxy in front, a database behind, and a server between them; n5 is down and has no address."""
+    """A proxy is in front, a database behind, and a server between them. n5 is down and has no address."""
     layers = places_of({"n1": ["front"], "n2": ["front", "back"], "n3": ["back"], "n5": []})
     found = await linked(both_ways(["n3"], ["n1", "n2", "n5"]), layers)
     assert found.pairs == sorted(both_ways(["n3"], ["n2", "n5"])) and not found.left_whole
@@ -59,7 +62,7 @@ async def test_neighbours_are_cut_together_and_not_from_each_other():
     found = await linked(both_ways(["n2"], ["n3", "n4"]), near)
     assert found.pairs == sorted(both_ways(["n2", "n3"], ["n4"]))
     assert found.along == {"n2": ["n3"]} and not found.left_whole
-    assert (await linked([("n4", "n2")], near)).pairs == [("n4", "n2"), ("n4", "n3")]  # also where nobody spoke of n3
+    assert (await linked([("n4", "n2")], near)).pairs == [("n4", "n2"), ("n4", "n3")]  # even though n3 was not requested
 
 
 async def test_a_neighbour_that_is_no_node_is_named():
@@ -75,7 +78,7 @@ async def test_what_strikes_a_whole_network_strikes_all_in_it():
 
 
 def near():
-    """web, a proxy in its network, a debugger among the proxy's processes; db, with a probe in its network that is no node."""
+    """Return web with a proxy in its network and a debugger in the proxy's pid namespace, and db with a non-node probe in its network."""
     bonds = Bonds(network={"proxy": "web", "probe": "db"}, processes={"debug": "proxy"})
     return NodeBonds([Node(f"n{i + 1}", i, label=name) for i, name in enumerate(("web", "proxy", "debug", "db"))], bonds)
 

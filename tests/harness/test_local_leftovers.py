@@ -1,4 +1,4 @@
-"""What heal finds of a bubble that was killed as a whole: control groups without processes, which nobody living may have made."""
+"""Tests how `heal` removes the empty control groups that a killed sandbox leaves, unless a live agent may own them."""
 
 import os
 import time
@@ -23,7 +23,7 @@ def test_empty_groups_go_unless_an_agent_lives_that_may_have_made_them(tmp_path,
     assert local_leftovers.remove_groups(False, said.append) == (1, 0)  # one came later, the other is another run's
     assert not groups["splitbrain_a_n1"].exists() and groups["splitbrain_b_n2"].exists()  # a process is in it
     assert said == [f"removed the empty control group {groups['splitbrain_a_n1']}"]
-    assert local_leftovers.remove_groups(True, said.append) == (0, 0)  # twice is once
+    assert local_leftovers.remove_groups(True, said.append) == (0, 0)  # a second call does nothing
 
 
 def test_agents_are_told_by_their_program():

@@ -1,4 +1,4 @@
-"""Starts and kills of one node that overlap: a process that we killed is never taken for one that ended by itself."""
+"""Tests overlapping starts and kills of one node: a process that the run killed is never reported as an unexpected exit."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""Who is who in a project, on containers as they were once seen: no Engine, no cluster."""
+"""Tests detecting the systems in a project from recorded container facts. No Engine and no cluster."""
 
 import io
 import tarfile

@@ -1,4 +1,4 @@
-"""Recipes: the cache's place, the hash, what is found without a network, and what is said when it is not."""
+"""Tests recipes: the cache's location, the hash, what is found offline, and the errors when something is missing."""
 
 import hashlib
 import os
@@ -30,7 +30,7 @@ def cache(tmp_path, monkeypatch):
 
 @pytest.fixture
 def index(tmp_path, monkeypatch):
-    """pip's index is a folder with one wheel of ours: nothing leaves the machine."""
+    """Point pip at a folder with one test wheel, so that nothing leaves the machine."""
     folder = tmp_path / "index"
     folder.mkdir()
     info = f"{NAME}-{VERSION}.dist-info"
@@ -145,7 +145,7 @@ def test_without_dpkg_the_programs_own_word_counts(tmp_path, monkeypatch):
 
 @pytest.fixture
 def archive(tmp_path, monkeypatch):
-    """apt's only source is a folder of ours with three packages: a program that is a link into another package, which needs a third."""
+    """Point apt at a folder with three packages: a program that is a link into a second package, which needs a third."""
     folder = tmp_path / "archive"
     links = {"sbdb": ("sbdb", None, "sbtool"), "sbtools": ("sbtool", "#!/bin/sh\necho ${0##*/}\n", "sblib"), "sblib": ("lib", "", "")}
     index = []
@@ -181,7 +181,9 @@ def test_packages_are_unpacked_together_with_what_they_need(archive, cache):
     with pytest.raises(SetupError, match="the Debian packages sbdb=1"):
         local_programs(recipe, offline=True, say=print)
     program = local_programs(recipe, offline=False, say=print)["sbdb"]
-    assert subprocess.run([program], capture_output=True, text=True).stdout == "sbdb\n"  # a program may go by the name that it is called by
+    assert (
+        subprocess.run([program], capture_output=True, text=True).stdout == "sbdb\n"
+    )  # a program may depend on the name that it is called by
     assert (program.parent / "lib").is_file()
     assert local_programs(recipe, offline=True, say=print)["sbdb"] == program
 

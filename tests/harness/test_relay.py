@@ -1,4 +1,4 @@
-"""Relays between real processes: the caller is known from the first packet on, each ordered pair is cut by itself, nothing is lost."""
+"""Tests relays between real processes: callers are identified from the first packet, each direction is blocked alone, nothing is lost."""
 
 import asyncio
 import os
@@ -38,8 +38,8 @@ async def test_a_cut_holds_its_ordered_pair_alone_and_counts_what_it_held(world)
     assert await links.probe("n1", "n2") and await links.probe("n2", "n1")
     await links.set_cut([("n1", "n2")])
     assert not await links.probe("n1", "n2") and await links.probe("n2", "n1")
-    assert await nodes.call(1, 2) == "nothing"  # its question is held
-    assert await nodes.call(2, 1) == "nothing"  # the question arrives, but the answer is of the pair that is cut
+    assert await nodes.call(1, 2) == "nothing"  # its request is held back
+    assert await nodes.call(2, 1) == "nothing"  # the request arrives, but the answer's direction is blocked
     held = await links.dropped()
     assert held[("n1", "n2")] >= len("hello\n") and ("n2", "n1") not in held
     await links.set_cut([])
@@ -79,7 +79,7 @@ def open_files(links):
 
 
 async def until(condition):
-    """Whether it comes true within some seconds."""
+    """Return whether the condition becomes true within a few seconds."""
     end = asyncio.get_running_loop().time() + 10
     while not condition() and asyncio.get_running_loop().time() < end:
         await asyncio.sleep(0.02)

@@ -1,4 +1,4 @@
-"""What a restart would break or change is read from a container's settings; a node's last log line is quoted."""
+"""Tests reading restart risks from a container's settings, and quoting a node's last log line."""
 
 import pytest
 

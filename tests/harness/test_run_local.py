@@ -1,4 +1,4 @@
-"""Whole runs on the local cluster, in both of its modes: verdict, replay, interruption, death, and what can be wrong at the start."""
+"""Tests whole runs on the local cluster in both modes: verdict, replay, interruption, kill -9, and errors at the start."""
 
 import json
 import os
@@ -117,7 +117,7 @@ def test_kill_9_leaves_nothing_and_the_history_can_be_judged(mode, tmp_path):
 
 
 def test_a_port_that_is_taken_is_said(tmp_path):
-    """In relay mode all share one network: the relay's address may be taken."""
+    """In relay mode all nodes share one network, so the relay's address may be taken."""
     import socket
 
     with socket.create_server(("0.0.0.0", 7070)):

@@ -1,4 +1,4 @@
-"""A service's end: was it ours, or its own?"""
+"""Tests telling an exit that the run caused from one that the service made on its own."""
 
 import asyncio
 import os
@@ -20,7 +20,7 @@ def test_an_end_just_before_the_kill_is_the_services_own(tmp_path, script, ours,
 
     async def whole():
         process = ServiceProcess(["/bin/sh", "-c", script], {}, str(tmp_path), "", tmp_path / "log", lambda ended: seen.append(ended))
-        if not ours:  # it ends, and the loop does not get to hear of it before the kill
+        if not ours:  # it exits, and the event loop does not notice before the kill
             wait_without_reaping(process.pid)
         await process.kill()
         process.close()

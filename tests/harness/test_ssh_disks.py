@@ -1,4 +1,4 @@
-"""Disks of the nodes' own on ssh hosts: what a power cut of all machines loses, and that no device stays, however a run ends."""
+"""Tests nodes' own disks on ssh hosts: what a power fault on all hosts loses, and that no device remains, however a run ends."""
 
 import json
 import os
@@ -40,13 +40,13 @@ def hosts(tmp_path_factory):
 
 
 def run_on(hosts, node="n1"):
-    """The name of the one run that has a directory on a host."""
+    """Return the id of the only run that has a directory on a host."""
     (folder,) = until_said(hosts.run, node, "ls -d /var/tmp/splitbrain-*", "/var/tmp/splitbrain-").split()
     return folder.rpartition("-")[2]
 
 
 def devices(run, node=""):
-    """Loop devices of a run, as this machine sees them (the hosts are containers of it)."""
+    """Return a run's loop devices as this machine sees them; the hosts are its containers."""
     found = []
     for file in Path("/sys/block").glob("loop*/loop/backing_file"):
         try:

@@ -1,4 +1,4 @@
-"""How ssh hosts are named, and what the keeper does on one: without any sshd."""
+"""Tests parsing ssh hosts, and the supervisor process, without any sshd."""
 
 import json
 import os
@@ -105,7 +105,7 @@ def test_addresses_of_this_machine_are_read_without_any_tool():
 
 
 class Keeper:
-    """A keeper on this machine."""
+    """A supervisor process running on this machine."""
 
     def __init__(self):
         self.directory = Path(directory_of(f"test{secrets.token_hex(4)}"))
@@ -153,7 +153,7 @@ def keeper():
 def test_output_and_ends_are_told_and_a_kill_takes_everything_below(keeper):
     assert keeper.start("echo hello; (setsid sh -c 'sleep 300' &) ; exec sleep 301")["ok"] == {"started": True}
     assert keeper.wait_for(lambda line: "log" in line)["log"] == ["hello"]
-    gone(lambda: len(keeper.running()["pids"]) != 3 or len(keeper.running()["pids"]) != 3, 5)  # two shells come and go at first
+    gone(lambda: len(keeper.running()["pids"]) != 3 or len(keeper.running()["pids"]) != 3, 5)  # two short-lived shells run at first
     pids = keeper.running()["pids"]
     assert len(pids) == 3 and keeper.start("true")["ok"] == {"started": False}  # it runs: left alone
     assert "ok" in keeper.ask("kill")

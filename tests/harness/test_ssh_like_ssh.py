@@ -1,4 +1,4 @@
-"""Where plain ssh gets in, we do, and nowhere else: both are asked with the same files, at the same sshd."""
+"""Tests that a login succeeds exactly where OpenSSH's does, with the same files and the same sshd."""
 
 import base64
 import hashlib
@@ -42,7 +42,7 @@ def home(lab, monkeypatch):
 
 
 def by_us(lab, host="h", **options):
-    """ "" when we got there, else what we say."""
+    """Log in with our client. Return "" on success, or else the error message."""
     try:
         connection = Connection(parse_host(host), Ssh((host,), **options))
     except SplitbrainError as error:
@@ -66,7 +66,7 @@ ID = "IdentityFile {dir}/id\n"
 
 
 class Row(NamedTuple):
-    """What the user's files say, and whether one gets in."""
+    """A test case: the contents of the user's files, and whether the login succeeds."""
 
     config: str = ID
     known: str = "[127.0.0.1]:{port} {host}\n"
@@ -204,7 +204,7 @@ socket.send_fds(socket.socket(fileno=1), [b"x"], [talk.fileno()])
 
 @pytest.fixture(scope="module")
 def files(lab):
-    """What the rows speak of."""
+    """Create the keys and files that the rows refer to."""
     folder, host = lab.folder, lab.public("host")
     line = f"[127.0.0.1]:{lab.plain} {host}\n"
     for name in ("known hosts", f"known-127.0.0.1-{lab.plain}-{lab.user}", "known%hosts"):
@@ -233,7 +233,7 @@ def files(lab):
 
 @pytest.fixture(scope="module")
 def certified(files):
-    """An sshd that has a certificate, and wants one."""
+    """Start an sshd that has a host certificate and requires a user certificate."""
     lines = [f"HostCertificate {files.folder}/host-cert.pub", f"TrustedUserCAKeys {files.folder}/authority.pub"]
     return files.sshd(*lines)
 

@@ -1,4 +1,4 @@
-"""What we say when an ssh host is not trusted or does not let us in, and that each way out that is named works."""
+"""Tests the errors for an ssh host that is untrusted or refuses the login, and that each hint in them works."""
 
 import base64
 import re
@@ -39,7 +39,7 @@ def module_lab(tmp_path_factory):
 
 @pytest.fixture
 def lab(module_lab, monkeypatch):
-    """The user's files as they should be; a test changes what it is about."""
+    """Reset the user's files to a working state; each test changes what it is about."""
     monkeypatch.setenv("HOME", str(module_lab.home))
     monkeypatch.setenv("SSH_AUTH_SOCK", "")
     module_lab.write(config(module_lab), f"[127.0.0.1]:{module_lab.port} {module_lab.public('host')}\n")
@@ -52,7 +52,7 @@ def config(lab, *lines, key="id", port=0):
 
 
 def reach(host="h", **options):
-    """ "" when a command ran there, else what we say."""
+    """Run a command on the host. Return "" on success, or else the error message."""
     try:
         connection = Connection(parse_host(host), Ssh((host,), **options))
     except SplitbrainError as error:
@@ -65,7 +65,7 @@ def reach(host="h", **options):
 
 
 def do(lab, command):
-    """What a user would type."""
+    """Run a command as the user would type it."""
     subprocess.run(["sh", "-ec", command], env=lab.env(), check=True, capture_output=True, timeout=30)
 
 
@@ -226,7 +226,7 @@ def test_a_configuration_that_ssh_refuses_or_that_never_ends_is_a_sentence(lab, 
 
 
 class Asking(paramiko.ServerInterface):
-    """A host that asks for a password, in one of the two ways."""
+    """A host that asks for a password, by one of the two methods."""
 
     def __init__(self, method):
         self.method = method

@@ -1,4 +1,4 @@
-"""Where each version's programs and files lie, and that a version which was not prepared is not offered."""
+"""Tests where each version's programs and files are, and that a version that was not prepared is not offered."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from splitbrain.harness.target import Node, Recipe, Service, Target, Wheel
 
 
 class Db(Target):
-    """Another file in each version; the third needs a wheel that nobody fetched."""
+    """A target with a different file in each version. The third needs a wheel that was never fetched."""
 
     name = "db"
     versions = ("1", "2", "3")

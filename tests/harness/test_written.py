@@ -1,4 +1,4 @@
-"""What a run writes into a system of others: noted before, removed at the end, or by `heal`. No Engine."""
+"""Tests the data that a run writes into an attached system: recorded beforehand, and removed at the end or by `heal`. No Engine."""
 
 import contextlib
 import json
@@ -41,7 +41,7 @@ def test_of_a_users_file_it_names_the_file(tmp_path):
 
 
 class Slow(Target):
-    """Its primary has just come back."""
+    """A target whose primary is still starting."""
 
     name = "slow"
     tries = 0
@@ -63,7 +63,7 @@ async def test_removal_waits_for_a_node_that_comes_back_and_says_what_it_could_n
 
 
 class Shelf(Target):
-    """A user's target, which recognises no containers."""
+    """A user's target that detects no containers."""
 
     name, ports, options = "shelf", {"client": 5000}, {"room": Option("hall", "where")}
 

@@ -12,7 +12,7 @@ def on(**options):
 
 
 async def held(lab, node, key, want, within_s=10.0):
-    """Wait until this node alone holds `want` under the key; what it holds at the end."""
+    """Wait until this node's own data has `want` under the key. Return what it has in the end."""
     client = await lab.client(node, timeout_s=5)
     loop = asyncio.get_running_loop()
     end = loop.time() + within_s

@@ -1,4 +1,4 @@
-"""order_service: its rules on paper, and the application with three real Redis servers as processes."""
+"""Tests order_service: its algorithms in isolation, and the application with three real Redis processes."""
 
 import asyncio
 import json
@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 
 class Places:
-    """A database of write-once places that loses requests, answers late, and answers some requests that it has carried out with silence."""
+    """A fake database of write-once keys that loses requests, answers late, and sometimes executes a request without answering."""
 
     def __init__(self, rng):
         self.rng, self.held = rng, {}
@@ -50,7 +50,7 @@ class Places:
 
 
 async def sold(pattern, seed, orders=12, units=5):
-    """unit -> the orders that were told that it is theirs, of so many orders at once."""
+    """Place concurrent orders, and return unit -> the orders that were told that they got it."""
     rng = random.Random(seed)
     replicas = Replicas("", None, {name: Places(rng) for name in ("n1", "n2", "n3")})
     node = SimpleNamespace(replicas=replicas, shared={}, count=lambda what: None)
@@ -72,12 +72,12 @@ async def sold(pattern, seed, orders=12, units=5):
 async def test_no_unit_is_claimed_twice_whatever_is_lost():
     rounds = await asyncio.gather(*(sold(claims, seed) for seed in range(40)))
     assert all(len(orders) == 1 for having in rounds for orders in having.values())
-    assert sum(map(len, rounds)) > 150  # of 200 units: claims that meet do not spoil the business
+    assert sum(map(len, rounds)) > 150  # of 200 units: conflicting claims waste few
     assert any(len(orders) > 1 for orders in (await sold(stock, 1)).values())
 
 
 def copies(rng):
-    """What three databases have of an offer: each has most of the entries."""
+    """Return three databases' copies of an offer, each with most of the entries."""
     entries = [["offered", 3, 1.0], *(["placed", str(order), order] for order in range(2))]
     entries += [["changed", str(rng.randrange(2)), text, [text, "n4", 1, text]] for text in range(1, 6)]
     return [{json.dumps(entry): entry for entry in entries if rng.random() < 0.7} for _ in range(3)]

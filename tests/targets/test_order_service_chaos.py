@@ -1,5 +1,7 @@
-"""order_service where nothing is sure: instances die and are cut off, their clocks are wrong; requests are lost, come late, or
-are carried out in silence. Every rule of the shop holds, and once all is quiet the databases are equal, with nothing old in them."""
+"""Tests order_service under chaos: instances are killed and isolated, clocks are wrong, and requests are lost, late or unanswered.
+
+Every invariant must hold, and once all is quiet the databases must be equal and free of old versions.
+"""
 
 import asyncio
 import json
@@ -25,7 +27,7 @@ ALL = shop_in_memory.DATABASES
 
 
 class Unsure(shop_in_memory.Shop):
-    """A shop whose instances run as they do on a node, and are killed."""
+    """A shop whose instances run their background work as on a node, and can be killed."""
 
     def __init__(self, folder, world, **options):
         self.world, self.rng, self.working = world, world.rng, {}
@@ -41,7 +43,7 @@ class Unsure(shop_in_memory.Shop):
         return node
 
     async def kill(self, name):
-        """And start it again."""
+        """Kill an instance and start it again."""
         node = self.instances.pop(name)
         for task in (*self.working[name], *node.replicas.under_way):
             task.cancel()
@@ -64,7 +66,7 @@ class Unsure(shop_in_memory.Shop):
         return [{place: sorted(held) for place, held in each.held.items() if place.startswith("gset/")} for each in self.databases.values()]
 
     def replaced(self):
-        """Versions that are there beside a newer one."""
+        """Return the old versions that are still stored beside a newer one."""
         changed = [(place, json.loads(text)[1]) for place, held in self.dumps()[0].items() for text in held if '"changed"' in text]
         return len(changed) - len(set(changed))
 
@@ -107,7 +109,7 @@ class Customer:
 
 @pytest.fixture
 def unsure(monkeypatch):
-    """A world in which nobody can rely on a request, until it is calm."""
+    """Make requests unreliable until the test calms things down."""
     world, ask, late = SimpleNamespace(rng=random.Random(7), calm=False), shop_in_memory.Transactions.ask, set()
 
     async def asked(self, message, timeout_s):

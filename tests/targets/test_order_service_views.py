@@ -1,4 +1,4 @@
-"""order_service's application where instances see different databases: what was acknowledged is there for whoever reads any two."""
+"""Tests order_service when instances reach different databases: whatever was acknowledged is visible in any two of them."""
 
 import asyncio
 import json
@@ -59,7 +59,7 @@ async def test_there_is_nothing_to_repair_where_nothing_is(shop):
 
 
 async def test_of_offers_that_meet_one_is_opened_and_sells_what_it_was_opened_with(shop):
-    """All were, and the least of them counted, when units of the others had been sold."""
+    """If all were accepted and the smallest counted, units of the others could already have been sold."""
     terms = {units: time.time() + 60 - units for units in (3, 1, 2)}
     opening = (shop.ask(name, "offer", offer="o", units=units, closes=terms[units]) for name, units in zip(("n4", "n5", "n4"), terms))
     told = await asyncio.gather(*opening, return_exceptions=True)
@@ -143,7 +143,7 @@ async def test_what_could_not_be_compacted_is_compacted_later(shop, monkeypatch)
 
 @pytest.mark.parametrize("shop", [{"compaction": "patient"}], indirect=True)
 async def test_old_versions_go_whoever_sent_them_and_whoever_did_not_hear_of_it(shop, monkeypatch):
-    """After a minute of cuts most shops kept some for ever: a hint or a repair had brought them back, or a removal had not arrived."""
+    """A hint or a repair may bring old versions back, and a removal may not arrive; they must still be removed eventually."""
     pause = asyncio.sleep
     monkeypatch.setattr(compacting, "asyncio", SimpleNamespace(sleep=lambda _: pause(0.001)))
     await shop.ask("n4", "offer", offer="o", units=1, closes=time.time() + 60)

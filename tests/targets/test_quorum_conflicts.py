@@ -1,4 +1,4 @@
-"""quorum_store's patterns for writes that meet and for causes: siblings, observed-remove sets, causal delivery."""
+"""Tests quorum_store's patterns for concurrent writes and causality: siblings, observed-remove sets and causal delivery."""
 
 import asyncio
 import json
@@ -31,7 +31,7 @@ async def lab(tmp_path, request):
 
 
 class Known:
-    """The definition that dotted version vectors stand for: the writes that a replica knows, each with all that its writer had seen."""
+    """A reference model of dotted version vectors: the writes that a replica knows, each with all that its writer had seen."""
 
     def __init__(self, writes=frozenset()):
         self.writes = writes  # {(value or None, frozenset of writes seen)}
@@ -43,7 +43,7 @@ class Known:
 
 @pytest.mark.parametrize("seed", range(30))
 def test_siblings_are_the_writes_that_no_other_write_had_seen(seed):
-    """Three replicas, 60 steps: of six one writes with the newest context, one with an old one, one removes, three merge."""
+    """Runs 60 steps on three replicas. Of every six, one writes with the newest context, one with an old one, one removes, three merge."""
     rng = random.Random(seed)
     states, known = [kind_siblings.EMPTY] * 3, [Known()] * 3
     read = [({}, frozenset())]  # contexts that clients hold

@@ -1,4 +1,4 @@
-"""quorum_store's nodes, message by message: what is easily taken for the same, refused too late, or forgotten too early."""
+"""Tests edge cases of quorum_store's nodes in memory, message by message: value equality, invalid requests, repairs and tombstones."""
 
 import asyncio
 import random
@@ -38,7 +38,7 @@ async def test_with_one_token_every_write_counts_and_what_was_there_before_is_ke
 
 
 async def test_what_cannot_be_written_fails_alone(tmp_path):
-    # the sum of two has more digits than Python writes; a count that never ended would keep out all others
+    # The sum of two has too many digits for Python to encode. An increment that never ended would block all others.
     node = cluster(tmp_path, SEED, loss=0.0, counters="crdt", fsync="always")["n1"]
     amounts = [1, 9 * 10**4299, 9 * 10**4299, 1]
     ends = await asyncio.wait_for(asyncio.gather(*(asked(node, "count", name="c", amount=n) for n in amounts), return_exceptions=True), 5)
@@ -113,7 +113,7 @@ async def test_with_a_chance_some_reads_repair_and_the_others_do_not(tmp_path, m
             await nodes[name].cells.join("lww", f"k{number}", kind_lww.write([1, "n1", 1, 1], number))
         assert await asked(nodes["n1"], "read", key=f"k{number}") == number
     await until(lambda: len(nodes["n3"].cells.keys("lww", "k")) >= 30)
-    await asyncio.sleep(0.05)  # nobody is on the way with another one
+    await asyncio.sleep(0.05)  # no other hint is in flight
     assert sorted(nodes["n3"].cells.keys("lww", "k")) == sorted(f"k{number}" for number in range(30))
 
 
@@ -121,7 +121,7 @@ async def test_of_two_reads_of_an_atomic_set_at_once_one_has_all_that_the_other_
     nodes = cluster(tmp_path, random.Random(3), loss=0.2, mode="abd")
     for number in range(300):
         name = f"s{number}"
-        for node, element in (("n1", "here"), ("n3", "there")):  # adds of two that died on their way
+        for node, element in (("n1", "here"), ("n3", "there")):  # adds of two clients that died midway
             await nodes[node].cells.join("gset", name, kind_gset.write(element))
         answers = await asyncio.gather(*(asked(nodes[node], "elements", name=name) for node in nodes), return_exceptions=True)
         seen = sorted((set(answer) for answer in answers if not isinstance(answer, Failure)), key=len)
@@ -129,7 +129,7 @@ async def test_of_two_reads_of_an_atomic_set_at_once_one_has_all_that_the_other_
 
 
 async def until(true):
-    """Wait until this is so."""
+    """Wait until the condition holds."""
     end = time.monotonic() + 10
     while not true():
         assert time.monotonic() < end, "it did not come true"
@@ -179,7 +179,7 @@ async def test_who_has_seen_an_element_removes_it_whatever_its_node_counted_befo
 
 
 def test_nodes_do_not_give_each_other_tombstones_for_ever(tmp_path):
-    """Each forgot it a little later than the others, who had it back by then, for another grace."""
+    """Each node deletes a tombstone a little later than the others, which must not get it back for another grace period."""
 
     async def forgotten():
         nodes = cluster(tmp_path, SEED, loss=0.0, removable=True, grace=1.0, repair=0.2, read_repair="background")

@@ -1,4 +1,4 @@
-"""quorum_store's patterns, each on three or five real processes: what it does when on, and that it is not there when off."""
+"""Tests each of quorum_store's patterns on three or five real processes: what it does when on, and that it is absent when off."""
 
 import asyncio
 import json
@@ -31,10 +31,10 @@ async def lab(tmp_path, request):
 
 
 async def missed_by_n3(lab):
-    """A write that n3 missed because it was cut off; the writer waited for one replica."""
+    """Make a write with w=1 that n3 misses because it is isolated."""
     lab.links.isolate("n3")
     await (await lab.client("n1")).write("k", 1)
-    await asyncio.sleep(1.3)  # longer than a request lives: nothing of it is under way any more
+    await asyncio.sleep(1.3)  # longer than a request's timeout, so nothing is in flight
     lab.links.cut = set()
 
 
@@ -97,7 +97,7 @@ async def test_what_one_read_of_a_set_showed_the_next_one_does_not_miss(lab):
     lab.links.isolate("n1")
     with pytest.raises(Exception, match="may still take effect"):
         await (await lab.client("n1")).add("s", 1)
-    await asyncio.sleep(1.3)  # longer than a request lives: n1 alone has it
+    await asyncio.sleep(1.3)  # longer than a request's timeout, so only n1 has it
     lab.links.cut = set()
     assert await (await lab.client("n1", timeout_s=5)).elements("s") == [1]
     lab.links.isolate("n1")

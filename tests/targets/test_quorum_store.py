@@ -1,4 +1,4 @@
-"""quorum_store as three real processes: what was acknowledged survives kill -9; atomic registers hold under message loss; lww does not."""
+"""Tests quorum_store as three real processes: acknowledged writes survive kill -9, and mode abd stays linearizable where lww does not."""
 
 import asyncio
 import json
@@ -28,7 +28,7 @@ def options(**given):
 
 @pytest.fixture
 async def lab(tmp_path, request):
-    """A cluster with links that can be cut; options by @pytest.mark.parametrize("lab", [{...}], indirect=True)."""
+    """Start a cluster whose links can be blocked. Set its options with @pytest.mark.parametrize("lab", [{...}], indirect=True)."""
     made = Lab(QuorumStore, LossySite(tmp_path), **getattr(request, "param", {}))
     made.links = Links(made.site, PORT)
     await made.links.open()
@@ -52,7 +52,7 @@ def count(history, type_, f):
 
 
 async def chaos_of_links_and_kills(lab, seconds, seed):
-    """Every 0.3 s: other cuts, other losses, sometimes a kill -9 and a restart."""
+    """Every 0.3 s, change the partitions and message loss, and sometimes kill and restart a node."""
     rng, names = random.Random(seed), [node.name for node in lab.site.nodes]
     lab.links.loss = 0.05
     for _ in range(int(seconds / 0.3)):
@@ -71,7 +71,9 @@ async def chaos_of_links_and_kills(lab, seconds, seed):
 async def test_atomic_registers_hold_under_lost_messages_cuts_and_kills(lab, tmp_path, seed):
     history = await drive(lab, RegisterWorkload, tmp_path, 4, chaos=lambda: chaos_of_links_and_kills(lab, 3.5, seed))
     verdict = judged(history)
-    assert lab.links.dropped > 20 and count(history, "ok", "write") > 5 and count(history, "ok", "read") > 5  # a busy machine: few
+    assert (
+        lab.links.dropped > 20 and count(history, "ok", "write") > 5 and count(history, "ok", "read") > 5
+    )  # a busy machine completes few operations
     assert verdict.valid is True, verdict.anomalies
 
 

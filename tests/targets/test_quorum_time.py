@@ -1,4 +1,4 @@
-"""quorum_store's patterns of time, on real nodes whose clocks are really wrong; and where intervals meet, against the definition."""
+"""Tests quorum_store's time patterns on real nodes with skewed clocks, and interval agreement against its definition."""
 
 import asyncio
 import json
@@ -46,12 +46,12 @@ def on(base, **options):
 
 
 def skew(lab, node, seconds):
-    """The node's wall clock is so far ahead from now on."""
+    """Set the node's wall clock this many seconds ahead."""
     vdso.apply(lab.processes[node].pid, vdso.Params(offset=round(seconds * 1e9)), 1)
 
 
 def start_wrong(lab, seconds, *names):
-    """Start these nodes anew; their clocks are so far ahead from before their first line on."""
+    """Restart these nodes with clocks that are this many seconds ahead from their very start."""
     service = lab.target.service
 
     def stopped(node, site):
@@ -70,7 +70,7 @@ def start_wrong(lab, seconds, *names):
 
 
 async def until(true, within_s=10.0):
-    """Wait until this is so."""
+    """Wait until the condition holds."""
     end = time.monotonic() + within_s
     while not await true():
         assert time.monotonic() < end, "it did not come true"
@@ -120,7 +120,7 @@ def test_round_trips_bound_an_offset_whatever_their_delays_and_the_shortest_is_k
 
 
 async def works(lab, *names):
-    """Wait until these nodes have compared their clocks, and take writes; no client has a say."""
+    """Wait until these nodes have compared their clocks and accept writes, without any client's measurement."""
 
     async def taken():
         answers = [await raw(lab, name, {"op": "write", "key": "k", "value": 1}) for name in names]
@@ -173,7 +173,7 @@ async def test_clients_notice_a_majority_that_started_with_clocks_wrong_alike_an
 
     start_wrong(lab, 1.0, "n1", "n2")
     await lab.ready()
-    await works(lab, "n1", "n2")  # they believe each other
+    await works(lab, "n1", "n2")  # they agree with each other
     near = await lab.client("n1")
     with pytest.raises(Definite, match=r"the clock of n1 is \+(0\.9|1\.0).* from this client's, the limit is 0.05 s: .* not sent"):
         await near.write("k", 4)
