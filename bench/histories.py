@@ -5,7 +5,6 @@
                                        snapshot isolation's write skew, or with stale reads
     write_kv(path, count, keys)        independent registers, unique values, as [key, value]
     write_plume(path, count)           register transactions of 20 sessions as r(k,v,session,txn) lines
-    write_cobra(folder, kind, count)   logs of a bank-like or order-like workload in Cobra's records
 
 The same arguments give the same bytes. Formats: jsonl with six fields a line, or edn as Jepsen writes it.
 """
@@ -13,7 +12,6 @@ The same arguments give the same bytes. Formats: jsonl with six fields a line, o
 from __future__ import annotations
 
 import random
-import struct
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -168,29 +166,3 @@ def write_plume(path: Path, count: int, clients: int = 20, seed: int = 1) -> Non
                 kept = [mop for mop in mops if mop[0] == "w" or not mop[2] or (mop[1], mop[2]) in written]
                 file.writelines(f"{f}({key},{value or 0},{session},{number})\n" for f, key, value in kept)
                 number += bool(kept)
-
-
-def write_cobra(folder: Path, count: int, sessions: int = 24, keys: int = 0, seed: int = 1) -> None:
-    """Logs like those of an order-entry benchmark: each transaction reads and rewrites a district's counter, stock, and new rows."""
-    rng = random.Random(seed)
-    folder.mkdir(parents=True, exist_ok=True)
-    districts, stock = 40, keys or 4000
-    store: dict[int, tuple[int, int]] = {}  # key -> (txn, write id)
-    logs = [bytearray() for _ in range(sessions)]
-    writes = 0
-    for txn in range(1, count + 1):
-        log = logs[rng.randrange(sessions)]
-        log += b"S" + struct.pack(">Q", txn)
-        read = [rng.randrange(districts), *(districts + rng.randrange(stock) for _ in range(rng.randint(2, 6)))]
-        changed = read if rng.random() < 0.55 else []
-        for key in dict.fromkeys(read):
-            writer, write_id = store.get(key, (0xBEBEEBEE, 0xBEBEEBEE))
-            log += b"R" + struct.pack(">QQQQ", writer, write_id, key, write_id)
-        new = [districts + stock + txn] if changed else []
-        for key in [*dict.fromkeys(changed), *new]:
-            writes += 1
-            store[key] = (txn, writes)
-            log += b"W" + struct.pack(">QQQ", writes, key, writes)
-        log += b"C" + struct.pack(">Q", txn)
-    for number, log in enumerate(logs):
-        (folder / f"T{number}.log").write_bytes(log)

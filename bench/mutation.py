@@ -1,10 +1,15 @@
-"""Shared code of the mutation tests: changes a copy of the checkers in one place at a time, and runs their tests, which must fail.
+"""Runs mutation tests: changes a copy of the checkers in one place at a time, and runs their tests, which must fail.
 
-A mutant is (file below checkers/, text in it, the broken text). A surviving mutant is a gap in the tests, or has no effect.
+    ./dev bench mutate_NAME [PART ...] [MUTANT ...] [--again]
 
-Each mutant is tried in a forked child in which all libraries are already loaded, so that it costs only its tests; the test that killed it
-last time runs first, then short ones and those that killed many. Each result is appended to bench/figures/mutate_NAME.jsonl at once, so an
-interrupted run continues from there (`--again`: all of it anew; `search.py:6518ce3e`, as a pass names a mutant: only that one).
+It takes minutes, and exits with 0 if no mutant survives. A surviving mutant shows a gap in the tests, or has no effect.
+
+bench/mutants/NAME.toml lists the mutants, in one or more [[part]] tables; `Part` describes their keys.
+
+Each mutant runs in a forked child in which all libraries are already loaded, so it costs only its tests. The test that killed it last
+time runs first, then tests that are short or have killed many. Each result is stored in bench/figures/mutate_NAME.jsonl at once, and a
+mutant runs again only if its file or its killing test's file has changed. `--again` runs all mutants; an id as printed by the run, such as
+`search.py:6518ce3e`, runs only that one.
 """
 
 from __future__ import annotations
@@ -19,11 +24,12 @@ import signal
 import sys
 import tempfile
 import time
+import tomllib
 from collections import Counter
 from collections.abc import Sequence
 from importlib import import_module
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 from proof import FIGURES, TOP, commit
@@ -32,15 +38,40 @@ SPARE_S = 5  # of CPU, beside five times what a test takes on the unbroken check
 MEMORY = 4 << 30  # bytes; a mutant that fills the memory fails, not the machine
 ROOMS = {"checkers", "harness", "nemeses", "splitbrain", "targets", "testkit", "tests", "workloads", "__main__"}
 KERNELS = "harness/compiled/__pycache__/kernels"
-Mutant = tuple[str, str, str]
+LISTS = TOP / "bench" / "mutants"
+Mutant = Sequence[str]
+
+
+class Part(NamedTuple):
+    """A group of mutants that share their tests.
+
+    name     the part's name in the stored figures and on the command line
+    folder   the folder of the mutated files, relative to the repository
+    tests    pytest's arguments
+    mutants  [file, text, replacement] each; every occurrence of the text is replaced
+    alias    a shorter name for the command line
+    jit      compile the kernels, for tests that give them much work; by default they run as plain Python, so no mutant waits for numba
+    """
+
+    name: str
+    folder: str
+    tests: Sequence[str]
+    mutants: Sequence[Mutant]
+    alias: str = ""
+    jit: bool = False
+
+
+def read_parts(name: str) -> list[Part]:
+    """Return the parts of bench/mutants/NAME.toml."""
+    return [Part(**part) for part in tomllib.loads((LISTS / f"{name}.toml").read_text())["part"]]
 
 
 class Table:
     """bench/figures/mutate_NAME.jsonl: a line for each mutant, and one for each part with its score."""
 
-    def __init__(self, part: str) -> None:
+    def __init__(self, list_name: str, part: str) -> None:
         self.part = part
-        self.path = FIGURES / f"{Path(sys.argv[0]).stem}.jsonl"
+        self.path = FIGURES / f"mutate_{list_name}.jsonl"
         lines = self.path.read_text().splitlines() if self.path.is_file() else []
         self.rows: list[dict[str, Any]] = [json.loads(line) for line in lines]
         self.mine = {row["mutant"]: row for row in self.rows if row["part"] == part and "mutant" in row}
@@ -64,12 +95,9 @@ class Table:
         self.path.write_text("".join(json.dumps(row) + "\n" for row in self.rows))
 
 
-def score(part: str, folder: str, mutants: Sequence[Mutant], tests: Sequence[str], *, jit: bool = False) -> int:
-    """Try each mutant of checkers/`folder` on the tests (pytest's arguments); print those that survive; 0 if none does.
-
-    Kernels run as plain Python, so that no mutant of theirs waits for a compiler; with `jit`, for where they have much to do, compiled.
-    """
-    table = Table(part)
+def score(list_name: str, part: Part) -> int:
+    """Run the part's tests on each of its mutants and print the survivors. Return 0 if all are killed."""
+    table, mutants = Table(list_name, part.name), part.mutants
     names = [_name(mutant) for mutant in mutants]
     assert len(set(names)) == len(names), "a mutant is there twice"
     table.drop(set(names))
@@ -78,18 +106,18 @@ def score(part: str, folder: str, mutants: Sequence[Mutant], tests: Sequence[str
         return 0
     with tempfile.TemporaryDirectory() as made:
         copy = _copied(Path(made))
-        broken = [_broken(copy / "checkers" / folder, mutant) for mutant in mutants]
+        broken = [_broken(copy / part.folder, mutant) for mutant in mutants]
         wanted = [name for name, (path, _) in zip(names, broken, strict=True) if _is_wanted(copy, path, table.mine.get(name), name, only)]
-        os.environ["NUMBA_DISABLE_JIT"] = "0" if jit else "1"
+        os.environ["NUMBA_DISABLE_JIT"] = "0" if part.jit else "1"
         if wanted:
-            trial = Trial(copy, tests, Counter(row["killer"] for row in table.mine.values()))
+            trial = Trial(copy, part.tests, Counter(row["killer"] for row in table.mine.values()))
         for name, (path, text) in zip(names, broken, strict=True):
             if name in wanted:
                 begun = _children_s()
                 killer = trial.killer(path, text, table.mine.get(name, {}).get("killer", ""))
                 of = _state(copy, path, killer)
                 table.keep({"mutant": name, "of": of, "killer": killer, "cpu_s": round(_children_s() - begun, 1), "commit": commit()})
-                print(f"{part}: {name} {killer or 'SURVIVED'}", flush=True)
+                print(f"{part.name}: {name} {killer or 'SURVIVED'}", flush=True)
     return _told(table, dict(zip(names, mutants, strict=True)))
 
 
@@ -262,3 +290,17 @@ class _Watch:
     def pytest_runtest_logfinish(self, nodeid: str) -> None:
         signal.setitimer(signal.ITIMER_PROF, 0)
         self.say(passed=nodeid, s=round(time.process_time() - self._begun, 3))
+
+
+def main() -> int:
+    """Score the parts that the command line names, or all parts of the list."""
+    list_name, *arguments = sys.argv[1:]
+    parts = read_parts(list_name)
+    words = {word for word in arguments if not word.startswith("-") and ":" not in word}
+    if unknown := words - {word for part in parts for word in (part.name, part.alias)}:
+        sys.exit(f"there is no part {min(unknown)!r}; there are: {', '.join(repr(part.alias or part.name) for part in parts)}")
+    return max(score(list_name, part) for part in parts if not words or words & {part.name, part.alias})
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,31 +1,17 @@
-"""Measures checks of large histories of one object as a whole process, valid and with a conflict. Other tools: bench/peers.py.
-
-    bench/objects.py [OPS] [OBJECT ..]      default 1000000, all objects; makes its histories in a temporary folder
-
-Histories: 5 and 50 clients that overlap, unique values, in our own format; valid, and the same with one conflict planted half way. For each
-the median of three runs of `splitbrain check` after one that may compile: wall, and user + sys CPU. Goals: 1,000,000 ops below 2 s each.
-"""
+"""Generates large histories of one register, queue, stack, set or priority queue, with concurrent clients and unique values."""
 
 from __future__ import annotations
 
 import heapq
 import json
 import random
-import resource
-import statistics
-import subprocess
-import sys
-import tempfile
-import time
 from collections import deque
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-TOP = Path(__file__).resolve().parent.parent
 LINE = '{"index":%d,"time":%d,"process":%d,"type":"%s","f":"%s","value":%s,"error":null,"node":"n%d","ext":null}\n'
 WORDS = {"queue": ("enqueue", "dequeue"), "stack": ("push", "pop"), "set-object": ("add", "remove"), "priority-queue": ("insert", "poll")}
-NAMES = ("register", *WORDS)
 
 
 class Store:
@@ -125,40 +111,3 @@ def write_history(path: Path, name: str, count: int, clients: int, wrong: bool, 
                 wrong = False
             file.write(LINE % (index, index * 1000, process, type_, f, json.dumps(value, separators=(",", ":")), process % 3))
             index += 1
-
-
-def timed(path: Path, name: str) -> tuple[float, float, int]:
-    """Median wall and CPU seconds of three runs, after one that may compile, and the exit code."""
-    walls, cpus, code = [], [], 0
-    for _ in range(4):
-        before, start = resource.getrusage(resource.RUSAGE_CHILDREN), time.perf_counter()
-        command = [sys.executable, "-P", "-m", "splitbrain", "check", str(path), "--as", name, "--json"]
-        code = subprocess.run(command, stdout=subprocess.DEVNULL, cwd=TOP, check=False).returncode
-        after = resource.getrusage(resource.RUSAGE_CHILDREN)
-        walls.append(time.perf_counter() - start)
-        cpus.append(after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime)
-    return statistics.median(walls[1:]), statistics.median(cpus[1:]), code
-
-
-def main() -> int:
-    count = next((int(argument) for argument in sys.argv[1:] if argument.isdigit()), 1_000_000)
-    names = [argument for argument in sys.argv[1:] if argument in NAMES] or NAMES
-    failed = 0
-    with tempfile.TemporaryDirectory() as folder:
-        for name in names:
-            for clients in (5, 50):
-                for wrong in (False, True):
-                    path = Path(folder) / "history.jsonl"
-                    write_history(path, name, count, clients, wrong)
-                    wall, cpu, code = timed(path, name)
-                    failed += code != wrong
-                    print(
-                        f"{name}, {count} ops, {clients} clients, {'conflict' if wrong else 'valid'}, {path.stat().st_size / 1e6:.0f} MB: "
-                        f"wall {wall:.2f} s, CPU {cpu:.2f} s, exit {code}",
-                        flush=True,
-                    )
-    return 1 if failed else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
