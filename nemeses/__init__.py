@@ -1,1 +1,1 @@
-"""What can be broken and when: one file for each fault, schedules, and the fault agent that runs beside the nodes."""
+"""Faults (one module each), the schedules that decide when they are injected, and the fault agent that runs beside the nodes."""

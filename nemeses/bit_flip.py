@@ -1,12 +1,12 @@
 """Flipped bits: single bits in a node's files are inverted, as on a failing disk.
 
 Breaks        logs and tables without checksums, checksums that are not verified, repair that copies the bad copy over the good ones.
-Kinds         files, count, start, end: where and how many; service = "down" or "alive"; layout = "any" (whole nodes) or "helix" (each chunk
-              on a minority of the nodes at most).
-Mechanism     reads and writes in the node's own files, chosen by the seed; recorded to the bit, so that a replay flips the same bits.
-Proof         the byte is read back, past the page cache where the kernel lets it go, and differs. Exercised: the node ran with the damage.
-Undone by     nothing. The end of the fault starts the node. It is no finding if the node refuses to start.
-Cannot reach  what the node holds in memory; files that it writes again.
+Kinds         files, count, start, end: where and how many; service = "down" or "alive"; layout = "any" (any part of the files, on a
+              minority of the nodes) or "helix" (any node, but each chunk on at most a minority).
+Mechanism     reads and writes in the node's own files, chosen by the seed; recorded exactly, so that a replay flips the same bits.
+Proof         the byte is read back, bypassing the page cache where Linux allows it, and differs. Exercised: the node ran with the damage.
+Undone by     nothing. The end of the fault starts the node. It is not an anomaly if the node refuses to start.
+Cannot reach  data that the node holds in memory; files that it rewrites.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ class BitFlip:
     choices: ClassVar[Mapping[str, Sequence[str]]] = CHOICES
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
-        """Refuse an empty range of bytes."""
+        """Return an error message if the byte range is empty, otherwise an empty string."""
         return out_of_order(params)
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """The same minority each time, a few bits or many."""
+        """Choose the same minority of nodes every time, and 1, 8 or 64 bits."""
         return same_minority(nodes) or "one", {"count": rng.choice([1, 8, 64])}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:

@@ -3,9 +3,9 @@
 Breaks        checksums that do not cover a block's position (misdirected writes) or version (lost writes).
 Kinds         how = "copy": one chunk over another of the same file; "restore": a chunk gets the content that it had `age` before. files,
               count, start, end, chunk_kib; service = "down" or "alive"; layout = "any" or "helix".
-Mechanism     reads and writes in the node's own files, chosen by the seed; recorded to the byte.
+Mechanism     reads and writes in the node's own files, chosen by the seed; recorded exactly.
 Proof         the chunk is read back, and differs from what was there. Exercised: the node ran with the damage.
-Undone by     nothing. The end of the fault starts the node. It is no finding if the node refuses to start.
+Undone by     nothing. The end of the fault starts the node. It is not an anomaly if the node refuses to start.
 Cannot reach  files shorter than two chunks ("copy"); files that only grow ("restore"), since their old parts do not change.
 """
 
@@ -34,16 +34,16 @@ class Chunks:
     times: ClassVar[Sequence[str]] = ("age",)
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
-        """Refuse an empty range of bytes."""
+        """Return an error message if the byte range is empty, otherwise an empty string."""
         return out_of_order(params)
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """The same minority each time; small chunks, so that new files have some."""
+        """Choose the same minority of nodes every time, and chunks small enough that new files contain some."""
         how = rng.choice(["copy", "restore"])
         return same_minority(nodes) or "one", {"how": how, "chunk_kib": rng.choice([1, 4]), "count": rng.choice([1, 4])}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Copy chunks; or remember some, wait, and restore them."""
+        """Copy chunks over others, or save some, wait, and write them back."""
         return await strike(plane, token, targets, params["how"], params, view, age=max(0.0, float(params["age"])))
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:

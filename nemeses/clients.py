@@ -1,12 +1,13 @@
 """Clients: the run's clients cannot reach nodes, which still reach each other.
 
 Breaks        retries of requests whose answer was lost, locks whose holder cannot renew them, failover of the clients themselves.
-Kinds         lost = both, requests (nodes never get them), answers (they are executed, and nobody learns it); pairs name whose clients.
-Mechanism     the clients connect through a relay of the run, where the kernel drops what arrives (a filter on each socket).
-Proof         the relay's own attempt to connect gets no answer; exercised: packets of the run's clients, or answers to them, were dropped.
-Undone by     heal, the run's end, the harness's death, the lease. A connection resumes at its next retransmission, and may then deliver a
-              request that its client gave up long ago.
-Cannot reach  whatever else reaches a node; clients that connect in C code to addresses which they got from a server.
+Kinds         lost = both, requests (nodes never get them), answers (they are executed, but the client never learns it); `pairs` selects the
+              clients of particular nodes.
+Mechanism     the clients connect through a relay of the run, where Linux drops incoming packets (a filter on each socket).
+Proof         the relay's own attempt to connect gets no answer. Exercised: packets of the run's clients, or answers to them, were dropped.
+Undone by     heal, the run's end, the harness's death, or expiry of the lease. A connection resumes at its next retransmission, and may
+              then deliver a request that its client gave up long ago.
+Cannot reach  other traffic to a node; clients that connect in C code to addresses which they got from a server.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from splitbrain.nemeses.shared.partition_shapes import one_way
 
 
 class Clients:
-    """Cut clients off."""
+    """Block the links between clients and nodes."""
 
     name: ClassVar[str] = "clients"
     effect: ClassVar[str] = EFFECT
@@ -32,19 +33,19 @@ class Clients:
     title: ClassVar[str] = "clients cannot reach nodes: requests, answers or both are lost"
     params: ClassVar[Mapping[str, Any]] = {"lost": "both", "pairs": []}
     choices: ClassVar[Mapping[str, Sequence[str]]] = {"lost": ("both", "requests", "answers")}
-    of_clients: ClassVar[bool] = True  # its pairs may name clients
+    of_clients: ClassVar[bool] = True  # `pairs` may name clients
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
-        """Refuse pairs of nodes."""
+        """Return an error message if a pair consists of two nodes, otherwise ""."""
         wrong = next((pair for pair in params["pairs"] if not any(map(is_clients, pair))), None)
         return f"{' and '.join(wrong)} are both nodes; links between nodes are cut by partition" if wrong else ""
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """Mostly one node; half of the time only answers are lost: retries repeat what was executed."""
+        """Choose mostly one node. Half of the time only answers are lost, so that retries repeat requests that were executed."""
         return rng.choice(["one", "primary-or-one", "minority"]), {"lost": rng.choice(["both", "answers"])}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Cut all clients off from the targets, or the pairs."""
+        """Block the links between all clients and the selected nodes, or the links given in `pairs`."""
         nodes, lost = list(targets) or list(view.nodes), params["lost"]
         requests, answers = one_way([ALL], nodes), one_way(nodes, [ALL])
         drawn = [*(requests if lost != "answers" else []), *(answers if lost != "requests" else [])]
@@ -52,5 +53,5 @@ class Clients:
         return await proved(plane, token, await plane.cut(token, pairs))
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Let them through, unless another token cuts them off."""
+        """Unblock the links, unless another fault blocks them."""
         return await undone(plane, token)

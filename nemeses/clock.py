@@ -1,13 +1,14 @@
 """Clock faults: a node's service sees a wall clock that is wrong.
 
 Breaks        whatever relies on wall time: leases, TTLs, last-write-wins, time-based ids. Monotonic time stays true.
-Kinds         bump (once), drift (a rate), strobe (on and off), reset (true time for the targets, whatever other faults asked).
+Kinds         bump (a fixed offset), drift (a wrong rate), strobe (an offset that switches on and off), reset (ends all clock faults on the
+              selected nodes).
 Mechanism     the vDSO of the live process is patched; the host's clock is never touched, except by `real = true` on ssh hosts (bump only).
-Proof         the process's own clock code, run in a child of the agent, shows the time asked for, within 50 ms; exercised: it still did at
+Proof         the process's own clock code, run in a child of the agent, shows the time asked for, within 50 ms. Exercised: it still did at
               the end.
 Undone by     heal, reset, the run's end, the harness's death, the agent's death. A node that restarts during the fault is patched again.
-Cannot reach  raw system calls, kernel timers, file times. An absolute wait can hang for as long as a positive offset, so such stalls may be
-              artefacts (safety verdicts hold); drawn offsets stay below a few seconds.
+Cannot reach  raw system calls, Linux timers, file timestamps. A wait for an absolute deadline can overrun by a positive offset, so such
+              stalls may be artefacts (safety verdicts still hold); random offsets stay below a few seconds.
 """
 
 from __future__ import annotations
@@ -23,11 +24,11 @@ from splitbrain.harness.plane import ClockChange, FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
 SHAPES = ("bump", "drift", "strobe", "reset")
-AMPLITUDE_S = (0.3, 3.0)  # last-write-wins loses writes if the offset exceeds an op's duration; waits hang if it is large (see above)
+AMPLITUDE_S = (0.3, 3.0)  # last-write-wins loses writes if the offset exceeds an operation's duration; large offsets stall waits
 
 
 class Clock:
-    """Wrong wall clocks."""
+    """Skew wall clocks."""
 
     name: ClassVar[str] = "clock"
     effect: ClassVar[str] = "clock"
@@ -48,19 +49,19 @@ class Clock:
         "period": (0.002, 86400),
     }
     choices: ClassVar[Mapping[str, Sequence[str]]] = {"shape": SHAPES}
-    long: ClassVar[bool] = True  # drawn schedules let it last, so that other faults overlap it
-    times: ClassVar[frozenset[str]] = frozenset({"offset", "amplitude", "period"})  # these arrive in seconds
+    long: ClassVar[bool] = True  # random schedules let it last long, so that other faults overlap it
+    times: ClassVar[frozenset[str]] = frozenset({"offset", "amplitude", "period"})  # converted to seconds before `inject` gets them
 
     def __init__(self) -> None:
-        self._held: dict[str, list[str]] = {}  # token -> nodes: what a reset ends
+        self._held: dict[str, list[str]] = {}  # fault id -> its nodes, so that a reset can end it
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
-        """Refuse parameters that leave the clock right."""
+        """Return an error message if the parameters would not change the clock, otherwise ""."""
         key, right = {"bump": ("offset", 0), "drift": ("rate", 1), "strobe": ("amplitude", 0)}.get(params["shape"], ("shape", ""))
         return f"{key} = {params[key]} leaves the clock right" if params[key] == right else ""
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """At most a few seconds, forward or back; mostly on some of the nodes, because disagreement breaks more than a common error."""
+        """Choose a skew of at most a few seconds, and only some of the nodes, because disagreement breaks more than a common error."""
         low, high = (math.log(limit) for limit in AMPLITUDE_S)
         amplitude = round(math.exp(rng.uniform(low, high)) * rng.choice([-1, 1]), 3)
         target = rng.choice(["one", "one", "primary-or-one", "minority", "majority"])
@@ -72,7 +73,7 @@ class Clock:
         return target, {"shape": shape, "amplitude": amplitude, "period": round(rng.uniform(0.1, 1.0), 2)}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Change the targets' clocks. A node without processes is patched when it starts during the fault."""
+        """Change the selected nodes' clocks. A node without processes is patched when it starts during the fault."""
         if params["shape"] == "reset":
             return await self._reset(plane, targets)
         change = _change(params)
@@ -91,7 +92,7 @@ class Clock:
         return outcome
 
     async def _reset(self, plane: FaultPlane, targets: Sequence[str]) -> Outcome:
-        """End every clock fault that affects a target."""
+        """End every clock fault that affects one of the selected nodes."""
         tokens = [token for token, nodes in self._held.items() if set(nodes) & set(targets)]
         if not tokens:
             return Outcome("skipped", "no clock of these nodes is wrong")
@@ -102,7 +103,7 @@ class Clock:
         return Outcome("injected" if in_place else "failed", "" if in_place else "a clock is still wrong", evidence)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Restore the true time, unless another token still changes the clock."""
+        """Restore the true time, unless another fault still changes the clock."""
         self._held.pop(token, None)
         return await undone(plane, token)
 

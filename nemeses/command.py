@@ -1,11 +1,11 @@
 """Command: an operator's own step, such as "promote the standby": a shell command, run in a node or beside the nodes.
 
-Breaks        whatever the command does: procedures of an operator, done under load and among faults.
-Kinds         where = node: in the node, as its usual user; beside: on this machine, where the clients are; `leaves`: what it leaves, in the
-              words of who wrote it
-Mechanism     /bin/sh -c, once for each target, with the nodes' names and addresses in its environment.
+Breaks        whatever the command does: operational procedures, performed under load and during other faults.
+Kinds         where = node: in the node, as its usual user; beside: on this machine, where the clients are; `leaves`: the author's
+              description of the state that the command leaves behind.
+Mechanism     /bin/sh -c, once for each selected node, with the nodes' names and addresses in its environment.
 Proof         its exit code is 0; the evidence has the code and the end of its output, without the secrets of the target's options.
-Undone by     nothing. A command that still runs at its limit, at the end of the run or of the harness is killed with its children.
+Undone by     nothing. A command that is still running at its time limit, or when the run or the harness ends, is killed with its children.
 Cannot reach  containers without /bin/sh: run it beside them.
 """
 
@@ -26,7 +26,7 @@ from splitbrain.harness.plane import Evidence, FaultPlane
 from splitbrain.harness.planes.damaged_files import as_text
 from splitbrain.harness.target import Node, secrets_of
 
-SHOWN = 4000  # characters of each output in the evidence, the last ones
+SHOWN = 4000  # the evidence keeps the last this many characters of stdout and of stderr
 LINE = 200
 HIDDEN = "***"
 
@@ -45,16 +45,16 @@ class Command:
 
     @staticmethod
     def nonsense(params: Mapping[str, Any]) -> str:
-        """Why it would do nothing."""
+        """Return an error message if there is no command to run, otherwise ""."""
         return "" if str(params["run"]).strip() else 'command has nothing to run: run = "..."'
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """Refused: only an operator knows what to run."""
+        """Raise UsageError: a command cannot be chosen at random."""
         way_out = 'write a schedule with a line that says it: at = "5s", fault = "command", target = "n2", run = "..."'
         raise UsageError("a command cannot be drawn at random", way_out=way_out)
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Run it for all targets at once, and wait for its end."""
+        """Run the command for all selected nodes at once, and wait for it to finish."""
         if view.cluster is None:
             return Outcome("skipped", "there is no cluster to run a command in")
         secrets = secrets_of(view.running.target) if view.running is not None else []
@@ -85,12 +85,12 @@ class Command:
         return Outcome("failed", why, evidence)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Nothing to heal, unless it still runs."""
+        """Kill the command if it is still running."""
         return Outcome("healed", evidence=await plane.undo(token))
 
 
 async def _end(running: asyncio.Future[Any]) -> Evidence:
-    """Kill what still runs."""
+    """Cancel the commands that are still running, and return the evidence."""
     over = running.done()
     running.cancel()
     await asyncio.wait({running})
@@ -107,7 +107,7 @@ async def _run(view: View, name: str, params: Mapping[str, Any], beside: bool) -
 
 
 def surroundings(view: View, cluster: Cluster, name: str, beside: bool) -> dict[str, str]:
-    """What a command finds in its environment: its node, and every node's address as it is reached from where the command runs."""
+    """Return the command's environment variables: its node, and each node's address as seen from where the command runs."""
     usual = view.running.target.ports.get("client", 0) if view.running is not None else 0
 
     def address(node: Node) -> str:
@@ -138,6 +138,6 @@ def _shown(done: Completed, secrets: Sequence[str]) -> dict[str, Any]:
 
 
 def _why(node: str, shown: Mapping[str, Any]) -> str:
-    """The exit code, and the last line that it said."""
+    """Return an error message with the exit code and the last line of output."""
     last = (shown["err"].strip() or shown["out"].strip()).rpartition("\n")[2]
     return f"exit code {shown['code']} in {node}" + (f"; it said last: {as_text(last)[:LINE]}" if last else "")

@@ -1,11 +1,11 @@
 """Corrupt: one bit of some packets is wrong.
 
 Breaks        datagrams without checksums; otherwise it acts as loss, since TCP and UDP drop packets with a wrong checksum.
-Kinds         a chance for each packet, one random bit behind the Ethernet header; with correlation, in bursts.
-Mechanism     netem on the receiver's port where the kernel has it, else the same treatment in userspace (docs/faults.md, Links).
-Proof         some packets of a probe train arrive corrupted or not at all; exercised: the nodes' own packets were corrupted.
-Undone by     heal, the run's end, the harness's death, the lease. Packets that were corrupted stay so.
-Cannot reach  clients on the host; relay mode (the kernel's checksums protect a stream). netem ignores the correlation.
+Kinds         a probability for each packet, one random bit behind the Ethernet header; with correlation, in bursts.
+Mechanism     netem on the receiver's port where Linux has it, otherwise the same effect in userspace (docs/faults.md, Links).
+Proof         some packets of a probe burst arrive corrupted or not at all. Exercised: the nodes' own packets were corrupted.
+Undone by     heal, the run's end, the harness's death, or expiry of the lease. Corrupted packets stay corrupted.
+Cannot reach  clients on the host; relay mode (relays carry TCP streams, which checksums protect). netem ignores the correlation.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ class Corrupt:
     choices: ClassVar[Mapping[str, Sequence[str]]] = CHOICES
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """A few per cent up to every third packet."""
+        """Choose random links and a probability from 5 % to 30 %."""
         target, where = whom(rng)
         return target, {**where, "chance": round(rng.uniform(0.05, 0.3), 2)}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Corrupt packets between the pairs, with this chance."""
+        """Corrupt packets between the pairs, with the given probability."""
         return await worsen(plane, token, targets, params, view, corrupt=params["chance"], correlation=params["correlation"])
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Restore the links, unless another token still affects them."""
+        """Restore the links, unless another fault still affects them."""
         return await undone(plane, token)

@@ -2,9 +2,9 @@
 
 Breaks        time-outs, leases and failure detectors tuned to a fast network; pipelines without flow control.
 Kinds         delay, with jitter: uniform within +-jitter, order kept.
-Mechanism     netem on the receiver's port where the kernel has it, else the same treatment in userspace (docs/faults.md, Links).
-Proof         a train of the agent's own probes takes at least delay - jitter; exercised: the nodes' own packets were delayed.
-Undone by     heal, the run's end, the harness's death, the lease. Frames that wait are delivered at once.
+Mechanism     netem on the receiver's port where Linux has it, otherwise the same effect in userspace (docs/faults.md, Links).
+Proof         a burst of the agent's own probes takes at least delay - jitter. Exercised: the nodes' own packets were delayed.
+Undone by     heal, the run's end, the harness's death, or expiry of the lease. Queued frames are delivered at once.
 Cannot reach  clients on the host; in relay mode it delays bytes of TCP streams, not packets.
 """
 
@@ -31,14 +31,14 @@ class Delay:
     params: ClassVar[Mapping[str, Any]] = {"delay": "50ms", "jitter": "10ms", **PARAMS}
     ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"delay": (0, 60), "jitter": (0, 60)}
     choices: ClassVar[Mapping[str, Sequence[str]]] = CHOICES
-    times: ClassVar[frozenset[str]] = frozenset({"delay", "jitter"})  # these arrive in seconds
+    times: ClassVar[frozenset[str]] = frozenset({"delay", "jitter"})  # converted to seconds before `inject` gets them
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
-        """Refuse a delay of 0."""
+        """Return an error message if both delay and jitter are 0, otherwise ""."""
         return "" if params["delay"] or params["jitter"] else "delay and jitter are both 0, which delays nothing"
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """From a fast WAN to the failover time, because most failure detectors have their threshold in between."""
+        """Choose a delay from 50 ms up to the failover time (at most 0.5 s), where most failure detectors have their threshold."""
         target, where = whom(rng)
         delay = round(rng.uniform(0.05, max(0.1, min(0.5, failover_s))), 3)
         return target, {**where, "delay": delay, "jitter": round(delay / 5, 3)}
@@ -48,5 +48,5 @@ class Delay:
         return await worsen(plane, token, targets, params, view, delay_ms=params["delay"] * 1e3, jitter_ms=params["jitter"] * 1e3)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Restore the links, unless another token still affects them."""
+        """Restore the links, unless another fault still affects them."""
         return await undone(plane, token)

@@ -5,9 +5,9 @@ Breaks        error handling: a failed fsync that is repeated and then trusted, 
 Kinds         journal = "lost" or "written": whether the file system's journal survives.
 Mechanism     FS_IOC_SHUTDOWN of the node's own file system (ext4 on a loop device) while its processes run. At the end the node is killed,
               the disk mounted again, and the node started, as an operator would do.
-Proof         a write of our own fails with EIO, and succeeds after the fault. Exercised: the node had files open on the disk, or ended by
+Proof         a write of our own fails with EIO, and succeeds after the fault. Exercised: the node had files open on the disk, or exited by
               itself.
-Undone by     heal, the run's end. It is no finding if the node ends by itself meanwhile; it is started again.
+Undone by     heal, the run's end. It is not an anomaly if the node exits by itself meanwhile; it is started again.
 Cannot reach  single files or sectors; reads may still be served from memory.
 """
 
@@ -34,11 +34,11 @@ class DiskEio:
     choices: ClassVar[Mapping[str, Sequence[str]]] = {"journal": ("lost", "written")}
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """One node, mostly the primary, since its disk matters most."""
+        """Choose mostly one node, often the primary, whose disk matters most."""
         return rng.choice(["one", "primary-or-one", "primary-or-one", "minority"]), {}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Shut the targets' file systems down."""
+        """Shut the selected nodes' file systems down."""
         return await struck(plane, token, await plane.disk(token, targets, eio={"journal": params["journal"]}))
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:

@@ -2,12 +2,12 @@
 
 Breaks        logs that end in the middle of an entry, compaction that needs space to free space, nodes that acknowledge what they could not
               write, nodes that cannot start again because starting needs space.
-Kinds         left_bytes: the space that is left at first. Once the node has used it up, it has met the full disk.
+Kinds         left_bytes: the space that is left at first. Once the node has used it up, it has hit the full disk.
 Mechanism     an unnamed file takes the rest of the node's own file system (ext4 of 1 GiB on a loop device). It disappears when the agent
               ends, even if it is killed.
 Proof         a write of our own fails with ENOSPC. Exercised: the node has used up the space that was left at first.
-Undone by     heal, the run's end, the harness's death, the agent's death. A node that ends by itself meanwhile is no finding; it is started
-              again.
+Undone by     heal, the run's end, the harness's death, the agent's death. A node that exits by itself meanwhile is not an anomaly; it is
+              started again.
 Cannot reach  a node that writes less than what is left; quotas, inodes.
 """
 
@@ -34,11 +34,11 @@ class DiskFull:
     ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"left_bytes": (0, 1e12)}
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """One node, often the primary; sometimes a minority."""
+        """Choose one node, often the primary, or sometimes a minority."""
         return rng.choice(["one", "primary-or-one", "primary-or-one", "minority"]), {}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Fill the targets' disks."""
+        """Fill the selected nodes' disks."""
         return await struck(plane, token, await plane.disk(token, targets, full={"left": max(0, int(params["left_bytes"]))}))
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:

@@ -2,12 +2,12 @@
 
 Breaks        failure detectors that see no failure, timeouts around a sync, leaders that delay everybody, unbounded queues.
 Kinds         kib_per_s: kilobytes per second; ops_per_s: operations per second (0: no limit); both for reads and for writes.
-Mechanism     the kernel's throttle for the node's control group and the device under its data (cgroup v1 blkio.throttle, v2 io.max). The
-              local cluster moves the node's processes into a group of their own, and back.
-Proof         a synced write of our own in the node's group takes at least half the time that the limit implies (before and after are
-              shown). Exercised: the node used the device while it was slow.
+Mechanism     Linux's throttle for the node's control group and the device under its data (cgroup v1 blkio.throttle, v2 io.max). The local
+              cluster moves the node's processes into a group of their own, and back.
+Proof         a synced write of our own in the node's group takes at least half the time that the limit implies (the times before and during
+              the fault are reported). Exercised: the node used the device while it was slow.
 Undone by     heal, the run's end, the harness's death, the agent's death (its watchdog restores the limits).
-Cannot reach  with cgroup v1: what is written without a sync, which the kernel writes back at full speed; the file system's journal.
+Cannot reach  with cgroup v1: what is written without a sync, which Linux writes back at full speed; the file system's journal.
 """
 
 from __future__ import annotations
@@ -33,18 +33,18 @@ class DiskSlow:
     ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"kib_per_s": (0, 1e9), "ops_per_s": (0, 1e9)}
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
-        """Refuse no limit at all."""
+        """Return an error message if neither limit is set, otherwise ""."""
         return "" if params["kib_per_s"] or params["ops_per_s"] else "kib_per_s and ops_per_s are both 0, which limits nothing"
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """One node, often the primary, with a few syncs per second left."""
+        """Choose one node, the primary or a minority, and limits that allow a few syncs per second."""
         return rng.choice(["one", "primary-or-one", "minority"]), {
             "kib_per_s": rng.choice([16, 64, 256]),
             "ops_per_s": rng.choice([0, 5, 20]),
         }
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Slow the targets' disks."""
+        """Slow the selected nodes' disks."""
         how = {"bytes_per_s": max(0, round(params["kib_per_s"] * 1024)), "per_s": max(0, round(params["ops_per_s"]))}
         return await struck(plane, token, await plane.disk(token, targets, slow=how))
 

@@ -1,10 +1,10 @@
 """Duplicate: some of a node's packets arrive twice.
 
 Breaks        datagram protocols that act on every copy of a message: votes, acknowledgements, increments. TCP hides it.
-Kinds         a chance for each packet; with correlation, in bursts.
-Mechanism     netem on the receiver's port where the kernel has it, else the same treatment in userspace (docs/faults.md, Links).
-Proof         some packets of a probe train arrive twice; exercised: the nodes' own packets were duplicated.
-Undone by     heal, the run's end, the harness's death, the lease. Copies that wait are delivered at once.
+Kinds         a probability for each packet; with correlation, in bursts.
+Mechanism     netem on the receiver's port where Linux has it, otherwise the same effect in userspace (docs/faults.md, Links).
+Proof         some packets of a probe burst arrive twice. Exercised: the nodes' own packets were duplicated.
+Undone by     heal, the run's end, the harness's death, or expiry of the lease. Queued copies are delivered at once.
 Cannot reach  clients on the host; relay mode (a stream cannot hold a packet twice). netem ignores the correlation.
 """
 
@@ -33,14 +33,14 @@ class Duplicate:
     choices: ClassVar[Mapping[str, Sequence[str]]] = CHOICES
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """A few per cent up to every second packet."""
+        """Choose random links and a probability from 5 % to 50 %."""
         target, where = whom(rng)
         return target, {**where, "chance": round(rng.uniform(0.05, 0.5), 2)}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Duplicate packets between the pairs, with this chance."""
+        """Duplicate packets between the pairs, with the given probability."""
         return await worsen(plane, token, targets, params, view, duplicate=params["chance"], correlation=params["correlation"])
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Restore the links, unless another token still affects them."""
+        """Restore the links, unless another fault still affects them."""
         return await undone(plane, token)

@@ -1,16 +1,16 @@
 """Descriptors: a node's processes can open no more connections and files.
 
-Breaks        accept loops that spin or end on EMFILE, logs that cannot be rotated, error handlers that must open a file themselves.
+Breaks        accept loops that spin or exit on EMFILE, logs that cannot be rotated, error handlers that must open a file themselves.
 Kinds         one kind: `left` descriptors may still be opened.
-Mechanism     prlimit: the soft limit of each process is set to its lowest free descriptor, as the process's own user where we may not
-              otherwise. Open ones stay open, and what is closed can be used again.
-Proof         /proc shows the limit; exercised: a process was under it until the end (no kernel counts refused opens); `full`: how many had
-              none free then, `waiting`: how many connections were not accepted.
-Undone by     heal, the run's end, the harness's death, the agent's death (its watchdog). If both are killed it stays until the process
-              ends.
+Mechanism     prlimit: the soft limit of each process is set to its lowest free descriptor, switching to the process's own user if
+              necessary. Open descriptors stay open, and closed ones can be reused.
+Proof         /proc shows the limit. Exercised: a process was under it until the end (Linux does not count refused opens); `full`: how many
+              had none free then, `waiting`: how many connections were not accepted.
+Undone by     heal, the run's end, the harness's death, the agent's death (its watchdog undoes it). If both are killed it stays until the
+              process exits.
 Cannot reach  descriptors that the process keeps in reserve. poll() refuses more entries than the limit, with EINVAL: a server that polls
-              descriptors above its lowest free one sees an error that a full table does not give. A service that ends meanwhile is noted as
-              `ended-under-fault` and started again by the heal; it is a finding only if it does not come back.
+              descriptors above its lowest free one sees an error that a full table does not give. A service that exits meanwhile is
+              recorded as `ended-under-fault` and started again by the heal; it is an anomaly only if it does not come back.
 """
 
 from __future__ import annotations
@@ -37,13 +37,13 @@ class Fds:
     ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"left": (0, 1e6)}
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """None, or a few for whichever connection comes first."""
+        """Choose random nodes, and leave them either no free descriptor or a few for the first connections."""
         return whom(rng), {"left": rng.choice([0, 0, 1, 3])}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Limit the targets."""
+        """Limit the selected nodes."""
         return await take(plane, token, targets, fds=params["left"])
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Restore the original limits; services that ended are started again."""
+        """Restore the original limits; restart services that have exited."""
         return await undone(plane, token)

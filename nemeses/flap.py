@@ -1,13 +1,13 @@
 """Flap: links go down and up repeatedly.
 
 Breaks        elections without pre-vote, whose terms grow each time the link returns; back-off, reconnection, caches of who is alive.
-Kinds         the links of the targets, or single ones (pairs); the period, and the share of it during which they are up.
-Mechanism     a cut that the agent suspends and resumes by its own clock, beside the nodes.
-Proof         the first time down as for partition, the first time up by probes that arrive; exercised: the nodes' own packets were dropped;
-              the heal's completion says how often the links went down and up, and the largest delay in doing so.
-Undone by     heal, the run's end, the harness's death, the lease.
-Cannot reach  what partition cannot; periods below 100 ms. TCP hardly notices links that are down for less than its retransmission timeout
-              (200 ms).
+Kinds         the links of the selected nodes, or single ones (pairs); the period, and the share of it during which they are up.
+Mechanism     a partition that the agent suspends and resumes on its own timer, beside the nodes.
+Proof         the first down phase is verified like a partition, and the first up phase by probes that arrive. Exercised: the nodes' own
+              packets were dropped; the heal's completion says how often the links went down and up, and the largest delay in doing so.
+Undone by     heal, the run's end, the harness's death, or expiry of the lease.
+Cannot reach  whatever a partition cannot reach; periods below 100 ms. TCP hardly notices links that are down for less than its
+              retransmission timeout (200 ms).
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from splitbrain.harness.plane import FaultPlane
 from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, pairs_of
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
-PERIOD_T = (0.2, 1.0)  # of the failover time, so that the link changes during an election
+PERIOD_T = (0.2, 1.0)  # as a fraction of the failover time, so that the link changes during an election
 LEAST_S = 0.2
 
 
@@ -36,10 +36,10 @@ class Flap:
     params: ClassVar[Mapping[str, Any]] = {"period": "500ms", "up": 0.5, **PARAMS}
     ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"period": (0.1, 3600), "up": (0.01, 0.99)}
     choices: ClassVar[Mapping[str, Sequence[str]]] = CHOICES
-    times: ClassVar[frozenset[str]] = frozenset({"period"})  # this arrives in seconds
+    times: ClassVar[frozenset[str]] = frozenset({"period"})  # converted to seconds before `inject` gets it
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """One node's links, or a single link, with a period below the failover time."""
+        """Choose one node's links or a single link, and a period below the failover time."""
         period = round(max(LEAST_S, rng.uniform(*PERIOD_T) * failover_s), 3)
         if len(nodes) > 1 and rng.random() < 0.3:
             a, b = rng.sample(list(nodes), 2)
@@ -47,7 +47,7 @@ class Flap:
         return rng.choice(["one", "primary-or-one", "primary-or-one"]), {"period": period}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Start with the links down."""
+        """Start flapping, with the links down first."""
         pairs = pairs_of(targets, params, view.nodes)
         if not pairs:
             return Outcome("skipped", f"{', '.join(targets) or 'the only node'} has no link to another node")
@@ -55,5 +55,5 @@ class Flap:
         return await proved(plane, token, await plane.flap(token, pairs, down_s=params["period"] - up_s, up_s=up_s))
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Keep the links up, unless another token cuts them."""
+        """Keep the links up, unless another fault blocks them."""
         return await undone(plane, token)

@@ -1,10 +1,10 @@
 """Loss: some of a node's packets do not arrive.
 
 Breaks        datagram protocols without retries; TCP's throughput, and every timeout that was tuned without retransmissions.
-Kinds         a chance for each packet; with correlation, in bursts of the same mean (a two-state chain).
-Mechanism     netem on the receiver's port where the kernel has it, else the same treatment in userspace (docs/faults.md, Links).
-Proof         some packets of a probe train are missing, and some arrive; exercised: the nodes' own packets were lost.
-Undone by     heal, the run's end, the harness's death, the lease. Lost packets stay lost.
+Kinds         a probability for each packet; with correlation, in bursts of the same mean (a two-state chain).
+Mechanism     netem on the receiver's port where Linux has it, otherwise the same effect in userspace (docs/faults.md, Links).
+Proof         some packets of a probe burst are missing, and some arrive. Exercised: the nodes' own packets were lost.
+Undone by     heal, the run's end, the harness's death, or expiry of the lease. Lost packets stay lost.
 Cannot reach  clients on the host; relay mode (relays carry TCP streams, not packets).
 """
 
@@ -33,14 +33,14 @@ class Loss:
     choices: ClassVar[Mapping[str, Sequence[str]]] = CHOICES
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """From a bad radio link to one that hardly works."""
+        """Choose random links and a probability from 5 % to 50 %."""
         target, where = whom(rng)
         return target, {**where, "chance": round(rng.uniform(0.05, 0.5), 2)}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Drop packets between the pairs, with this chance."""
+        """Drop packets between the pairs, with the given probability."""
         return await worsen(plane, token, targets, params, view, loss=params["chance"], correlation=params["correlation"])
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Restore the links, unless another token still affects them."""
+        """Restore the links, unless another fault still affects them."""
         return await undone(plane, token)

@@ -2,14 +2,14 @@
 
 Breaks        quorums that count removed members, configuration changes under load, leaders that remove themselves, new members without
               data, removed nodes that still answer.
-Kinds         one kind; the target says which node; at least `least` members remain.
-Mechanism     the target's own calls, sent to a remaining member; then SIGKILL. To join, the node is announced, its data removed, and it is
-              started.
+Kinds         one kind; `target` selects the node; at least `least` members remain.
+Mechanism     the target's own membership API, sent to a remaining member; then SIGKILL. To join, the node is announced, its data removed,
+              and it is started.
 Proof         the members that answer agree on who is a member; that also decides calls with an unknown outcome. Exercised: the node was
               out, and serves as a member again.
-Undone by     heal, and the final heal of everything, which tries again if a node could not join.
-Cannot reach  a cluster without a quorum: the fault is then skipped. One change is made at a time, and none before the node that
-              joined last has caught up: who removes the only copies of some data cannot blame the system.
+Undone by     heal, and the final heal, which tries again if a node could not join.
+Cannot reach  a cluster without a quorum: the fault is then skipped. One change is made at a time, and none before the node that joined last
+              has caught up, because removing the only copies of some data would not be the system's fault.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from splitbrain.harness.target import Node
 from splitbrain.harness.user_code import asked, bug_in_hook
 
 ASK_LIMIT_S, ASK_EVERY_S = 1.5, 0.2
-RESOLVE_S, JOIN_S = 8.0, 20.0  # for the views to show a change; for a node to join and serve
+RESOLVE_S, JOIN_S = 8.0, 20.0  # timeouts: for the members to agree on a change, and for a node to join and serve
 
 
 class Membership:
@@ -48,11 +48,11 @@ class Membership:
         self._new: set[str] = set()  # nodes that were removed, and have not been seen with all data since
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """Any node, often the primary, so that the leader removes itself."""
+        """Choose one node, sometimes the primary, so that the leader removes itself."""
         return rng.choice(["one", "one", "primary-or-one"]), {}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Remove one of the targets."""
+        """Remove one of the selected nodes."""
         running, members = view.running, view.running.target.membership() if view.running is not None else None
         if running is None or members is None:
             return Outcome("skipped", "there is no target here that says how its members join and leave")
@@ -71,7 +71,7 @@ class Membership:
             return outcome
 
     async def _behind(self, running: Running) -> str:
-        """Wait for new members to catch up; says which has not."""
+        """Wait for new members to catch up. Return a message about one that has not, or ""."""
         deadline = time.monotonic() + RESOLVE_S
         for name in sorted(self._new):
             while lacks := await _lacks(running, name):
@@ -82,7 +82,7 @@ class Membership:
         return ""
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Let it join again."""
+        """Let the node join again."""
         async with self._changing:
             evidence = await plane.undo(token)
         if evidence["in_place"]:
@@ -91,30 +91,31 @@ class Membership:
 
 
 async def _lacks(running: Running, name: str) -> str | None:
+    """Return a description of what data the node is still missing, or None if it has caught up."""
     try:
         return await asyncio.wait_for(asked(running.target.in_sync, running.access(name)), ASK_LIMIT_S)
-    except Exception as error:  # the target's own code: whatever it raises, the node is not known to have everything
+    except Exception as error:  # whatever the target's hook raises, the node is not known to have caught up
         return bug_in_hook("in_sync", error) or str(error) or type(error).__name__
 
 
 class Change:
-    """One node's removal and return. Its state is what the members' views show, not what was asked for."""
+    """One node's removal and return. Progress is measured by the members' views (their lists of members), not by what was requested."""
 
     def __init__(self, plane: FaultPlane, token: str, running: Running, members: Members, name: str, rng: Random) -> None:
         self.plane, self.token, self.running, self.members, self.rng = plane, token, running, members, rng
         self.node: Node = next(node for node in running.cluster.nodes if node.name == name)
         self.out_since = time.monotonic()
         self.left = False
-        self.over = asyncio.Event()  # the removal has ended, successfully or not; joining waits for it
+        self.over = asyncio.Event()  # set when the removal has finished or failed; joining waits for it
 
     async def views(self) -> dict[str, frozenset[str]]:
-        """What each node says the members are, without the node that is changed and nodes that do not answer."""
+        """Return each node's list of members, omitting the changed node and any that do not answer or do not list themselves."""
         names = [node.name for node in self.running.cluster.nodes if node.name != self.node.name]
 
         async def ask(name: str) -> frozenset[str] | None:
             try:
                 found = await asyncio.wait_for(asked(self.members.view, self.running.access(name)), ASK_LIMIT_S)
-            except Exception:  # the target's own code: whatever it raises, this node has no view
+            except Exception:  # whatever the target's hook raises, this node has no view
                 return None
             return None if found is None else frozenset(found)
 
@@ -122,7 +123,7 @@ class Change:
         return {name: answer for name, answer in zip(names, answers, strict=True) if answer is not None and name in answer}
 
     async def agreed(self) -> frozenset[str] | None:
-        """The members on which most of those that answer agree, if these are a majority of the members (without the changed node)."""
+        """Return the most common view if at least half of its members (not counting the changed node) report it, otherwise None."""
         counted = Counter((await self.views()).values())
         if not counted:
             return None
@@ -130,7 +131,7 @@ class Change:
         return view if 2 * holders >= len(view - {self.node.name}) else None
 
     async def until(self, is_in: bool, seconds: float) -> frozenset[str] | None:
-        """Wait until all that answer agree that the node is in, or out, and return their view; None if they do not in time."""
+        """Wait until all answering nodes agree that the node is in (or out). Return their view, or None on timeout."""
         deadline = time.monotonic() + seconds
         while True:
             seen = set((await self.views()).values())
@@ -141,7 +142,7 @@ class Change:
             await asyncio.sleep(ASK_EVERY_S)
 
     async def leave(self, least: int) -> Outcome:
-        """Remove the node, wait until no view has it, and end its service."""
+        """Remove the node, wait until no view contains it, and kill its service. At least `least` members must remain."""
         name, before = self.node.name, await self.agreed()
         if before is None or name not in before:
             why = f"{name} is no member" if before is not None else "the members that answer do not agree on who is in, or are too few"
@@ -149,7 +150,7 @@ class Change:
         if len(before) - 1 < least:
             return Outcome("skipped", f"{len(before) - 1} members would be left, fewer than {least}")
         start = time.monotonic()
-        self.plane.owe(self.token, self.join, leaving=[name])  # noted first, because an interrupted removal may have happened
+        self.plane.owe(self.token, self.join, leaving=[name])  # registered first, because an interrupted removal may still have happened
         via, said, refused = await self._remove(start + RESOLVE_S)
         if refused:
             return Outcome("failed", f"{via} refused to remove {name} for {RESOLVE_S:g} s: {said}")
@@ -164,7 +165,7 @@ class Change:
         return Outcome("injected", evidence={**evidence, "after": sorted(after)})
 
     async def _remove(self, deadline: float) -> tuple[str, str, bool]:
-        """Ask a remaining member, again while it refuses: (who was asked, what it said, whether it only refused)."""
+        """Ask another member to remove the node, retrying while it refuses. Return (member, its error, whether it kept refusing)."""
         while True:
             via = self.rng.choice(sorted(await self.views()) or [self.node.name])
             try:
@@ -178,7 +179,7 @@ class Change:
             await asyncio.sleep(ASK_EVERY_S)
 
     async def join(self) -> Evidence:
-        """Let the node join again; one that was never removed is only started."""
+        """Let the node join again, unless it is still a running member, and return the evidence."""
         await self.over.wait()
         name, deadline = self.node.name, time.monotonic() + JOIN_S
         out_s, why, joined = time.monotonic() - self.out_since, "no member answers", False
@@ -191,7 +192,7 @@ class Change:
                 try:
                     joined = await self._announce(sorted(await self.views())[0])
                     break
-                except Exception as error:  # the target's own code: ask for the views and try again
+                except Exception as error:  # an error in the target's hook: fetch the views and try again
                     why = str(error) or type(error).__name__
             await asyncio.sleep(ASK_EVERY_S)
         says = await self.running.serves(name, max(1.0, deadline - time.monotonic())) if joined else why

@@ -2,13 +2,14 @@
 
 Breaks        caches and logs that only grow, unchecked allocations, data that was only in the memory of a killed process.
 Kinds         one kind: `headroom` megabytes above the usage at the start.
-Mechanism     the limit of a control group (the container's own, or one made for the run), swap included where the kernel counts it: pages
+Mechanism     the limit of a control group (the container's own, or one made for the run), swap included where Linux accounts for it: pages
               are reclaimed, then a process of the node is killed. Where no group can be written, the address space of each process is
               bounded: allocations fail.
-Proof         the limit reads back as set; exercised: the kernel counted that it was reached, or killed a process for it.
-Undone by     heal, the run's end, the harness's death, the agent's death (its watchdog); `splitbrain heal` finds it by the run's name.
-Cannot reach  memory that the processes have already. A service that ends meanwhile is noted as `ended-under-fault` and started again by the
-              heal; it is a finding only if it does not come back.
+Proof         the limit reads back as set. Exercised: Linux reports that it was reached, or killed a process for it.
+Undone by     heal, the run's end, the harness's death, the agent's death (its watchdog undoes it); `splitbrain heal` finds it by the run
+              id.
+Cannot reach  memory that the processes have already. A service that exits meanwhile is recorded as `ended-under-fault` and started again by
+              the heal; it is an anomaly only if it does not come back.
 """
 
 from __future__ import annotations
@@ -38,13 +39,13 @@ class Memory:
     long: ClassVar[bool] = True
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """From nothing to a little more than a server allocates in half a minute."""
+        """Choose a headroom from 0 to 16 MB, a little more than a server allocates in half a minute."""
         return whom(rng), {"headroom": rng.choice([0.0, 1.0, 4.0, 16.0])}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Limit the targets."""
+        """Limit the selected nodes."""
         return await take(plane, token, targets, memory=round(params["headroom"] * MB))
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Restore the original limit; services that ended are started again."""
+        """Restore the original limit; restart services that have exited."""
         return await undone(plane, token)

@@ -1,13 +1,13 @@
 """Partitions: ordered pairs of nodes cannot reach each other.
 
 Breaks        elections, replication, failover, requests routed to the wrong side, and merging two histories afterwards.
-Kinds         split (targets | rest), one, halves, majority, minority, minority-third, primary, alone (each target by itself),
-              majorities-ring, bridge, one-way, custom (pairs). clients_with says on which side the run's clients are.
+Kinds         split (selected nodes against the rest), one, halves, majority, minority, minority-third, primary, alone (each selected node
+              by itself), majorities-ring, bridge, one-way, custom (pairs). clients_with says on which side the run's clients are.
 Mechanism     packets between all addresses of both nodes (v4 and v6) are dropped on the bridge or at the receiver; the sender gets no
               error.
-Proof         the agent's own packets do not arrive; exercised: the nodes' own packets were dropped (idle pairs are listed).
-Undone by     heal, the run's end, the harness's death, the lease. Established TCP resumes at its next retransmission only.
-Cannot reach  networks without a bridge here (macvlan, overlay); whatever else reaches a node. A one-way cut stalls TCP both ways.
+Proof         the agent's own packets do not arrive. Exercised: the nodes' own packets were dropped (idle pairs are listed).
+Undone by     heal, the run's end, the harness's death, or expiry of the lease. Established TCP resumes at its next retransmission only.
+Cannot reach  networks without a bridge here (macvlan, overlay); other traffic to a node. A one-way partition stalls TCP in both directions.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ from splitbrain.nemeses.shared import partition_shapes
 from splitbrain.nemeses.shared.client_sides import EVERYWHERE, OTHERS, OWN, TARGET, WITH, joined, like_their_nodes
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
-SIDES = ("one", "halves", "majority", "minority", "minority-third", "primary")  # shapes that are also node specs, which draw one side
+SIDES = ("one", "halves", "majority", "minority", "minority-third", "primary")  # shapes that are also node selectors for one side
 SIDELESS = ("majorities-ring", "bridge")
 SHAPES = ("split", *SIDES, "alone", "majorities-ring", "bridge", "one-way", "custom")
 
 
 class Partition:
-    """Cut links."""
+    """Block links between nodes."""
 
     name: ClassVar[str] = "partition"
     effect: ClassVar[str] = "links"
@@ -40,10 +40,10 @@ class Partition:
     params: ClassVar[Mapping[str, Any]] = {"shape": "split", "pairs": [], "direction": "out", "clients_with": EVERYWHERE}
     sides: ClassVar[Sequence[str]] = SIDES
     choices: ClassVar[Mapping[str, Sequence[str]]] = {"shape": SHAPES, "direction": ("out", "in"), "clients_with": WITH}
-    of_clients: ClassVar[bool] = True  # its pairs may name clients
+    of_clients: ClassVar[bool] = True  # `pairs` may name clients
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
-        """Refuse pairs without shape = "custom", the other way round, and a side for clients where there are no two sides."""
+        """Return an error message if `pairs` or `clients_with` does not fit the shape, otherwise ""."""
         shape, clients_with = params["shape"], params["clients_with"]
         if params["pairs"] and shape != "custom":
             return 'pairs are cut by shape = "custom" alone'
@@ -56,7 +56,7 @@ class Partition:
         return ""
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """Mostly one isolated node, half of the time the primary: 88 % of known failures need no more (OSDI 2018)."""
+        """Choose mostly one isolated node, half of the time the primary. That suffices for 88 % of known failures (OSDI 2018)."""
         odd = [("one", {"shape": "bridge"}), ("", {"shape": "majorities-ring"})] if len(nodes) > 3 else []
         drawn: list[tuple[Any, dict[str, Any]]] = [
             ("one", {"shape": "split"}),
@@ -70,7 +70,7 @@ class Partition:
         return rng.choice(drawn)
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Cut the pairs that the shape makes of the targets."""
+        """Block the pairs that result from the shape and the selected nodes."""
         pairs = await self._pairs(targets, params, view)
         if params["clients_with"] == OWN:
             pairs = [*pairs, *like_their_nodes(pairs, view.apart)]
@@ -97,5 +97,5 @@ class Partition:
         return sorted({*between, *partition_shapes.split(here, [*here, *there])})
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Restore the links, unless another token cuts them."""
+        """Restore the links, unless another fault blocks them."""
         return await undone(plane, token)

@@ -2,11 +2,11 @@
 
 Breaks        leases and locks (a holder that was paused past its lease still acts on it), failure detectors, leaders that were replaced
               meanwhile.
-Kinds         one kind; the target says which nodes.
+Kinds         one kind; `target` selects the nodes.
 Mechanism     SIGSTOP to all processes of the node, repeated until none runs; SIGCONT by the agent, even if the harness is dead.
-Proof         every thread is in state T; exercised: there were processes, and none ran during the fault (unread bytes are shown).
-Undone by     heal, the run's end, the harness's death, the agent's death (its watchdog).
-Cannot reach  the kernel, which still accepts connections and acknowledges TCP for the stopped process.
+Proof         every thread is in state T. Exercised: there were processes, and none ran during the fault (unread bytes are shown).
+Undone by     heal, the run's end, the harness's death, the agent's death (its watchdog undoes it).
+Cannot reach  the Linux kernel, which still accepts connections and acknowledges TCP for the stopped process.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from splitbrain.nemeses.shared.outcomes import proved, undone
 
 
 class Pause:
-    """SIGSTOP, then SIGCONT."""
+    """Stop processes with SIGSTOP, and continue them when the fault ends."""
 
     name: ClassVar[str] = "pause"
     effect: ClassVar[str] = "pause"
@@ -31,11 +31,11 @@ class Pause:
     params: ClassVar[Mapping[str, Any]] = {}
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """Mostly one node, often the primary, to get a leader that does not know it was replaced."""
+        """Choose mostly one node, often the primary, to get a leader that does not know it was replaced."""
         return rng.choice(["one", "primary-or-one", "primary-or-one", "minority", "majority"]), {}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Stop the targets. Nodes without processes are left out; skipped if no node has any."""
+        """Stop the selected nodes, leaving out those without processes. The fault is skipped if none has any."""
         evidence = await plane.pause(token, targets)
         down = [node for node, shown in evidence.get("nodes", {}).items() if not shown["pids"]]
         if down and len(down) == len(targets):
@@ -46,5 +46,5 @@ class Pause:
         return await proved(plane, token, evidence)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Continue the nodes that no other token holds."""
+        """Continue the nodes that no other fault keeps paused."""
         return await undone(plane, token)

@@ -7,10 +7,10 @@ Kinds         journal = "lost": the file system's journal is lost too; "written"
 Mechanism     the data is on a file system of the node's own (ext4 on a loop device, commit=300) from the run's start. All processes are
               stopped; FS_IOC_SHUTDOWN on each disk; SIGKILL; the disk is mounted again, which replays its journal; the node starts when the
               fault ends. The host's file systems are never touched: the agent checks which run made the device.
-Proof         the ioctl's answer; a write after it fails with EIO; the journal had to be replayed; which files lost how many bytes.
+Proof         the ioctl's result; a write after it fails with EIO; the journal had to be replayed; which files lost how many bytes.
               Exercised: the node had been running, and stayed down.
 Undone by     heal and the run's end start the node. Lost data stays lost.
-Cannot reach  what the kernel wrote back by itself (after some 30 s); caches of a real disk's controller; partly written sectors.
+Cannot reach  what Linux wrote back by itself (after some 30 s); caches of a real disk's controller; partly written sectors.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from splitbrain.nemeses.shared.outcomes import struck, undone
 
 
 class Power:
-    """A power cut."""
+    """Simulate a power loss."""
 
     name: ClassVar[str] = "power"
     effect: ClassVar[str] = "disk:power"
@@ -36,13 +36,13 @@ class Power:
     choices: ClassVar[Mapping[str, Sequence[str]]] = {"journal": ("lost", "written")}
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """One node, the primary, or all at once, which shows every acknowledgement before data is on disk."""
+        """Choose one node, the primary, or all nodes. Choosing all exposes every write that was acknowledged before it was on disk."""
         return rng.choice(["one", "primary-or-one", "all", "all"]), {}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Cut the targets' power at the same moment; they stay down."""
+        """Cut the selected nodes' power at the same moment; they stay down."""
         return await struck(plane, token, await plane.disk(token, targets, power={"journal": params["journal"]}))
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Start the nodes that no other token keeps down."""
+        """Start the nodes that no other fault keeps down."""
         return await undone(plane, token)

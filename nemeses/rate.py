@@ -2,10 +2,10 @@
 
 Breaks        replication that must catch up, snapshots, heartbeats that share a link with bulk data.
 Kinds         a rate in kbit/s for each ordered pair, with a queue of one second; further packets are dropped.
-Mechanism     netem on the receiver's port where the kernel has it, else the same treatment in userspace (docs/faults.md, Links).
-Proof         a probe train takes as long as the rate implies (below some 50 Mbit/s; on a faster link it only has to arrive); exercised: the
+Mechanism     netem on the receiver's port where Linux has it, otherwise the same effect in userspace (docs/faults.md, Links).
+Proof         a probe burst takes as long as the rate implies (below some 50 Mbit/s; on a faster link it only has to arrive). Exercised: the
               nodes' own packets passed the limit.
-Undone by     heal, the run's end, the harness's death, the lease. Queued packets are delivered at once.
+Undone by     heal, the run's end, the harness's death, or expiry of the lease. Queued packets are delivered at once.
 Cannot reach  clients on the host; in relay mode it limits the bytes of TCP streams, headers not counted.
 """
 
@@ -34,7 +34,7 @@ class Rate:
     choices: ClassVar[Mapping[str, Sequence[str]]] = CHOICES
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """From a modem to a bad radio link."""
+        """Choose random links and a rate from 100 kbit/s to 3 Mbit/s."""
         target, where = whom(rng)
         return target, {**where, "kbit": rng.choice([100, 300, 1000, 3000])}
 
@@ -43,5 +43,5 @@ class Rate:
         return await worsen(plane, token, targets, params, view, rate_kbit=params["kbit"])
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Restore the links, unless another token still affects them."""
+        """Restore the links, unless another fault still affects them."""
         return await undone(plane, token)

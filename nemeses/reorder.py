@@ -1,10 +1,10 @@
 """Reorder: some of a node's packets overtake earlier ones.
 
 Breaks        datagram protocols that rely on the order of arrival; TCP's fast retransmit.
-Kinds         each packet waits for `delay`, except with this chance; with correlation, several in a row do not wait.
-Mechanism     netem on the receiver's port where the kernel has it, else the same treatment in userspace (docs/faults.md, Links).
-Proof         some packets of a probe train overtake others; exercised: some of the nodes' own packets did not wait.
-Undone by     heal, the run's end, the harness's death, the lease. Packets that wait are delivered at once, in order.
+Kinds         each packet is held for `delay`, but skips the wait with probability `chance`; with correlation, several in a row skip it.
+Mechanism     netem on the receiver's port where Linux has it, otherwise the same effect in userspace (docs/faults.md, Links).
+Proof         some packets of a probe burst overtake others. Exercised: some of the nodes' own packets did not wait.
+Undone by     heal, the run's end, the harness's death, or expiry of the lease. Queued packets are delivered at once, in order.
 Cannot reach  clients on the host; relay mode (a stream keeps its order). netem ignores the correlation.
 """
 
@@ -31,18 +31,18 @@ class Reorder:
     params: ClassVar[Mapping[str, Any]] = {"chance": 0.2, "correlation": 0.75, "delay": "50ms", **PARAMS}
     ranges: ClassVar[Mapping[str, tuple[float, float]]] = {**RANGES, "delay": (0.001, 60)}
     choices: ClassVar[Mapping[str, Sequence[str]]] = CHOICES
-    times: ClassVar[frozenset[str]] = frozenset({"delay"})  # this arrives in seconds
+    times: ClassVar[frozenset[str]] = frozenset({"delay"})  # converted to seconds before `inject` gets it
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """Every tenth up to every second packet."""
+        """Choose random links, a probability from 10 % to 50 %, and a delay from 20 to 100 ms."""
         target, where = whom(rng)
         return target, {**where, "chance": round(rng.uniform(0.1, 0.5), 2), "delay": round(rng.uniform(0.02, 0.1), 3)}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Delay packets between the pairs, except some."""
+        """Delay most packets between the pairs, so that the others overtake them."""
         quality = {"reorder": params["chance"], "delay_ms": params["delay"] * 1e3, "correlation": params["correlation"]}
         return await worsen(plane, token, targets, params, view, **quality)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Restore the links, unless another token still affects them."""
+        """Restore the links, unless another fault still affects them."""
         return await undone(plane, token)

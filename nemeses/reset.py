@@ -3,11 +3,11 @@
 Breaks        connection pools, pipelined requests, replication streams: the outcome of requests in flight is unknown, and a retry may apply
               them twice.
 Kinds         one kind; `direction` and `pairs` as for delay, although a connection always breaks at both ends.
-Mechanism     an out-of-order segment makes each end tell the sequence number that it expects, and it gets an RST with that number (RFC
-              5961).
-Proof         the connections are gone at both ends, and a new one can be made; exercised: there were some.
-Undone by     itself, by the end of its op.
-Cannot reach  connections of clients on the host; UDP and QUIC; a pair that is cut. In relay mode the relays close what passes through them.
+Mechanism     an out-of-order segment makes each end reveal the sequence number that it expects, and it then gets an RST with that number
+              (RFC 5961).
+Proof         the connections are gone at both ends, and a new one can be made. Exercised: there were some.
+Undone by     itself, before its operation completes.
+Cannot reach  connections of clients on the host; UDP and QUIC; a blocked link. In relay mode the relays close what passes through them.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ class Reset:
     title: ClassVar[str] = "TCP connections between nodes are reset"
     params: ClassVar[Mapping[str, Any]] = PARAMS
     choices: ClassVar[Mapping[str, Sequence[str]]] = CHOICES
-    instant: ClassVar[bool] = True  # ends within its own op, so there is nothing to heal
+    instant: ClassVar[bool] = True  # complete when `inject` returns, so there is nothing to heal
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """One node's connections, or all."""
+        """Choose the nodes whose connections are reset: mostly one, sometimes a minority or all."""
         return whom(rng)[0], {}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
@@ -49,5 +49,5 @@ class Reset:
         return outcome
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Nothing to heal."""
+        """Do nothing: there is nothing to heal."""
         return Outcome("healed", evidence=await plane.undo(token))

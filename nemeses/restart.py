@@ -1,11 +1,11 @@
 """Restart: SIGKILL, and start again at once.
 
 Breaks        recovery from the log, sessions, state that is only in memory; with `all`, state that is only in the memory of all nodes.
-Kinds         one kind; the target says which nodes.
-Mechanism     as kill, then start, within one op.
-Proof         the old processes are gone and new ones run; exercised: there were old ones.
-Undone by     itself, by the end of its op.
-Cannot reach  what the kernel already holds: unsynced writes survive.
+Kinds         one kind; `target` selects the nodes.
+Mechanism     as kill, then start, within one operation.
+Proof         the old processes are gone and new ones run. Exercised: there were old ones.
+Undone by     itself, before its operation completes.
+Cannot reach  data that Linux already holds: unsynced writes survive.
 """
 
 from __future__ import annotations
@@ -21,21 +21,21 @@ from splitbrain.nemeses.shared.outcomes import proved
 
 
 class Restart:
-    """SIGKILL, and start at once."""
+    """Kill nodes with SIGKILL and start them again at once."""
 
     name: ClassVar[str] = "restart"
     effect: ClassVar[str] = "process"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Recovery(),)
     title: ClassVar[str] = "kill -9 and start at once"
     params: ClassVar[Mapping[str, Any]] = {}
-    instant: ClassVar[bool] = True  # ends within its own op, so there is nothing to heal
+    instant: ClassVar[bool] = True  # complete when `inject` returns, so there is nothing to heal
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """One node, the primary, or all at once."""
+        """Choose one node, the primary, or all nodes."""
         return rng.choice(["one", "one", "primary-or-one", "all"]), {}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Kill and start the targets."""
+        """Kill and start the selected nodes."""
         killed = await proved(plane, token, await plane.kill(token, targets))
         if killed.result != "injected":
             return killed
@@ -48,5 +48,5 @@ class Restart:
         return Outcome("injected", evidence=evidence)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Nothing to heal, unless the restart was interrupted."""
+        """Do nothing, unless the restart was interrupted."""
         return Outcome("healed", evidence=await plane.undo(token))

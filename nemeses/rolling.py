@@ -2,10 +2,10 @@
 
 Breaks        quorums that count a node before it has caught up, leaders that move at every step, clients that find no leader.
 Kinds         by stop (SIGTERM, as operators do) or kill (SIGKILL); `pause` seconds between turns.
-Mechanism     stop or kill, start, then the target's own readiness, node by node in the order of their names.
-Proof         each node that was up went down and serves again; exercised: the same.
-Undone by     itself, by the end of its op. If the run ends first, the final heal of everything starts the nodes.
-Cannot reach  the nodes after one that does not serve within `limit`: there it ends with that reason, as an operator would.
+Mechanism     stop or kill, start, then the target's readiness check, node by node in the order of their names.
+Proof         each node that was up went down and serves again; this also counts as exercised.
+Undone by     itself, before its operation completes. If the run ends first, the final heal starts the nodes.
+Cannot reach  the nodes after one that does not serve within `limit`: the fault stops there and reports why, as an operator would.
 """
 
 from __future__ import annotations
@@ -31,21 +31,21 @@ class Rolling:
     ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"limit": (0.1, 50), "pause": (0, 50)}
     choices: ClassVar[Mapping[str, Sequence[str]]] = {"by": ("stop", "kill")}
     times: ClassVar[frozenset[str]] = frozenset({"limit", "pause"})
-    instant: ClassVar[bool] = True  # ends within its own op, so there is nothing to heal
+    instant: ClassVar[bool] = True  # complete when `inject` returns, so there is nothing to heal
 
     @staticmethod
     def in_turn(params: Mapping[str, Any]) -> bool:
-        """Whether nodes go down one after the other."""
+        """Return True if the nodes go down one after the other."""
         return True
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """All nodes, mostly as an operator would."""
+        """Choose all nodes, mostly with a graceful stop, as an operator would."""
         return "all", {"by": rng.choice(["stop", "stop", "kill"]), "pause": round(rng.uniform(0, failover_s), 2)}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Restart the targets in turn."""
+        """Restart the selected nodes in turn."""
         return await take_turns(plane, token, [[node] for node in targets], params, view)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Nothing to heal, unless a restart was interrupted."""
+        """Do nothing, unless a restart was interrupted."""
         return Outcome("healed", evidence=await plane.undo(token))

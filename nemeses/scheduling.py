@@ -1,12 +1,12 @@
-"""Scheduling noise: every thread of a node has a random priority, drawn again several times a second.
+"""Scheduling noise: every thread of a node has a random priority, resampled several times a second.
 
 Breaks        races between threads that always have the same outcome on an idle machine.
-Kinds         one kind: drawn every `every`; `idle` is the share of threads that run only when the CPU is free.
-Mechanism     sched_setscheduler (other, batch, idle) and nice for each thread; the draw comes from the schedule's seed.
-Proof         each thread's priority reads back as drawn; exercised: the last draw was still in force at the end (`waited_ms`: how long
+Kinds         one kind: `every` is the time between samples; `idle` is the share of threads that run only when the CPU is free.
+Mechanism     sched_setscheduler (other, batch, idle) and nice for each thread; the samples come from the schedule's seed.
+Proof         each thread's priority reads back as set. Exercised: the last sample was still in force at the end (`waited_ms`: how long
               threads that were ready had to wait for a CPU).
-Undone by     heal, the run's end, the harness's death, the agent's death (its watchdog). If both are killed it stays until the processes
-              end.
+Undone by     heal, the run's end, the harness's death, the agent's death (its watchdog undoes it). If both are killed it stays until the
+              processes exit.
 Cannot reach  an idle machine, where no thread has to wait. Needs CAP_SYS_NICE to restore priorities.
 Source        Namazu: random scheduling attributes raised ZOOKEEPER-2212 from 0 % to 21.8 %, YARN-4548 from 11 % to 82 %.
 """
@@ -37,14 +37,14 @@ class Scheduling:
     long: ClassVar[bool] = True
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """Mostly all nodes, because nodes on one machine compete with each other."""
+        """Choose mostly all nodes, because nodes on one machine compete with each other."""
         return rng.choice(["all", "all", "majority", "one"]), {
             "every": round(rng.uniform(0.05, 0.5), 2),
             "idle": rng.choice([0.2, 0.3, 0.6]),
         }
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Start drawing priorities."""
+        """Start assigning random priorities."""
         noise = {"every_s": max(0.05, params["every"]), "idle": params["idle"], "seed": view.rng.randrange(2**32)}
         return await take(plane, token, targets, scheduling=noise)
 

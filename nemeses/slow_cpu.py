@@ -1,14 +1,15 @@
 """Slow CPU: a node's processes get a few percent of one CPU; the node works, but is late with everything.
 
-Breaks        failure detectors (the node still answers sometimes), leases that end before their holder has run, primaries that are not
+Breaks        failure detectors (the node still answers sometimes), leases that expire before their holder has run, primaries that are not
               replaced.
 Kinds         one kind: `percent` of one CPU, for all processes of a node together.
 Mechanism     the quota of a control group: the container's own, or one made for the run; where none can be written, all processes are
-              stopped and continued in turns of 0.1 s (then `percent` of the time).
-Proof         a busy process of ours under the same limit gets no more than that; exercised: the group was throttled (without a group: the
-              turns went on to the end).
-Undone by     heal, the run's end, the harness's death, the agent's death (its watchdog); `splitbrain heal` finds it by the run's name.
-Cannot reach  what the kernel does for the node (it still acknowledges packets in time).
+              stopped and continued in cycles of 0.1 s (they then run `percent` of the time).
+Proof         a busy process of ours under the same limit gets no more than that. Exercised: the group was throttled (without a group: the
+              cycles continued until the end).
+Undone by     heal, the run's end, the harness's death, the agent's death (its watchdog undoes it); `splitbrain heal` finds it by the run
+              id.
+Cannot reach  what Linux does for the node (it still acknowledges packets in time).
 """
 
 from __future__ import annotations
@@ -35,13 +36,13 @@ class SlowCpu:
     ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"percent": (0.1, 100)}
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """From hardly responsive to half of what an idle server needs."""
+        """Choose random nodes and a share from 2 % to 25 % of a CPU."""
         return whom(rng), {"percent": rng.choice([2.0, 5.0, 10.0, 25.0])}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Slow the targets."""
+        """Slow the selected nodes."""
         return await take(plane, token, targets, cpu=params["percent"])
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Restore the original quota, unless another token asks for less."""
+        """Restore the original quota, unless another fault asks for less."""
         return await undone(plane, token)

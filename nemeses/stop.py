@@ -1,10 +1,10 @@
 """Stop: the service is stopped as an operator would do it (SIGTERM), and stays down until the fault ends.
 
 Breaks        what a system does when it shuts down: hand over leadership, flush, leave the group, answer requests in flight.
-Kinds         one kind; the target says which nodes; `limit` is how long a node may take.
-Mechanism     SIGTERM by the cluster (container: its own stop signal) to all targets at once. One that does not end within `limit` is
-              killed, and counts as not stopped.
-Proof         the service has ended without our SIGKILL; exercised: it had been running, and stayed down.
+Kinds         one kind; `target` selects the nodes; `limit` is how long a node may take.
+Mechanism     SIGTERM by the cluster (container: its own stop signal) to all selected nodes at once. One that does not exit within `limit`
+              is killed, and counts as not stopped.
+Proof         the service has exited without our SIGKILL. Exercised: it had been running, and stayed down.
 Undone by     heal and the run's end start it again. If the harness dies, `splitbrain heal` or the next run does.
 Cannot reach  a service that is paused (it gets the signal when it continues).
 """
@@ -22,22 +22,22 @@ from splitbrain.nemeses.shared.outcomes import proved, undone
 
 
 class Stop:
-    """SIGTERM, and start again."""
+    """Stop nodes with SIGTERM, and start them again when the fault ends."""
 
     name: ClassVar[str] = "stop"
     effect: ClassVar[str] = "process"
     provokes: ClassVar[tuple[FaultCondition, ...]] = (Failover(), Recovery())
     title: ClassVar[str] = "services end gracefully (SIGTERM); started again when the fault ends"
     params: ClassVar[Mapping[str, Any]] = {"limit": "10s"}
-    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"limit": (0.1, 50)}  # an op may take a minute
+    ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"limit": (0.1, 50)}  # an operation times out after a minute
     times: ClassVar[frozenset[str]] = frozenset({"limit"})
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """One node, the primary, or all at once."""
+        """Choose one node, the primary, or all nodes."""
         return rng.choice(["one", "primary-or-one", "primary-or-one", "all"]), {}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Stop the targets; those that were down already also stay down until this ends."""
+        """Stop the selected nodes; those that were down already also stay down until this ends."""
         evidence = await plane.stop(token, targets, params["limit"])
         nodes = evidence["nodes"]
         if not any(node["was_up"] for node in nodes.values()):
@@ -50,5 +50,5 @@ class Stop:
         return await proved(plane, token, evidence)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Start the nodes that no other token keeps down."""
+        """Start the nodes that no other fault keeps down."""
         return await undone(plane, token)

@@ -1,11 +1,11 @@
-"""Cut files: the last bytes of a node's files are removed.
+"""Truncated files: the last bytes of a node's files are removed.
 
 Breaks        logs without a check of their end, files that are read by offsets kept elsewhere, nodes that rejoin as if they had all data.
-Kinds         files, count: which and how many; bytes: at most so many from the end of each; service = "down" or "alive".
-Mechanism     ftruncate of the node's own files, chosen by the seed; recorded to the byte.
+Kinds         files, count: which and how many; bytes: the maximum removed from the end of each; service = "down" or "alive".
+Mechanism     ftruncate of the node's own files, chosen by the seed; recorded exactly.
 Proof         the file is read back, and is shorter. Exercised: the node ran with the damage.
-Undone by     nothing. The end of the fault starts the node. It is no finding if the node refuses to start.
-Cannot reach  the helix layout, because a cut removes all chunks behind it; so only a minority of the nodes is damaged.
+Undone by     nothing. The end of the fault starts the node. It is not an anomaly if the node refuses to start.
+Cannot reach  the helix layout, because truncation removes all later chunks; so only a minority of the nodes is damaged.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from splitbrain.nemeses.shared.damage import CHOICES, PARAMS, RANGES, out_of_ord
 
 
 class Truncate:
-    """Files that end too early."""
+    """Truncate files."""
 
     name: ClassVar[str] = "truncate"
     effect: ClassVar[str] = "disk:damage"
@@ -34,18 +34,18 @@ class Truncate:
     choices: ClassVar[Mapping[str, Sequence[str]]] = {"service": CHOICES["service"]}
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
-        """Bytes that are none."""
+        """Return an error message if the byte range is empty, otherwise an empty string."""
         return out_of_order(params)
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """The same minority each time, a torn entry or many."""
+        """Choose the same minority of nodes every time, and a length from part of one log entry to many entries."""
         return same_minority(nodes) or "one", {"bytes": rng.choice([16, 512, 65536])}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Cut files."""
+        """Truncate files of the selected nodes."""
         whole = {**params, "layout": "any", "chunk_kib": 64}
         return await strike(plane, token, targets, "cut", whole, view, bytes=max(1, int(params["bytes"])))
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Start the node; what was cut is gone."""
+        """Start the node; the removed bytes stay lost."""
         return await over(plane, token)

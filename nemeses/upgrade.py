@@ -4,8 +4,9 @@ Breaks        formats that the other version cannot read, protocols between diff
               have them.
 Kinds         rolling (node by node, the next when the last one serves) or all at once; `version` names the new one ("": the next newer); an
               older one is a downgrade, which not every system supports.
-Mechanism     SIGTERM; start of the other version's program; Docker: of a container of its image, with the same volume and address.
-Proof         each node serves again and, where it can say, says that it runs the version asked for; exercised: it had been running.
+Mechanism     SIGTERM; then the other version's program is started or, with Docker, a container of its image with the same volume and
+              address.
+Proof         each node serves again and, if it can report its version, reports the requested one. Exercised: it had been running.
 Undone by     nothing: the run continues in that version. Another line may change it back.
 Cannot reach  attached containers; versions that were not prepared before the run; targets that declare one version.
 """
@@ -24,7 +25,7 @@ from splitbrain.nemeses.shared.node_by_node import take_turns
 
 
 class Upgrade:
-    """To another version."""
+    """Restart nodes in another version."""
 
     name: ClassVar[str] = "upgrade"
     effect: ClassVar[str] = "version"
@@ -38,15 +39,15 @@ class Upgrade:
 
     @staticmethod
     def in_turn(params: Mapping[str, Any]) -> bool:
-        """Whether nodes go down one after the other."""
+        """Return True if the nodes go down one after the other."""
         return params.get("how") != "all"
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """All nodes, or some of them: then unlike versions stay together."""
+        """Choose all nodes, or only some, so that different versions keep running together."""
         return rng.choice(["all", "all", "minority", "one"]), {"how": rng.choice(["rolling", "rolling", "all"])}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Change the targets' version."""
+        """Change the selected nodes' version."""
         running = view.running
         if running is None:
             return Outcome("skipped", "there is no target here that could be started in another version")
@@ -75,16 +76,16 @@ class Upgrade:
     async def _says(self, running: Running, node: str) -> dict[str, str]:
         try:
             return {"says": await asked(running.target.version, running.access(node))}
-        except Exception as error:  # a target's own question; the node may be down
+        except Exception as error:  # the target's hook may raise anything, and the node may be down
             return {"says": "", "no_answer": str(error) or type(error).__name__}
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """Nothing is left to heal; a turn that was cut off in the middle is."""
+        """Do nothing, unless a restart was interrupted."""
         return Outcome("healed", evidence=await plane.undo(token))
 
 
 def _wanted(running: Running, node: str, asked: str) -> tuple[str, bool]:
-    """(the version that this node shall run, True), or (why it stays as it is, False)."""
+    """Return (the version that this node should run, True), or (why it keeps its version, False)."""
     versions, now = list(running.target.versions), running.cluster.runs(node).opt["version"]
     if asked == now or (not asked and now == versions[-1]):
         return f"it runs {now} already" if asked else f"{now} is the newest of {', '.join(versions)}", False

@@ -1,1 +1,1 @@
-"""Schedules: which fault affects which nodes and when, written or drawn, and the generator that runs them."""
+"""Schedules, written by hand or generated at random: which fault affects which nodes and when, and the generator that runs them."""

@@ -1,17 +1,16 @@
-"""Conditions: what a line of a schedule waits for (`when`), and what ends its fault early (`until`), as short sentences.
+"""Parses the conditions that start a schedule line (`when`) or end its fault early (`until`).
 
-Why it exists  bugs appear when something changes: just after an election, during a heal, after a number of writes. Times cannot express
-               that.
-Relies on      what the generator sees: nemesis ops of the schedule's own lines, clients' completions, and facts that the run polls (who is
-               primary, which node serves). So whole schedules can be tested in simulated time.
+Bugs appear when something changes: just after an election, during a heal, or after a number of writes. Fixed times cannot express that.
+Conditions use only what the generator sees: the schedule's own operations, the clients' completions, and facts that the run polls (which
+node is primary, which nodes serve). So whole schedules can be tested in simulated time.
 
-    primary-changed                      another node than before says that it is primary
-    cut begins | cut heals | cut ends    the line named "cut" (or: line 2 ...) is in place; begins to be undone; has been undone
-    heal                                 the fault of any line begins to be undone
-    node ready n2                        n2 serves again
-    writes acknowledged > 100            client ops of f "write" that were ok (failed: fail, unknown: info; ops: of any f), counted
-                                         from the start of the fault phase (`when`) or of the fault (`until`)
-    ... since cut begins                 counted from there, each time
+    primary-changed               a different node claims to be primary
+    NAME begins | heals | ends    the fault of that line (or of "line 2") is in effect, starts being undone, or has been undone
+    heal                          the fault of any line starts being undone
+    node ready n2                 n2 serves again
+    writes acknowledged > 100     more than 100 "write" operations ended as ok ("failed": fail, "unknown": info; "ops": any f),
+                                  counted from the start of the fault phase (`when`) or of the fault (`until`)
+    ... since NAME begins         counted from that event instead, each time it happens
 """
 
 from __future__ import annotations
@@ -37,14 +36,17 @@ WAY_OUT = (
 
 
 class Moment(NamedTuple):
-    """An event. what: begins, heals, ends (of: number of the line), primary-changed, heal, ready (of: node)."""
+    """An event. `what` is "begins", "heals" or "ends" (`of` is the line's index), "ready" (`of` is a node), "primary-changed" or "heal"."""
 
     what: str
     of: int | str = ""
 
 
 class Count(NamedTuple):
-    """A number of clients' completions (f as written: "writes" means f "write"), from `since` on."""
+    """The condition that at least `least` client operations have completed with `outcome`, counted from the event `since`.
+
+    `f` is the operation's name as written, possibly in the plural ("writes").
+    """
 
     f: str
     outcome: str
@@ -52,21 +54,22 @@ class Count(NamedTuple):
     since: Moment | None = None
 
     def meets(self, op: Op) -> bool:
-        """True if this completion counts."""
+        """Return True if this completion counts."""
         return op.type == self.outcome and (self.f == EVERY_F or self.f in (op.f, op.f + "s"))
 
 
 class Condition(NamedTuple):
-    """A condition as written, and its meaning."""
+    """A condition's text and its parsed form (`means`)."""
 
     text: str
     means: Moment | Count
 
 
 def condition(text: str, where: str, lines: Mapping[str, int], total: int, nodes: Sequence[str], known: Sequence[Known] = ()) -> Condition:
-    """Parse a condition. lines: name -> number (from 0); nodes: empty if not known yet. UsageError that lists what there is.
+    """Parse a condition, or raise a UsageError that lists the valid forms.
 
-    known: the owner's names of the nodes.
+    `lines` maps line names to indexes, and `total` is the number of lines. `nodes` is empty if they are not known yet, and `known` holds
+    the user's own names for them.
     """
     words = " ".join(text.split())
     if (found := _READY.search(words)) and len(named := meant(found[1], known)) == 1:
@@ -99,7 +102,7 @@ def _moment(words: str, where: str, lines: Mapping[str, int], total: int, nodes:
 
 
 def facts_of(conditions: Sequence[Condition]) -> set[Moment]:
-    """The facts that a run must poll for these conditions."""
+    """Return the facts that a run must poll for these conditions."""
     found = set()
     for each in conditions:
         base = each.means.since if isinstance(each.means, Count) else each.means

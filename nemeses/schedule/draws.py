@@ -1,9 +1,8 @@
-"""Values that a schedule leaves to the seed: "3s..6s" is a time between the two, "0.5..2" a number, "split|one-way" one of several.
+"""Random values in schedules: "3s..6s" is a time in that range, "0.5..2" a number, and "split|one-way" one of the alternatives.
 
-Why it exists  schedules written by hand should vary as drawn ones do, and the same seed must still give the same run.
-Relies on      each draw being a pure function of (seed, line, turn), whatever happens during the run.
-
-A range is a text, because a list already means several things at once (targets, pairs).
+They let handwritten schedules vary as generated ones do. Each sample depends only on the seed, the line and the repetition, so the same
+seed gives the same values whatever happens during the run. Ranges are written as strings, because a list already means several nodes or
+pairs.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ DOTS = ".."
 
 
 class Span(msgspec.Struct, frozen=True):
-    """A value between two numbers (times: seconds), both included. whole: an integer."""
+    """An inclusive range of numbers or seconds. If `whole` is true, only integers are sampled."""
 
     low: float
     high: float
@@ -28,20 +27,20 @@ class Span(msgspec.Struct, frozen=True):
 
 
 class Pick(msgspec.Struct, frozen=True):
-    """One of several values."""
+    """A random choice among the values in `of`."""
 
     of: tuple[Any, ...]
 
 
 def drawn(value: Any, rng: Random) -> Any:
-    """The value itself, or what the seed draws for it; times to the millisecond."""
+    """Sample a ValueRange (to three decimal places) or a OneOf. Return any other value unchanged."""
     if isinstance(value, Span):
         return rng.randint(round(value.low), round(value.high)) if value.whole else round(rng.uniform(value.low, value.high), 3)
     return rng.choice(value.of) if isinstance(value, Pick) else value
 
 
 def time_or_span(value: Any, failover_s: float, what: str, signed: bool = False) -> float | Span:
-    """Seconds, or a range of them. UsageError naming `what`."""
+    """Parse a time or a range of times into seconds. Raise a UsageError that names `what` if it is invalid."""
     if isinstance(value, Span):
         return value
     if not (isinstance(value, str) and DOTS in value):
@@ -51,7 +50,7 @@ def time_or_span(value: Any, failover_s: float, what: str, signed: bool = False)
 
 
 def number_or_span(value: Any, what: str, whole: bool) -> Any:
-    """A number, or a range written as text. Other values are returned as they are, to be checked later."""
+    """Parse a range of numbers such as "0.5..2". Return any other value unchanged, to be checked later."""
     if not (isinstance(value, str) and DOTS in value):
         return value
     try:
@@ -62,19 +61,19 @@ def number_or_span(value: Any, what: str, whole: bool) -> Any:
 
 
 def pick(value: Any) -> Any:
-    """The alternatives in "a|b"; other values as they are."""
+    """Parse alternatives such as "a|b". Return any other value unchanged."""
     if isinstance(value, str) and "|" in value:
         return Pick(tuple(part.strip() for part in value.split("|")))
     return value
 
 
 def alternatives(value: Any) -> tuple[Any, ...]:
-    """All values that it can become, for checks."""
+    """Return all alternatives of a OneOf, or a tuple with just the value itself."""
     return value.of if isinstance(value, Pick) else (value,)
 
 
 def longest(value: Any) -> Any:
-    """The largest value that a time can become."""
+    """Return the upper end of a range, or the value itself."""
     return value.high if isinstance(value, Span) else value
 
 

@@ -1,7 +1,7 @@
-"""A run's faults in one object: its lines, their generator and workers, and what happened in the end.
+"""The interface between a run and its schedule: it builds the lines, their generator and workers, and reports what happened.
 
-Why it exists  the run (harness.run.drive) may not import this room; it finds this class through an entry point.
-Relies on      --schedule taking precedence over --nemesis if both are given: a replay must not have additional faults.
+The harness may not import this package, so it finds ScheduleDriver through an entry point. If both --schedule and --nemesis are given, the
+schedule wins, because a replay must not have additional faults.
 """
 
 from __future__ import annotations
@@ -35,14 +35,16 @@ MIXES = ("default", "all")  # values of --nemesis that mean the default mix
 
 
 class ScheduleDriver:
-    """The schedule of one run. UsageError for a fault, target, time or condition that cannot be.
+    """The schedule of one run. The constructor raises UsageError for an invalid fault, selector, time or condition.
 
-    lines       the schedule as data instead of a file (`splitbrain fault`)
-    mechanisms  what the cluster can make, if it is known already; a mix leaves out the rest
-    own         files with faults that the schedule may name
-    known       the owner's names of the nodes
-    members     how many of the nodes are the target's; 0: all
-    elections   the system elects a primary: drawn faults begin with a failover
+        lines        the schedule as data instead of a file (`splitbrain fault`)
+        mechanisms   the effects that the cluster supports, if already known; a mix leaves out the others
+        own          files with user-defined faults that the schedule may name
+        known        the user's own names for the nodes
+        members      how many of the nodes belong to the target; 0 means all
+        elections    whether the system elects a primary; if so, random schedules begin with a failover
+
+    The attribute `asked` lists all faults of the schedule, and `loose` those that only a random mix or a search chose.
     """
 
     def __init__(
@@ -92,17 +94,17 @@ class ScheduleDriver:
 
     @property
     def effects(self) -> frozenset[str]:
-        """The effects that its faults need; some must be known before the cluster is made."""
+        """The effects that the schedule's faults need. Some must be known before the cluster is created."""
         return frozenset(self.faults[kind].effect for kind in self.asked)
 
     @property
     def cuts_clients(self) -> bool:
-        """Whether one of its faults may cut the run's clients off: then they must connect through its relay from the beginning."""
+        """Whether a fault may block the run's clients. If so, they must connect through the relay from the start."""
         return any(self.faults[line.fault].effect == CLIENTS or names_clients(line.params) for line in self.lines)
 
     @property
     def commands(self) -> list[dict[str, Any]]:
-        """Lines that run an operator's command: {"line" (from 1), "name", "target", and the command's parameters}."""
+        """The lines that run an operator's command: {"line" (from 1), "name", "target", and the command's parameters}."""
         return [
             {"line": number + 1, "name": line.name, "target": "|".join(map(_spelled, alternatives(line.target))), **line.params}
             for number, line in enumerate(self.lines)
@@ -110,9 +112,9 @@ class ScheduleDriver:
         ]
 
     def strikes(self) -> list[dict[str, Any]]:
-        """What each line does first, as a line of a file without its times; `instant`: it takes no `for`.
+        """Return the first injection of each line, in the file format but without times. "instant" says that it takes no `for`.
 
-        Sizes that mean as many nodes have one name. What no cluster of this size can make is left out.
+        Selectors that mean the same number of nodes get the same name. Faults that are impossible with this many nodes are omitted.
         """
         found = []
         for line in self.lines:
@@ -124,40 +126,40 @@ class ScheduleDriver:
         return found
 
     def possible(self, mechanisms: Mapping[str, Mechanism]) -> dict[str, dict[str, Any]]:
-        """For each fault of the schedule, whether this cluster can make it, and why not. drawn: only a mix chose it."""
+        """Return, for each fault, whether this cluster can inject it and if not, why. "drawn" marks faults that only a mix chose."""
         return {kind: _possible(mechanisms.get(self.faults[kind].effect), kind in self.loose) for kind in self.asked}
 
     @property
     def provokes(self) -> dict[str, list[FaultCondition]]:
-        """For each fault of the schedule, what it is meant to provoke."""
+        """For each fault of the schedule, the conditions that it is meant to provoke."""
         return {kind: list(getattr(self.faults[kind], "provokes", ())) for kind in self.asked}
 
     def facts(self) -> set[tuple[str, Any]]:
-        """The facts to poll and tell the generator: ("ready", node), ("primary-changed", "")."""
+        """Return the facts that the run must poll and pass to the generator: ("ready", node) or ("primary-changed", "")."""
         conditions = [each for line in self.lines for each in (*line.when, *line.until)]
         return {(fact.what, fact.of) for fact in facts_of(conditions)}
 
     def threads(self) -> list[str]:
-        """A nemesis thread for each line."""
+        """Return the names of the nemesis threads, one for each line."""
         return [thread_of(number) for number in range(len(self.lines))]
 
     def workers(self, plane: FaultPlane, view: View) -> dict[str, NemesisWorker]:
-        """A worker for each thread."""
+        """Return a worker for each thread."""
         held: dict[int, Fault] = {}
         struck: dict[str, list[str]] = {}
         return {thread: NemesisWorker(plane, self.faults, view, held, self.seed, struck) for thread in self.threads()}
 
     def generator(self, start_ns: int, end_ns: int) -> Any:
-        """The schedule's ops, from the start of the fault phase to its end (ns since the run's start)."""
+        """Return the generator of the schedule's operations for the fault phase (in nanoseconds since the run's start)."""
         instant = frozenset(name for name, fault in self.faults.items() if getattr(fault, "instant", False))
         return schedule_generator(self.lines, instant, start_ns, end_ns)
 
     def recorded(self, ops: Iterable[Op], start_ns: int) -> str:
-        """schedule.toml: the faults that really happened."""
+        """Return the text of schedule.toml: the faults that really happened."""
         return recorded(ops, start_ns, self.faults)
 
     def idle(self, ops: Iterable[Op]) -> list[dict[str, Any]]:
-        """Lines that never began, with the reason: {"line" (from 1), "fault", "says"}; without those of a mix."""
+        """Return {"line" (from 1), "fault", "says": the reason} for each line that never began, except those of a mix."""
         struck = {op.value["line"] for op in ops if op.type == INVOKE and isinstance(op.value, dict) and "line" in op.value}
         return [
             {"line": number + 1, "fault": line.fault, "says": self._why(number, line)}
@@ -178,7 +180,7 @@ class ScheduleDriver:
 
 
 def _with_a_target(line: Line, nodes: int) -> Line:
-    """A drawn line, with one node in place of a size that means none: two nodes have no minority."""
+    """Replace a generated line's selector by "one" if it would select nothing, such as a minority of two nodes."""
     targets = tuple("one" if nodes and simplest(each, nodes) is None else each for each in alternatives(line.target))
     return msgspec.structs.replace(line, target=Pick(targets) if isinstance(line.target, Pick) else targets[0])
 

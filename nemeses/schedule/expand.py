@@ -1,10 +1,11 @@
-"""From `--nemesis partition,kill,pause,clock` to a schedule: drawn from the seed, scaled to the system's failover time.
+"""Generates a random schedule from fault names, as in `--nemesis partition,kill,pause,clock`.
 
-Why it exists  most people name faults, not times; the times that find bugs depend on the system's failover time T.
-Relies on      each fault's `draw` for the target and parameters; lengths that are log-uniform in [0.3 T, 4 T], but long enough for an idle
-               pair of nodes to send something; wrong clocks last longer, so that other faults overlap them. `interval` is the mean time
-               between two starts of the same fault; different faults start one after the other and may overlap. If the system has
-               elections and there is time, one long fault of the primary comes first (opening.py).
+Most people name faults, not times, and the times that find bugs depend on the system's failover time T. Each fault's `draw` method chooses
+its nodes and parameters. Durations are log-uniform between 0.3 T and 4 T, but long enough for an idle pair of nodes to send something.
+Faults marked `long`, such as clock faults, last longer so that others overlap them.
+
+`interval_s` is the mean time between two starts of the same fault. Different faults are staggered and may overlap. If the system has
+elections and there is enough time, the schedule opens with one long fault on the primary (`opening.py`).
 """
 
 from __future__ import annotations
@@ -21,13 +22,13 @@ from splitbrain.nemeses.schedule.line import Line
 from splitbrain.nemeses.schedule.opening import TARGET, choose_opening, least_time_limit, opening_length
 from splitbrain.nemeses.schedule.parameters import parameters
 
-FIRST_S = 3.0  # start of the first fault, or a quarter of the time limit if that is less
+FIRST_S = 3.0  # the first fault starts by then, or by a quarter of the time limit if that is less
 OPENING_AT_S = 0.5
-SHORTEST_S = 1.0  # heartbeats of idle nodes are up to a second apart: a shorter cut may drop nothing
-ENDS_PROCESS = ("process", "disk:power", "disk:damage", "version")  # effects
-LENGTH_T = (0.3, 4.0)
-TURN_PART = 0.6  # of its turn that a fault of a single node lasts; in the rest the node recovers
-AT_LEAST = 2  # how often each fault occurs, if time allows
+SHORTEST_S = 1.0  # idle nodes' heartbeats are up to a second apart, so a shorter partition may drop nothing
+ENDS_PROCESS = ("process", "disk:power", "disk:damage", "version")  # effects that end the node's process
+LENGTH_T = (0.3, 4.0)  # range of durations, in multiples of the failover time
+TURN_PART = 0.6  # on a single node, a fault lasts this fraction of its slot; the node recovers in the rest
+AT_LEAST = 2  # of each fault, if time allows
 
 
 def expand(
@@ -40,7 +41,7 @@ def expand(
     nodes: Sequence[str],
     opens_with: Sequence[str] = (),
 ) -> list[Line]:
-    """Lines in order of time. The same arguments give the same lines. opens_with: the kinds that may provoke a failover at the start."""
+    """Return the generated lines in order of time. The result is deterministic. `opens_with` lists faults that may open the schedule."""
     opening = choose_opening(faults[kind] for kind in opens_with)
     if opening is not None and time_limit_s >= least_time_limit(failover_s):
         lasts = opening_length(failover_s)
@@ -57,9 +58,9 @@ def expand(
 
 
 def take_turns(lines: Sequence[Line], faults: Mapping[str, Fault], time_limit_s: float) -> list[Line]:
-    """The lines of `expand` for a single node, one after the other: a node that is down cannot be paused or cut off.
+    """Rearrange generated lines for a single node so that they do not overlap: a node that is down cannot be paused or partitioned.
 
-    Faults that are meant to last while others come and go stay as they are.
+    Faults marked `long` are meant to overlap others, and stay as they are.
     """
     lasting = [line for line in lines if getattr(faults[line.fault], "long", False)]
     others = [line for line in lines if not getattr(faults[line.fault], "long", False)]
@@ -67,7 +68,7 @@ def take_turns(lines: Sequence[Line], faults: Mapping[str, Fault], time_limit_s:
         return list(lines)
     seen: Counter[str] = Counter()
     order = []
-    for number, line in enumerate(others):  # round by round; in each, those that end the process come last
+    for number, line in enumerate(others):  # in rounds; within each, the faults that end the process come last
         seen[line.fault] += 1
         order.append((seen[line.fault], faults[line.fault].effect in ENDS_PROCESS, number))
     first = others[0].at[0]
@@ -83,7 +84,7 @@ def take_turns(lines: Sequence[Line], faults: Mapping[str, Fault], time_limit_s:
 def _of_kind(
     fault: Fault, offset: float, interval_s: float, seed: int, failover_s: float, limit_s: float, nodes: Sequence[str]
 ) -> list[Line]:
-    """One fault's lines; the first one starts `offset` of a spacing after the first fault of all."""
+    """Return the lines of one fault. They are shifted by `offset` times their spacing, to stagger different faults."""
     rng = Random(f"{seed} {fault.name}")
     first_s = min(FIRST_S, limit_s / 4)
     spacing = min(interval_s, (limit_s - first_s) / (AT_LEAST + offset))
@@ -91,7 +92,7 @@ def _of_kind(
     lines = []
     while at < limit_s - min(SHORTEST_S, limit_s / 4):
         target, given = fault.draw(rng, nodes, failover_s)
-        # a fault never overlaps itself: there is some time without it before it starts again
+        # A fault must not overlap itself, so leave a gap before its next start.
         longest = min(0.75 * spacing, limit_s - at)
         length = max(SHORTEST_S, rng.uniform(0.5, 1.0) * longest) if getattr(fault, "long", False) else _length(rng, failover_s)
         lasts = None if getattr(fault, "instant", False) else round(min(longest, length), 3)

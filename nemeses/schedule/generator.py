@@ -1,10 +1,13 @@
-"""A schedule as a generator: each line has a nemesis thread of its own, so that faults overlap.
+"""Runs a schedule as an operation generator. Each line has its own nemesis thread, so that faults can overlap.
 
-Why it exists  faults, clients' ops and conditions are one sequence, in simulated time as well as in real time (docs/design.md).
-Relies on      `update` seeing its own invocations (a heal names the index of the injection's invocation), the clients' completions (which
-               conditions count), and facts (harness.op.FACT), which the run reports.
+As a generator, the schedule sees faults, client operations and conditions as one sequence, in simulated as well as real time
+(docs/design.md). Each line is a state machine:
 
-A line with a condition has one fault at a time: events that it waits for are ignored while its fault lasts.
+    WAITING -(due)-> INJECTING -(completed)-> HOLDING -(due)-> HEALING -(completed)-> WAITING for the next repetition, or done
+
+A failed or instant injection skips HOLDING and HEALING. `update` must receive the schedule's own invocations (a heal refers to its
+injection by index), the clients' completions (which conditions count), and the facts that the run polls. A line has one fault at a time, so
+its `when` events are ignored while that fault lasts.
 """
 
 from __future__ import annotations
@@ -18,20 +21,23 @@ from splitbrain.nemeses.schedule.conditions import Condition, Count, Moment
 from splitbrain.nemeses.schedule.line import Line
 
 WAITING, INJECTING, HOLDING, HEALING = range(4)
-NEVER = 1 << 62  # until a condition comes true
+NEVER = 1 << 62  # the due time of a line that waits for a condition
 
 
 def thread_of(number: int) -> str:
-    """The thread (and process) of a line."""
+    """Return the name of the thread (and process) for the line with this index."""
     return f"{NEMESIS}:{number}"
 
 
 class _State(NamedTuple):
-    """The state of a line: when it is due (NEVER: it waits for a condition), what it does, the injection that it holds.
+    """The state of one line.
 
-    turn    how many times it has begun
-    seen    completions counted so far for its present condition; -1: nothing is counted (yet)
-    ended   its `until` came true while it was still being injected
+    due     when its next operation is due; NEVER while it waits for a condition
+    mode    WAITING, INJECTING, HOLDING or HEALING
+    turn    the current repetition, counted from 0
+    of      the history index of its current injection
+    seen    completions counted so far for its current condition; -1 if it is not counting
+    ended   whether its `until` came true while it was still being injected
     """
 
     due: int
@@ -43,17 +49,17 @@ class _State(NamedTuple):
 
 
 class ScheduleGenerator(Generator):
-    """All lines of a schedule."""
+    """An immutable generator for all lines of a schedule. A finished line's state is None."""
 
     __slots__ = ("answer", "changing", "counting", "end", "head", "instant", "lines", "start", "states")
 
     def __init__(self, lines: Sequence[Line], instant: frozenset[str], start: int, end: int, states: tuple[_State | None, ...]) -> None:
         self.lines, self.instant, self.start, self.end, self.states = lines, instant, start, end, states
         asked = [(state.due, number) for number, state in enumerate(states) if state is not None and state.mode in (WAITING, HOLDING)]
-        self.head = min(asked, default=None)
+        self.head = min(asked, default=None)  # (due time, line index) of the next operation
         self.counting = [number for number, state in enumerate(states) if state is not None and state.seen >= 0]
-        self.changing: bool | None = None  # result of `_may_change`, which is needed for every client op
-        self.answer: Answer | None = None  # needed for every client op, so it is kept until it is due
+        self.changing: bool | None = None  # cached result of `_may_change`, which is needed for every client operation
+        self.answer: Answer | None = None  # cached until it is due, because `op` is called for every client operation
 
     def op(self, ctx: Context) -> Answer:
         if self.head is None:
@@ -62,15 +68,15 @@ class ScheduleGenerator(Generator):
         if self.answer is not None and ctx.time <= due:
             return self.answer
         time = max(due, ctx.time)
-        if time >= self.end:  # the final heal ends what is still held
+        if time >= self.end:  # the final heal ends any faults that are still active
             return (PENDING, self) if ctx.time < self.end and self._may_change() else (None, None)
-        if thread_of(number) not in ctx.free:  # the final heal may use it
+        if thread_of(number) not in ctx.free:  # the final heal may be using the thread
             return PENDING, self
         self.answer = self._next(number, time)
         return self.answer
 
     def _may_change(self) -> bool:
-        """True if something may still become due before the end: a line waits for a condition, or is busy."""
+        """Return True if something may still become due before the end, because a line is busy or waits for a condition."""
         if self.changing is None:
             alive = [(line, state) for line, state in zip(self.lines, self.states, strict=True) if state is not None]
             busy = any(state.mode in (INJECTING, HEALING) for _, state in alive)
@@ -113,7 +119,7 @@ class ScheduleGenerator(Generator):
         return self._with(number, state._replace(of=event.index, due=due, seen=_counted_from(line.until)))
 
     def _completed(self, number: int, state: _State, event: Op) -> ScheduleGenerator:
-        """The state after an injection or a heal: holding, waiting for the next turn, or done."""
+        """Return the generator after a line's injection or heal has completed: the line is holding, waiting again, or done."""
         line = self.lines[number]
         if state.mode == INJECTING and event.type != FAIL and line.fault not in self.instant:
             return self._with(number, state._replace(mode=HOLDING, due=event.time if state.ended else state.due, ended=False))
@@ -124,7 +130,7 @@ class ScheduleGenerator(Generator):
         return self._with(number, following)
 
     def _moments(self, number: int, state: _State, event: Op) -> list[Moment]:
-        """The events that the completion of a line's op means."""
+        """Return the events that the completion of a line's operation triggers."""
         if state.mode == HEALING:
             return [Moment("ends", number)]
         if state.mode != INJECTING or event.type == FAIL:
@@ -148,7 +154,7 @@ class ScheduleGenerator(Generator):
         return found
 
     def _counted(self, event: Op) -> ScheduleGenerator:
-        """Count a client's completion for the lines that wait for a number of them."""
+        """Count a client's completion for the lines that wait for a number of completions."""
         found = self
         for number in self.counting if event.time >= self.start else ():
             line, state = self.lines[number], self.states[number]
@@ -169,7 +175,7 @@ class ScheduleGenerator(Generator):
         return found
 
     def _due(self, number: int, state: _State, time: int) -> ScheduleGenerator:
-        """A line's condition came true: it begins `after` that time, if that is within its window."""
+        """Schedule a line whose `when` came true. It begins after its `after` delay, if that is within its window."""
         line = self.lines[number]
         due = time + round(line.turn(state.turn).after * 1e9)
         first, last = (self.start + round(min(limit, 1e6) * 1e9) for limit in line.window)
@@ -180,13 +186,13 @@ class ScheduleGenerator(Generator):
         return self._with(number, state._replace(due=due if due <= last else NEVER, seen=-1))
 
     def _over(self, number: int, state: _State, time: int) -> ScheduleGenerator:
-        """A condition that ends a line's fault came true."""
+        """End the fault of a line whose `until` came true."""
         if state.mode == INJECTING:
             return self._with(number, state._replace(ended=True, seen=-1))
         return self._with(number, state._replace(due=min(state.due, time), seen=-1))
 
     def _having_seen(self, number: int, state: _State) -> ScheduleGenerator:
-        """The same generator with one more completion counted; nothing becomes due by that, so nothing is recomputed."""
+        """Return a copy with one line's count updated. That makes nothing due, so the constructor's work is skipped."""
         further: ScheduleGenerator = object.__new__(ScheduleGenerator)
         further.lines, further.instant, further.start, further.end = self.lines, self.instant, self.start, self.end
         further.states = (*self.states[:number], state, *self.states[number + 1 :])
@@ -199,9 +205,9 @@ class ScheduleGenerator(Generator):
 
 
 def schedule_generator(lines: Sequence[Line], instant: frozenset[str], start_ns: int, end_ns: int) -> Any:
-    """The schedule's ops: injections from start_ns on, each followed by its heal; nothing begins after end_ns.
+    """Return the generator of a schedule: injections from `start_ns` on, each followed by its heal. Nothing begins after `end_ns`.
 
-    instant: faults that end within their own op.
+    `instant` names the faults that need no heal.
     """
     return ScheduleGenerator(tuple(lines), instant, start_ns, end_ns, tuple(_first(line, start_ns) for line in lines))
 
@@ -213,5 +219,5 @@ def _first(line: Line, start_ns: int) -> _State | None:
 
 
 def _counted_from(conditions: Sequence[Condition]) -> int:
-    """0 if one of the conditions counts from the start, else -1: nothing is counted yet."""
+    """Return a line's initial count: 0 if one of the conditions counts from the start, otherwise -1 (not counting yet)."""
     return 0 if any(isinstance(each.means, Count) and each.means.since is None for each in conditions) else -1

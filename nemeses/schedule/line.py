@@ -1,11 +1,11 @@
-"""One line of a schedule: which fault strikes whom, when, and for how long.
+"""Parses and validates one line of a schedule: which fault affects which nodes, when, and for how long.
 
-Why it exists  files, mixes and `splitbrain fault` all make lines; each is checked here, so the message names the line and its key.
-Relies on      parameters.py for a fault's own keys, conditions.py for `when` and `until`, targets.py for targets, draws.py for values that
-               are left to the seed.
+Files, mixes and `splitbrain fault` all produce lines. They are all checked here, so that every error message names the line and its key.
+The parts are parsed by `parameters.py` (a fault's own keys), `conditions.py` (`when` and `until`), `targets.py` (node selectors) and
+`draws.py` (random values).
 
-Times count from the start of the fault phase. A line strikes at a given time, at intervals, or when something happens; without `for` and
-`until` its fault lasts until the run's end.
+Times count from the start of the fault phase. A line begins at a given time, at intervals, or on a condition. Without `for` and `until`,
+its fault lasts until the end of the run.
 """
 
 from __future__ import annotations
@@ -31,16 +31,17 @@ ALWAYS = (0.0, float("inf"))
 
 
 class Line(msgspec.Struct, frozen=True):
-    """A line of a schedule. Seconds from the start of the fault phase.
+    """One line of a schedule. Times are seconds from the start of the fault phase.
 
-    at      when it begins; empty for a line that waits for `when`
-    lasts   how long its fault lasts; None: until the run's end (or `until`)
-    name    what conditions and targets of other lines call it
-    when    conditions, any of which starts it, each time again, within `window`; it begins `after` that
-    until   conditions that end its fault early, any of them
-    times   how often it begins at most; 0: no limit
-    seed    decides, with the turn, what is drawn for Spans and Picks among its values
-    loose   drawn by a mix or a search: nobody asked for this particular line
+    at       its start times; empty if it waits for `when`
+    target   the node selector
+    lasts    the duration of its fault; None means until the end of the run, or until `until`
+    name     the name by which other lines' conditions and selectors refer to it
+    when     conditions, any of which starts it `after` seconds later, as often as that happens within `window`
+    until    conditions, any of which ends its fault early
+    times    the maximum number of repetitions; 0 means no limit
+    seed     determines, together with the repetition, the samples of its random values
+    loose    true if a mix or a search generated it, so that the user did not ask for this particular line
     """
 
     fault: str
@@ -58,7 +59,7 @@ class Line(msgspec.Struct, frozen=True):
     loose: bool = False
 
     def turn(self, turn: int) -> Strike:
-        """What the line does in its n-th turn, with everything drawn that it leaves to the seed."""
+        """Return the injection for the given repetition, with all random values sampled."""
         if not self.seed:
             return Strike(self.target, self.params, _number(self.lasts), _number(self.after) or 0.0)
         rng = Random(f"{self.seed} {turn}")
@@ -67,7 +68,7 @@ class Line(msgspec.Struct, frozen=True):
 
 
 class Strike(NamedTuple):
-    """One turn of a line; only the target still has to be resolved to nodes."""
+    """One repetition of a line, with concrete values. Only the selector `target` remains to be resolved to nodes."""
 
     target: Any
     params: Mapping[str, Any]
@@ -76,10 +77,10 @@ class Strike(NamedTuple):
 
 
 class Frame(NamedTuple):
-    """What lines are checked against: the faults that exist, T, the time limit, nodes (empty: not known yet), the seed.
+    """The context in which lines are parsed and checked.
 
-    impossible: faults that the cluster cannot make, as far as that is known; no mix draws them. known: the owner's names of the nodes.
-    elections: a fault can provoke a failover.
+    `nodes` is empty if they are not known yet, and `known` holds the user's own names for them. `impossible` lists the faults that the
+    cluster is known not to support; no mix chooses them. `elections` says whether a fault can provoke a failover.
     """
 
     faults: Mapping[str, Fault]
@@ -93,7 +94,10 @@ class Frame(NamedTuple):
 
 
 def read_line(raw: Mapping[str, Any], where: str, number: int, names: Mapping[str, int], total: int, frame: Frame) -> Line:
-    """One line from data: the number-th of `total`; it may refer to the lines in `names`. UsageError names `where` and key."""
+    """Parse the line with index `number` out of `total`. It may refer to the lines in `names`.
+
+    Raise a UsageError that names `where` and the key if the line is invalid.
+    """
     asked = str(raw.get("fault", ""))
     name = asked if asked in frame.faults else asked.replace("-", "_")
     if name not in frame.faults:
@@ -145,12 +149,12 @@ def read_line(raw: Mapping[str, Any], where: str, number: int, names: Mapping[st
 
 
 def _open(raw: Mapping[str, Any]) -> bool:
-    """True if a value of the line may be left to the seed. If none is, drawing changes nothing."""
+    """Return True if one of the line's values may be random."""
     return any(isinstance(value, str) and (".." in value or "|" in value) for value in raw.values())
 
 
 def _waits(raw: Mapping[str, Any], where: str) -> bool:
-    """True for a line with `when`. UsageError unless it has exactly one way to begin."""
+    """Return True if the line has `when`. Raise UsageError unless it has exactly one of `at`, `every` and `when`."""
     asked = [key for key in ("at", "every", "when") if key in raw]
     if len(asked) != 1:
         way_out = 'give one of at = "5s", every = "10s", when = "primary-changed"'
@@ -170,7 +174,7 @@ def _texts(given: Any) -> list[Any]:
 
 
 def _until(raw: Mapping[str, Any], where: str, frame: Frame) -> tuple[float, list[str]]:
-    """`until` as (the time after which the line does not begin any more, conditions that end its fault)."""
+    """Split `until` into (the time after which the line no longer begins, the conditions that end its fault)."""
     given = raw.get("until", [])
     parts = _texts(given)
     times = [seconds(part, frame.failover_s, f"{where}: until") for part in parts if is_time(part)]

@@ -1,14 +1,18 @@
-"""A mix: faults drawn from the seed by weight; first none, then one at a time, then pairs that overlap.
+"""Generates the lines of a `[mix]`: a quiet start, then single faults chosen by weight, then overlapping pairs.
 
-Why it exists  most people want "everything that finds bugs", scaled to their system. How often each fault finds one is known
-               (docs/schedules.md), so the weights are data in a file that can be copied and changed.
-Relies on      lengths and gaps in T. A second fault of another class begins during the first, if possible when something changes: while the
-               first is undone, or just after an election. Faults that the cluster cannot make are left out.
+Most people want every fault that finds bugs, scaled to their system's failover time T. How often each fault finds a bug is known
+(docs/schedules.md), so the weights are data in a file that can be copied and edited. In a pair, a second fault of another class begins
+during the first, if possible when something changes: while the first is being undone, or just after an election.
 
-A file has `[mix]`: quiet (time without faults at the start, at most a fifth of the time limit), lasts (log-uniform), gap (uniform), overlap
-(percentage of faults that get a second one, in the last two thirds of the time), optionally failover (begin with a long fault
-of the primary); and a `[[kind]]` for each entry: weight, fault, target, its parameters, `class` (default: the class of the fault's
-effect). With one node, faults between nodes are left out, and cutting off the clients takes the place of partitions.
+The keys of `[mix]`:
+    quiet      the time without faults at the start; at most a fifth of the time limit
+    lasts      the range of durations (log-uniform)
+    gap        the range of gaps between faults (uniform)
+    overlap    the percentage of faults that get a second one, in the last two thirds of the time
+    failover   optional: begin with a long fault on the primary
+
+Each `[[kind]]` has weight, fault, target, the fault's parameters, and `class` (by default derived from the fault's effect). Faults that the
+cluster does not support are left out. With one node, so are faults between nodes, and blocking the clients replaces partitions.
 """
 
 from __future__ import annotations
@@ -29,7 +33,7 @@ from splitbrain.nemeses.schedule.times import seconds
 
 QUIET_PART = 0.2
 SINGLES_PART = 1 / 3  # single faults first: a failure under one fault is easier to understand
-SHORTEST_S = 1.0  # heartbeats of idle nodes are up to a second apart: a shorter cut may drop nothing
+SHORTEST_S = 1.0  # idle nodes' heartbeats are up to a second apart, so a shorter partition may drop nothing
 INSIDE = ("inside", "heals", "primary-changed")
 LINKS = ("links", "shape", "reset", "dns")
 KEYS = ("quiet", "lasts", "gap", "overlap")
@@ -42,7 +46,7 @@ class _Kind(NamedTuple):
 
 
 def draw_mix(data: Mapping[str, Any], where: str, frame: Frame, first: int) -> list[Line]:
-    """The mix's lines in order of time, numbered from `first`. The same seed and frame give the same lines. UsageError names the key."""
+    """Return the mix's lines in order of time, numbered from `first`. The result is deterministic. Raise UsageError if it is invalid."""
     mix = data["mix"]
     if not isinstance(mix, dict) or set(mix) - {"failover"} != set(KEYS):
         raise UsageError(f"{where}: [mix] must have {', '.join(KEYS)}", way_out="see docs/schedules.md")
@@ -85,7 +89,7 @@ def _kinds(data: Mapping[str, Any], where: str, frame: Frame) -> list[_Kind]:
         if isinstance(weight, bool) or not isinstance(weight, int | float) or weight <= 0:
             raise UsageError(f"{where}, kind {number}: weight = {weight!r} is no weight", way_out="weight = 10")
         raw = {key: value for key, value in entry.items() if key not in ("weight", "class")}
-        read_line({**raw, "at": 0}, f"{where}, kind {number}", 0, {}, 1, frame)  # check every entry, even if it is not drawn
+        read_line({**raw, "at": 0}, f"{where}, kind {number}", 0, {}, 1, frame)  # check every entry, even one that is never chosen
         effect = frame.faults[raw["fault"]].effect.partition(":")[0]
         kinds.append(_Kind(float(weight), str(entry.get("class") or ("links" if effect in LINKS else effect)), raw))
     if len(frame.nodes) == 1:
@@ -94,14 +98,14 @@ def _kinds(data: Mapping[str, Any], where: str, frame: Frame) -> list[_Kind]:
 
 
 def _for_one_node(kinds: Sequence[_Kind], frame: Frame) -> list[_Kind]:
-    """The kinds that need no second node, and a cut between clients and node with the weight of the partitions."""
+    """Return the entries that need no second node, plus a `clients` fault with the total weight of the partitions."""
     alone = [kind for kind in kinds if frame.faults[kind.raw["fault"]].effect.partition(":")[0] not in BETWEEN_NODES]
     weight = sum(kind.weight for kind in kinds if kind.raw["fault"] == "partition")
     return [*alone, _Kind(weight, "links", {"fault": "clients", "target": "one", "lost": "both|answers"})] if weight else alone
 
 
 def _inside(rng: Random, at: float, length: float, number: int) -> dict[str, Any]:
-    """When a second fault begins: any time during the first, or at an event (then only if that happens)."""
+    """Return the timing keys of a second fault: a random time during the first, or an event, which may never happen."""
     moment = rng.choice(INSIDE)
     if moment == "heals":
         return {"when": f"line {number + 1} heals", "times": 1}
@@ -119,7 +123,7 @@ def _drawn(kinds: Sequence[_Kind], rng: Random) -> _Kind:
 
 
 def _length(lasts: Span, rng: Random) -> float:
-    """Log-uniform, so that short and long faults are equally likely."""
+    """Sample a duration log-uniformly, so that short and long faults are equally likely."""
     low, high = max(SHORTEST_S, lasts.low), max(SHORTEST_S, lasts.high)
     return math.exp(rng.uniform(math.log(low), math.log(high)))
 

@@ -1,9 +1,10 @@
-"""A fault's own parameters, checked before anything is broken: unknown, out of range, or without an effect.
+"""Validates a fault's parameters before anything is injected, rejecting those that are unknown, out of range or without effect.
 
-Why it exists  a loss of 500 %, a clock shifted by nothing or a pair with an unknown node would be injected as something else or not at all,
-               and the report would name a fault that never happened.
-Relies on      the fault: `params` (names and defaults), `times`, `choices`, `ranges` (both ends included), and `nonsense(params)`, which
-               says why values that are valid by themselves make no fault together. All except `params` are optional.
+A loss of 500 %, a clock offset of 0 or a pair with an unknown node would be injected as something else or not at all, and the report would
+name a fault that never happened.
+
+The rules come from the fault's attributes: `params` (names and defaults) and, optionally, `times`, `choices`, `ranges` (inclusive) and
+`nonsense(params)`, which rejects invalid combinations of individually valid values.
 """
 
 from __future__ import annotations
@@ -20,9 +21,9 @@ from splitbrain.nemeses.schedule.draws import Pick, Span, alternatives, longest,
 
 
 def parameters(fault: Fault, given: Mapping[str, Any], where: str, failover_s: float, nodes: Sequence[str] = ()) -> dict[str, Any]:
-    """A fault's parameters with its defaults; times in seconds, ranges as Spans. UsageError for an invalid value.
+    """Return a fault's parameters with defaults filled in, times in seconds and ranges parsed. Raise UsageError for an invalid value.
 
-    nodes: empty if not known yet.
+    `nodes` is empty if they are not known yet.
     """
     merged = {**fault.params, **given}
     for key, choices in getattr(fault, "choices", {}).items():
@@ -45,7 +46,7 @@ def parameters(fault: Fault, given: Mapping[str, Any], where: str, failover_s: f
 
 
 def named_in(key: str, value: Any, known: Sequence[Known]) -> Any:
-    """A parameter that names nodes (pairs; exact: node -> acts), with n1, n2, ... for the owner's names."""
+    """Replace the user's own node names by n1, n2, ... in the parameters that name nodes (`pairs` and `exact`)."""
 
     def ours(name: Any) -> list[Any]:
         if isinstance(name, str) and is_clients(name) and (home := home_of(name)):
@@ -61,17 +62,18 @@ def named_in(key: str, value: Any, known: Sequence[Known]) -> Any:
         if not isinstance(pair, list | tuple) or len(pair) != 2:
             return value  # _check_pairs reports it
         ends = [(a, b) for a in ours(pair[0]) for b in ours(pair[1])]
-        found += [list(end) for end in ends if end[0] != end[1] or len(ends) == 1]  # a service's containers with each other
+        # a service paired with itself means its containers with each other
+        found += [list(end) for end in ends if end[0] != end[1] or len(ends) == 1]
     return found
 
 
 def strikes_all(fault: Fault) -> bool:
-    """True if the fault without a target affects all nodes, or those in its pairs or shape; else it would affect none."""
+    """Return True if the fault works without a selector, by affecting all nodes or those in its pairs or shape."""
     return "pairs" in fault.params or bool(getattr(fault, "everywhere", False))
 
 
 def check_whom(fault: Fault, given: Mapping[str, Any], target: Any, where: str) -> None:
-    """UsageError for a line that would affect no node, or whose shape and target contradict each other."""
+    """Raise UsageError if a line would affect no node, or if both its shape and its selector choose the nodes."""
     if target == "" and not strikes_all(fault):
         raise UsageError(f"{where}: target is empty, so {fault.name} would affect no node", way_out='target = "one", "all", "n2", ...')
     if target and given.get("shape") in getattr(fault, "sides", ()):
@@ -80,14 +82,14 @@ def check_whom(fault: Fault, given: Mapping[str, Any], target: Any, where: str) 
 
 
 def nonsense(fault: Fault, params: Mapping[str, Any]) -> str:
-    """Why these values make no fault together; "" if they do, or if some are still to be drawn."""
+    """Return the fault's objection to this combination of values, or "" if it has none or some values are still random."""
     if any(isinstance(value, Span | Pick) for value in params.values()):
         return ""
     return str(getattr(fault, "nonsense", lambda _: "")(params))
 
 
 def _typed(value: Any, default: Any, where: str, key: str) -> Any:
-    """The value, converted to its default's type if needed. UsageError for another type."""
+    """Return the value, converted to the type of its default if needed. Raise UsageError if it has the wrong type."""
     said = f"{where}: {key} = {value!r}"
     if isinstance(default, bool):
         if not isinstance(value, bool):

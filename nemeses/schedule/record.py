@@ -1,7 +1,7 @@
-"""What really happened, as a schedule: absolute times, resolved targets, the pairs that were cut.
+"""Writes what really happened in a run as a schedule, with absolute times, concrete nodes and the exact blocked pairs.
 
-Why it exists  a schedule with "the primary" would break another node the next time; one with n2 at 12.43 s repeats the finding.
-Relies on      nothing but the nemesis ops in the history, so that a killed run has its schedule too.
+A schedule that says "primary" would affect a different node next time, whereas one with n2 at 12.43 s repeats the finding. Only the
+history's nemesis operations are used, so that a killed run gets its schedule too.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from splitbrain.nemeses.schedule.times import seconds, text
 
 
 def recorded(ops: Iterable[Op], start_ns: int, faults: Mapping[str, Fault]) -> str:
-    """schedule.toml of the injections that took effect (or may have), in order; times from the start of the fault phase."""
+    """Return the text of a schedule.toml with the injections that took effect or may have. Times count from `start_ns`."""
     import tomli_w
 
     lines: dict[int, dict[str, Any]] = {}
@@ -40,7 +40,7 @@ def recorded(ops: Iterable[Op], start_ns: int, faults: Mapping[str, Fault]) -> s
 
 
 def _ran(failed: Op) -> bool:
-    """True for a command that failed: it may have done something all the same."""
+    """Return True if a failed operation is a command that did run, and so may have had an effect."""
     return bool((failed.value.get("evidence") or {}).get("ran"))
 
 
@@ -48,7 +48,8 @@ def _line(invoke: Op, done: Op, start_ns: int, fault: Fault) -> dict[str, Any]:
     times = {key: seconds(fault.params[key], 1.0, key, signed=True) for key in getattr(fault, "times", ())}  # no default is given in T
     defaults = {**fault.params, **times}
     evidence = done.value.get("evidence")
-    what_was_drawn = (evidence.get("replay") or {}) if isinstance(evidence, dict) else {}  # by the fault itself, during the injection
+    # random choices that the fault made during the injection
+    what_was_drawn = (evidence.get("replay") or {}) if isinstance(evidence, dict) else {}
     given = {**(done.value.get("params") or {}), **what_was_drawn}
     params = {key: value for key, value in given.items() if value != defaults.get(key)}
     for key in getattr(fault, "times", ()):

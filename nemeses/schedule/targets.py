@@ -1,12 +1,17 @@
-"""Node specs: "one", "minority", "primary", "role:db", ["n1", "n2"], "one of others of cut": which nodes a fault affects.
+"""Node selectors: the `target` of a schedule line, which says which nodes its fault affects.
 
-Why it exists  who is primary, or which nodes an earlier line affected, is known only when the fault begins.
-Relies on      the view: nodes, roles, who believes to be primary, which nodes each named line affected last, this op's own randomness.
+A selector is resolved when the fault begins, because only then is it known which node is primary, or which nodes an earlier line affected.
+It has these forms:
 
-A spec is a size, "primary", "primary-or-one", "role:NAME", a node, or the name of a line (the nodes that it affected last); several are
-joined by "and" or a comma; "others of" means all nodes except those; a size and "of" mean that many of those: "one of others of cut and
-lost". A size that is joined to others is drawn from the nodes that these leave. Nodes may also have their owner's names (harness.called),
-which `in_our_names` replaces first.
+    one, minority, majority, all, ...   a size: that many random nodes
+    primary, primary-or-one             the nodes that claim to be primary; the latter falls back to one random node
+    role:db, n2, ["n1", "n2"]           nodes by role or by name
+    NAME                                the nodes that the line with this name affected last
+    A and B (or A, B)                   the union; a size in it is sampled from the nodes that the other parts leave
+    others of A                         all nodes except A
+    one of A                            that many of A, as in "one of others of NAME"
+
+Nodes may also be given by the user's own names (`called.py`), which `canonicalize_selector` replaces first.
 """
 
 from __future__ import annotations
@@ -37,11 +42,11 @@ NAMES = (*SIZES, "any", *PRIMARIES, "role:NAME", "a node's name", "a list of nam
 
 
 class NoTarget(Exception):
-    """The spec names no node now; the text says why. Nothing is injected."""
+    """The selector currently matches no node, so nothing is injected. The message says why."""
 
 
 def in_our_names(spec: Any, known: Sequence[Known], lines: Collection[str] = ()) -> Any:
-    """The spec with n1, n2, ... for the owner's names of nodes and services. Keywords and names of lines stay."""
+    """Replace the user's own names of nodes and services by n1, n2, ..., leaving keywords and line names unchanged."""
     if isinstance(spec, list):
         return [key for name in spec for key in _keys(name, known)]
     if not isinstance(spec, str) or not spec or not known:
@@ -52,7 +57,7 @@ def in_our_names(spec: Any, known: Sequence[Known], lines: Collection[str] = ())
 
 
 def _keys(name: Any, known: Sequence[Known]) -> list[Any]:
-    """The nodes that a name means; the name itself if there are none."""
+    """Return the nodes that a name refers to, or the name itself if there are none."""
     if not isinstance(name, str):
         return [name]
     if name.startswith("role:"):
@@ -61,15 +66,15 @@ def _keys(name: Any, known: Sequence[Known]) -> list[Any]:
 
 
 def there_are(nodes: Sequence[str], known: Sequence[Known] = ()) -> str:
-    """The nodes, each with its owner's name, for messages."""
+    """Format the nodes for a message, each with the user's own name for it."""
     called = {each.key: each.name for each in known if each.name != each.key}
     return ", ".join(f"{node} ({called[node]})" if node in called else node for node in nodes) or "n1, n2, ..."
 
 
 def check(spec: Any, nodes: Sequence[str], where: str, lines: Collection[str] = (), known: Sequence[Known] = ()) -> None:
-    """Raise UsageError if a spec can never name one of these nodes (if `nodes` is empty they are not known yet, and names are accepted).
+    """Raise UsageError if a selector can never match one of these nodes.
 
-    lines: names of the schedule's lines.
+    If `nodes` is empty, they are not known yet and any name is accepted. `lines` are the names of the schedule's lines.
     """
     if isinstance(spec, str):
         if spec == "":
@@ -87,7 +92,7 @@ def check(spec: Any, nodes: Sequence[str], where: str, lines: Collection[str] = 
 
 
 def simplest(spec: Any, nodes: int) -> str | None:
-    """A spec as text. Of a size the first name that means as many of these nodes, None if it means none: of three, a minority is one."""
+    """Return a selector as canonical text, or None if it selects none of this many nodes. For three nodes, "minority" becomes "one"."""
     if not isinstance(spec, str):
         return " and ".join(spec)
     if spec not in SIZES:
@@ -97,7 +102,7 @@ def simplest(spec: Any, nodes: int) -> str | None:
 
 
 def is_spec(name: str) -> bool:
-    """True for a keyword, which therefore cannot be the name of a line."""
+    """Return True if the name is a selector keyword, and therefore cannot be the name of a line."""
     return name in SIZES or name in ("any", "others", "of", "and", *PRIMARIES)
 
 
@@ -107,7 +112,7 @@ def _is_known(name: str, nodes: Sequence[str], lines: Collection[str]) -> bool:
 
 
 def _parts(spec: str) -> list[list[str]]:
-    """Prefixes from the outside in, each a list of one word, then the list of names: [["one"], ["others"], ["cut", "lost"]]."""
+    """Split a selector into its prefixes and its names: "one of others of a and b" -> [["one"], ["others"], ["a", "b"]]."""
     words = spec.split()
     found: list[list[str]] = []
     while len(words) > 2 and words[1] == "of" and (words[0] in SIZES or words[0] in ("any", "others")):
@@ -117,12 +122,12 @@ def _parts(spec: str) -> list[list[str]]:
 
 
 async def resolve(spec: Any, view: View) -> list[str]:
-    """The nodes that a spec means now. NoTarget with the reason if there are none."""
+    """Return the nodes that a selector currently matches. Raise NoTarget if there are none."""
     if not isinstance(spec, str):
         return [node for node in view.nodes if node in spec] or _nobody(f"none of {spec} is a node")
     *prefixes, names = _parts(spec)
     chosen: set[str] = set()
-    for name in sorted(names, key=_is_drawn):  # "primary and one" is two nodes
+    for name in sorted(names, key=_is_drawn):  # sizes last, so that "primary and one" gives two nodes
         chosen |= set(await _named(name, view, chosen))
     meant = [node for node in view.nodes if node in chosen]
     for (prefix,) in reversed(prefixes):
@@ -139,7 +144,7 @@ def _is_drawn(name: str) -> bool:
 
 async def _named(name: str, view: View, taken: Collection[str]) -> list[str]:
     nodes = list(view.nodes)
-    if name == "all":  # nodes without clients are only struck by name
+    if name == "all":  # spared nodes (those without clients) are affected only when named
         return [node for node in nodes if node not in view.spared] or nodes
     if _is_drawn(name):
         nodes = [node for node in nodes if node not in taken] or nodes
@@ -165,7 +170,7 @@ async def _primaries(spec: str, view: View) -> list[str]:
 
 
 def _sized(view: View, size: str, nodes: list[str]) -> list[str]:
-    """That many of the nodes, drawn at random. Nodes that live together count as one, and are drawn together."""
+    """Sample that many of the nodes. Co-located nodes count as one, and are chosen together."""
     if size == "all":
         return nodes
     counted = [node for node in nodes if node not in view.spared] or nodes
@@ -177,7 +182,7 @@ def _sized(view: View, size: str, nodes: list[str]) -> list[str]:
 
 
 def _groups(nodes: list[str], view: View) -> list[tuple[str, ...]]:
-    """The nodes in groups that live together."""
+    """Group the nodes by co-location."""
     near = {node: group for group in view.together for node in group}
     return list(dict.fromkeys(tuple(mate for mate in nodes if mate in near.get(node, (node,))) for node in nodes))
 

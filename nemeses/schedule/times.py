@@ -1,7 +1,7 @@
-"""Times in schedules: "500ms", "5s", "2m", "1.5T" (T: the system's failover time), or a number of seconds.
+"""Parses and formats times in schedules: "500ms", "5s", "2m", "1.5T", or a plain number of seconds.
 
-Why it exists  what breaks a system depends on its own timeouts, so lengths may be given in T; other times must have a unit.
-Relies on      T from the plan: the target's, or -o T=.
+What breaks a system depends on its own timeouts, so times may be given in multiples of T, its failover time. T comes from the plan: it is
+the target's default unless set with -o T=.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, None: 1.0}
 
 
 def seconds(value: Any, failover_s: float, what: str, signed: bool = False) -> float:
-    """A time as seconds. UsageError naming `what`."""
+    """Parse a time into seconds. Raise a UsageError that names `what` if it is invalid, or negative without `signed`."""
     found = None
     if isinstance(value, int | float) and not isinstance(value, bool):
         found = float(value)
@@ -29,10 +29,10 @@ def seconds(value: Any, failover_s: float, what: str, signed: bool = False) -> f
 
 
 def is_time(value: Any) -> bool:
-    """True for what `seconds` takes."""
+    """Return True if the value has the form of a time."""
     return (isinstance(value, int | float) and not isinstance(value, bool)) or (isinstance(value, str) and bool(_TIME.fullmatch(value)))
 
 
 def text(value_s: float) -> str:
-    """Seconds as a schedule writes them, to the millisecond."""
+    """Format seconds for a schedule, to the millisecond."""
     return f"{round(value_s * 1000)}ms" if round(value_s * 1000) % 1000 else f"{round(value_s)}s"

@@ -1,9 +1,8 @@
-"""The worker for nemesis ops: resolves the target, injects or heals the fault, and records what was proved.
+"""Executes nemesis operations: it resolves the node selector, injects or heals the fault, and returns the evidence.
 
-Why it exists  a nemesis op is recorded like a client's: ok = injected and verified, fail = skipped or failed, with the reason, info =
-               unknown. Ending a fault is an op too, `heal`, whose value names the injection by its index.
-Relies on      the faults for what to do, the plane for evidence. Randomness depends on (seed, line, turn) only, so concurrent faults draw
-               the same values in any order.
+A nemesis operation is recorded like a client's: ok means injected and verified, fail means skipped or failed (with the reason), and info
+means unknown. Ending a fault is also an operation, `heal`, whose value refers to the injection by its index. Randomness depends only on the
+seed, the line and the repetition, so concurrent faults sample the same values in any order.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from splitbrain.nemeses.schedule.targets import NoTarget, resolve
 
 
 class NemesisWorker:
-    """One nemesis thread's worker; all workers of a run share `held`: token -> the fault that heals it."""
+    """The worker of one nemesis thread. All workers of a run share `held`: fault id -> the active fault."""
 
     blocking = False
     read_only: frozenset[str] = frozenset()
@@ -40,17 +39,17 @@ class NemesisWorker:
         struck: dict[str, list[str]] | None = None,
     ) -> None:
         self.plane, self.faults, self.held, self.seed = plane, faults, held, seed
-        self.struck: dict[str, list[str]] = {} if struck is None else struck  # name of a line -> the nodes that it affected last
+        self.struck: dict[str, list[str]] = {} if struck is None else struck  # line name -> the nodes that it affected last
         self.view = view._replace(struck=self.struck)
         self._turn = 0
 
     @property
     def limit_s(self) -> float:
-        """How long one injection or heal may take."""
+        """The timeout for one injection or heal."""
         return stretch(NEMESIS_TIMEOUT_S)
 
     async def invoke(self, op: Op) -> Op:
-        """The completion, with evidence of what was really done."""
+        """Execute the operation, and return its completion with the evidence."""
         try:
             if op.f == "heal":
                 return await self._heal(op)
@@ -62,17 +61,17 @@ class NemesisWorker:
         fault, asked = self.faults[op.f], op.value
         self._turn += 1
         view = self.view._replace(rng=Random(f"{self.seed} {asked['line']} {self._turn}"))
-        if fault.effect.partition(":")[0] not in LINKS:  # nodes without links of their own can have this fault
+        if fault.effect.partition(":")[0] not in LINKS:  # this is not a link fault, so nodes without their own links are eligible too
             view = view._replace(linkless=frozenset())
         targets: list[str] = []
         try:
-            if why := nonsense(fault, asked["params"]):  # only now, because the seed has drawn the values
+            if why := nonsense(fault, asked["params"]):  # checked again now that the random values are sampled
                 raise NoTarget(why)
             if not asked["target"] and not strikes_all(fault):
                 raise NoTarget("no target was named")
             if asked["target"]:
                 targets = await resolve(asked["target"], view)
-            self.held[op.index] = fault  # noted first, so that an interrupted injection can be healed
+            self.held[op.index] = fault  # registered first, so that an interrupted injection can be healed
             outcome = await fault.inject(self.plane, str(op.index), targets, asked["params"], view)
         except (NoTarget, Unsupported) as refusal:
             outcome = Outcome("skipped", str(refusal))
@@ -81,7 +80,7 @@ class NemesisWorker:
         value = {**asked, **_struck(targets, outcome.evidence)}
         if getattr(fault, "instant", False) and outcome.result == "injected":
             self.held.pop(op.index, None)
-            value["over"] = True  # ended within this op: there is no heal for it
+            value["over"] = True  # already complete, so no heal follows
         if asked.get("name") and outcome.result == "injected":
             self.struck[asked["name"]] = targets or value["nodes"]
         return _done(op, outcome, value)
@@ -99,15 +98,15 @@ class NemesisWorker:
         return _done(op, await fault.heal(self.plane, str(of)), op.value)
 
     def retire(self) -> None:
-        """No-op: nemesis workers never retire."""
+        """Do nothing: nemesis workers are never retired."""
 
     async def close(self) -> None:
-        """No-op: the cluster closes the plane."""
+        """Do nothing: the cluster closes the fault backend."""
         await asyncio.sleep(0)
 
 
 def _struck(targets: list[str], evidence: Mapping[str, Any]) -> dict[str, Any]:
-    """What was affected, for the report: the pairs of a cut, else nodes."""
+    """Return the affected nodes and, for a link fault, pairs, for the report."""
     pairs = evidence.get("pairs")
     if isinstance(pairs, list):
         return {"nodes": targets, "pairs": [[pair["src"], pair["dst"]] for pair in pairs]}

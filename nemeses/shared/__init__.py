@@ -1,1 +1,1 @@
-"""What several faults share: evidence and outcomes, pairs of nodes, limits, damage to files, restarts in turn."""
+"""Code shared by several faults: turning evidence into outcomes, pairs of nodes, resource limits, file damage and rolling restarts."""

@@ -1,7 +1,7 @@
-"""What the link-quality faults share: which ordered pairs are affected, and how the plane's evidence becomes an outcome.
+"""The common parameters and steps of the faults that degrade links: delay, loss, duplicate, reorder, corrupt and rate.
 
-Why it exists  delay, loss, duplicate, reorder, corrupt and rate differ in one number each, and their files need to say only that.
-Relies on      ordered pairs: "out" affects what the targets send, "in" what they receive, "both" does both; `pairs` names them one by one.
+Links are directed. The direction "out" affects what the selected nodes send, "in" what they receive, and "both" does both. Alternatively,
+`pairs` names the links one by one.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from splitbrain.nemeses.shared import partition_shapes
 from splitbrain.nemeses.shared.outcomes import proved
 
 PARAMS: Mapping[str, Any] = {"direction": "both", "pairs": []}
-RANGES: Mapping[str, tuple[float, float]] = {"chance": (0.001, 1), "correlation": (0, 0.99)}  # for the kinds that have a chance
+RANGES: Mapping[str, tuple[float, float]] = {"chance": (0.001, 1), "correlation": (0, 0.99)}  # for the faults that have a probability
 CHOICES: Mapping[str, Sequence[str]] = {"direction": ("both", "in", "out")}
 
 
 def pairs_of(targets: Sequence[str], params: Mapping[str, Any], nodes: Sequence[str]) -> list[partition_shapes.Pair]:
-    """The ordered pairs between the targets (all nodes if there are none) and every other node, other targets included."""
+    """Return the directed pairs between each selected node (all, if none is selected) and every other node, or those given in `pairs`."""
     if params["pairs"]:
         return sorted({(source, destination) for source, destination in params["pairs"] if {source, destination} <= set(nodes)})
     chosen = list(targets) or list(nodes)
@@ -31,7 +31,7 @@ def pairs_of(targets: Sequence[str], params: Mapping[str, Any], nodes: Sequence[
 
 
 async def worsen(plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View, **quality: float) -> Outcome:
-    """Give the links between the pairs this quality; injected if a probe train confirms it."""
+    """Degrade the links to this quality. The fault counts as injected if a probe burst verifies it."""
     pairs = pairs_of(targets, params, view.nodes)
     if not pairs:
         return Outcome("skipped", f"{', '.join(targets) or 'the only node'} has no link to another node")
@@ -39,6 +39,6 @@ async def worsen(plane: FaultPlane, token: str, targets: Sequence[str], params: 
 
 
 def whom(rng: Random) -> tuple[Any, dict[str, Any]]:
-    """The target of a drawn fault: mostly one node's links, sometimes all, sometimes one direction."""
+    """Return a random selector and direction for a link fault: mostly one node's links, in both directions."""
     target = rng.choice(["one", "one", "primary-or-one", "minority", "all"])
     return target, {"direction": rng.choice(["both", "both", "both", "in", "out"])}

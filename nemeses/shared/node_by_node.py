@@ -1,8 +1,8 @@
-"""One node after the other is taken down, changed or not, started, and must serve before the next: for rolling restarts and upgrades.
+"""Restarts nodes one after the other, optionally changing each while it is down. Rolling restarts and upgrades use this.
 
-Why it exists  operators restart a node only when the last one serves again, and a system must survive that.
-Relies on      the plane for stop, kill and start; the target's own readiness (View.running). The final heal of everything ends an
-               interrupted step.
+Operators restart a node only once the previous one serves again, and a system must survive that. The fault backend stops, kills and starts
+the nodes, and the target's readiness check (`View.running`) says when one serves. If a step is interrupted, the run's final heal completes
+it.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from splitbrain.harness.errors import Unsupported
 from splitbrain.harness.fault import Outcome, View
 from splitbrain.harness.plane import FaultPlane
 
-WHOLE_S = 50.0  # an op may take a minute, which must be enough for the last node too
+WHOLE_S = 50.0  # for all nodes together, because an operation times out after a minute
 LEAST_S = 1.0
 Change = Callable[[str], Awaitable[None]]
 
@@ -24,16 +24,16 @@ Change = Callable[[str], Awaitable[None]]
 async def take_turns(
     plane: FaultPlane, token: str, turns: Sequence[Sequence[str]], params: Mapping[str, Any], view: View, change: Change | None = None
 ) -> Outcome:
-    """Restart these groups of nodes in turn. Injected if every node that was up went down and serves again.
+    """Restart these groups of nodes one after the other. The fault counts as injected if every node that was up serves again.
 
-    params: "by" (stop | kill), "limit" (seconds that a node may take to serve again), "pause" (seconds between turns).
+    `params` has "by" ("stop" or "kill"), "limit" (seconds that a node may take to serve again) and "pause" (seconds between groups).
     """
     shown: dict[str, Any] = {}
     why, began = "", time.monotonic()
     for number, turn in enumerate(turns):
         try:
             why = await _turn(plane, token, turn, params, view, change, shown, began + WHOLE_S)
-        except Unsupported as refusal:  # the final heal of everything has begun
+        except Unsupported as refusal:  # the run's final heal has begun
             why = f"{', '.join(turn)}: {refusal}"
         left = [node for rest in turns[number + 1 :] for node in rest]
         if not why and left and time.monotonic() - began + float(params["pause"]) > WHOLE_S:
@@ -66,7 +66,7 @@ async def _turn(
     shown: dict[str, Any],
     deadline: float,
 ) -> str:
-    """Restart one group; why that failed, or ""."""
+    """Restart one group of nodes. Return the reason for a failure, or ""."""
     start = time.monotonic()
 
     def limit_s() -> float:

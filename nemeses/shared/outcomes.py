@@ -1,7 +1,6 @@
-"""From evidence to outcome. A fault that was not proved is undone at once, so that no half-made fault goes on unnoticed.
+"""Turns the fault backend's evidence (`plane.py`) into a fault's outcome, with the same strictness for every fault.
 
-Why it exists  every fault draws the same three conclusions from its evidence, with the same strictness.
-Relies on      the plane's evidence (harness.plane).
+A fault that could not be verified is undone at once, so that no partly injected fault continues unnoticed.
 """
 
 from __future__ import annotations
@@ -11,7 +10,7 @@ from splitbrain.harness.plane import Evidence, FaultPlane
 
 
 async def proved(plane: FaultPlane, token: str, evidence: Evidence) -> Outcome:
-    """Injected if all of it is in place; else failed with the reason, and undone."""
+    """Return "injected" if the evidence verifies the whole fault. Otherwise undo the fault and return "failed" with the reason."""
     if evidence["in_place"]:
         return Outcome("injected", evidence=evidence)
     await plane.undo(token)
@@ -19,7 +18,7 @@ async def proved(plane: FaultPlane, token: str, evidence: Evidence) -> Outcome:
 
 
 async def struck(plane: FaultPlane, token: str, evidence: Evidence) -> Outcome:
-    """As `proved`, for effects that need a process: nodes without one are left out; skipped if no node has any."""
+    """Like `proved`, but for effects that need a running node: return "skipped" if it failed and no selected node has a process."""
     shown = evidence.get("nodes", {})
     if shown and not evidence["in_place"] and not any(node.get("pids") for node in shown.values()):
         await plane.undo(token)
@@ -28,7 +27,7 @@ async def struck(plane: FaultPlane, token: str, evidence: Evidence) -> Outcome:
 
 
 async def undone(plane: FaultPlane, token: str) -> Outcome:
-    """Healed if a probe confirms it; else failed with the reason."""
+    """Undo the fault. Return "healed" if that is verified, otherwise "failed" with the reason."""
     evidence = await plane.undo(token)
     if evidence["in_place"]:
         return Outcome("healed", evidence=evidence)

@@ -1,10 +1,8 @@
-"""Which ordered pairs of nodes a partition cuts, as pure functions of node names.
+"""Computes which directed pairs (source, destination) of nodes a partition blocks.
 
-Why it exists  every partition is a list of ordered pairs (source, destination); its usual shapes can be tested here for every small
-               cluster, without a network.
-Relies on      the order in which nodes are given for randomness: shuffle them first.
-Source         the shapes are those of Jepsen's nemesis ("grudges") and of the study of partition failures at OSDI 2018. Ordered pairs, and
-               one-way cuts by name, are ours.
+These are pure functions of node names, so every shape can be tested on all small clusters without a network. They use no randomness;
+shuffle the nodes first. The shapes come from Jepsen's nemesis ("grudges") and from the study of partition failures at OSDI 2018. Directed
+pairs and the named one-way shape are our additions.
 """
 
 from __future__ import annotations
@@ -15,38 +13,38 @@ Pair = tuple[str, str]
 
 
 def majority(n: int) -> int:
-    """The smallest number of nodes such that any two groups of that size share one."""
+    """Return the smallest group size at which any two groups out of n nodes overlap."""
     return n // 2 + 1
 
 
 def one_way(sources: Iterable[str], destinations: Collection[str]) -> list[Pair]:
-    """No destination receives anything from any source."""
+    """Return the pairs that block all traffic from the sources to the destinations."""
     return sorted({(source, destination) for source in sources for destination in destinations if source != destination})
 
 
 def split(side: Collection[str], nodes: Iterable[str]) -> list[Pair]:
-    """`side` and all others receive nothing from each other."""
+    """Return the pairs that separate `side` from all other nodes, in both directions."""
     others = [node for node in nodes if node not in side]
     return sorted(one_way(side, others) + one_way(others, side))
 
 
 def alone(chosen: Collection[str], nodes: Sequence[str]) -> list[Pair]:
-    """Each chosen node is isolated from all others, also from other chosen ones."""
+    """Return the pairs that isolate each chosen node from all others, including the other chosen ones."""
     return sorted({pair for node in chosen for pair in split([node], nodes)})
 
 
 def bridge(nodes: Sequence[str]) -> list[Pair]:
-    """The first node reaches everybody; the others are in two halves that reach only themselves and the first node."""
+    """Return the pairs that split the nodes into two halves, except for the first node, which still reaches everyone."""
     rest = nodes[1:]
     half = rest[: len(rest) // 2]
     return split(half, rest)
 
 
 def majorities_ring(nodes: Sequence[str]) -> list[Pair]:
-    """Every node reaches a majority, and no two reach the same one.
+    """Return the pairs to block so that every node reaches a majority, but no two nodes reach the same one.
 
-    Up to 5 nodes: a ring, each node in the middle of a window of majority size (3 nodes: a window of 2, so every link is cut one way).
-    More: nodes with the fewest links are linked until each has a majority.
+    Up to five nodes form a ring, each in the middle of a window of majority size. With three nodes the window is two, so every link is
+    blocked in one direction. With more than five, the nodes with the fewest links are connected until each has a majority.
     """
     n = len(nodes)
     if n > 5:

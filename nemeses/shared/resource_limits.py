@@ -1,7 +1,7 @@
-"""What the resource faults share: nodes that are down are left out, and are limited when they start during the fault.
+"""The common steps of the faults that limit a resource: slow_cpu, memory, fds and scheduling.
 
-Why it exists  slow_cpu, memory, fds and scheduling limit different resources of the same nodes.
-Relies on      the plane's `limit`: one resource and how much of it, the same for every target.
+Each applies the same limit on one resource to all selected nodes. A node that is down is left out at first, and limited if it starts during
+the fault.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ WHOM = ("one", "one", "primary-or-one", "primary-or-one", "minority", "majority"
 
 
 def whom(rng: Random) -> str:
-    """The target of a drawn limit: mostly one node, since unequal speeds cause more trouble than slow ones."""
+    """Return a random selector for a limit: mostly one node, since unequal speeds cause more trouble than uniformly slow ones."""
     return rng.choice(WHOM)
 
 
 async def take(plane: FaultPlane, token: str, targets: Sequence[str], **what: Any) -> Outcome:
-    """Limit the targets; injected if it is in place on all that have processes, skipped if none has any."""
+    """Limit the selected nodes. The fault is injected if it is verified on all that have processes, and skipped if none has any."""
     evidence = await plane.limit(token, targets, **what)
     shown = evidence.get("nodes", {})
     down = [node for node, each in shown.items() if not each["pids"]]

@@ -49,7 +49,7 @@ class Disks:
         }
 
     def mechanisms(self, own: dict[str, Any] | None) -> dict[str, dict[str, Any]]:
-        """Return the mechanism for each disk effect. `own` is the cluster's report on this run's volumes, or None if none were requested."""
+        """Return the mechanism for each disk effect. `own` is the cluster's report on the run's volumes, or None without any."""
         if own is None:
             why, mend = volumes.why_not()
             own = {"works": False, "why": why or NOT_ASKED, "mend": mend}

@@ -153,7 +153,7 @@ class Dns:
         return sum(part["counter"]["packets"] for rule in rules for part in rule["expr"] if "counter" in part)
 
     def undo(self, token: str) -> dict[str, Any]:
-        """End the fault with id `token` and return the evidence. It counts as exercised if answers to the node's own queries were dropped."""
+        """End the fault with id `token` and return the evidence. It was exercised if answers to the node's own queries were dropped."""
         nodes, since = self._tokens.pop(token, (set(), 0.0))
         still = {node for others, _ in self._tokens.values() for node in others}
         shown: dict[str, Any] = {}

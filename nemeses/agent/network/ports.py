@@ -23,7 +23,7 @@ ANSWER_BYTES = 1 << 18
 
 
 class Port(NamedTuple):
-    """Our end of the veth pair that leads to one of a node's addresses. `number` is the interface index, and `mac` the node's MAC address."""
+    """Our end of the veth pair that leads to a node's address. `number` is the interface index, and `mac` the node's MAC address."""
 
     name: str
     number: int

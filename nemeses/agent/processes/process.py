@@ -128,7 +128,7 @@ def members(seeds: Iterable[int], netns: str) -> list[Process]:
 
 
 def _own(pids: set[int], seeds: list[int]) -> set[int]:
-    """Return the pids that are in the seeds' control groups or descend from the seeds. Return all if one of our limits has moved the seeds."""
+    """Return the pids that are in the seeds' control groups or descend from the seeds, or all if a limit has moved the seeds."""
     homes = {_group(pid) for pid in seeds}
     if not homes or MOVED in homes:
         return pids

@@ -169,7 +169,7 @@ class Netem:
         """Do nothing: queues have no leases."""
 
     def counts(self) -> dict[AddressPair, dict[str, int]]:
-        """Return netem's packet counters for each pair. Corrupted, duplicated and reordered packets are estimated from their probability."""
+        """Return netem's packet counters for each pair. Those of corrupted, duplicated and reordered packets are estimates."""
         found = dict(self._carried)
         for (port, _), pairs in self._ports.items():
             shown = {each.get("parent"): each for each in _show(port) if each.get("kind") == "netem"}

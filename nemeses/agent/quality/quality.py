@@ -88,7 +88,7 @@ class Line:
         self.counts = dict.fromkeys(("seen", "lost", "duplicated", "reordered", "corrupted", "delayed", "limited", "overflowed"), 0)
 
     def take(self, frame: bytes, now: float, head: int = 0) -> list[tuple[float, bytes]]:
-        """Return (delivery time, frame) for each copy of this frame to deliver. The first `head` bytes are a header, not part of the frame."""
+        """Return (delivery time, frame) for each copy of this frame to deliver. The frame is preceded by `head` bytes of header."""
         quality, counts = self.quality, self.counts
         counts["seen"] += 1
         if self._lost():
