@@ -1,35 +1,34 @@
 """etcd: the key-value store behind Kubernetes, one member on each node.
 
 Runs       etcd with its defaults (heartbeat 100 ms, election 1 s, fsync before each ack)
-Ready      a linearizable read through the member answers, so it has a leader and a quorum
-Primary    the member whose status names itself as leader; a cut-off leader does so until its election timeout
+Ready      a linearizable read through the member succeeds, so it has a leader and a quorum
+Primary    the member whose status names itself as leader; a partitioned leader does so until its election timeout
 Options    version=3.4.23 (Debian) | 3.5.1 (PyPI; loses acknowledged writes on kill -9 under load, etcd issue 13766);
            reads=linearizable | serializable (each member's own state, stale by design); unsafe_no_fsync; fencing; snapshot_count;
-           compaction; progress and multiplexed of watches; login and TLS for one that runs already
+           compaction; progress and multiplexed (for watches); login and TLS (for an attached cluster)
 Promises   see PROMISES
 Log        stderr
 """
 
 from __future__ import annotations
 
-import asyncio
+import contextlib
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.errors import Definite, Indefinite
 from splitbrain.harness.options import Option
 from splitbrain.harness.promise import OBJECTS, TRANSACTIONS, Promise
-from splitbrain.harness.systems.facts import Container, Instance, Survey
-from splitbrain.harness.target import Access, Node, Recipe, Service, Site, Target, Wheel
+from splitbrain.harness.target import Access, Node, Recipe, Service, Site, Wheel
 from splitbrain.targets import etcd_attached
+from splitbrain.targets.database import PASSWORD_OPTION, Database, filter_servers
 from splitbrain.targets.etcd_client import CLIENT_PORT, EtcdClient
 from splitbrain.targets.etcd_coordination import CoordinatingClient
 from splitbrain.targets.etcd_members import EtcdMembers
-from splitbrain.targets.refusals import run_preflight
-from splitbrain.targets.tls import TLS_OPTIONS, build_context
+from splitbrain.targets.tls import TLS_OPTIONS
 
 PEER_PORT = 2380
-STATUS_LIMIT_S = 0.5  # a paused or cut-off member does not count as primary, so there is no need to wait for it
+STATUS_LIMIT_S = 0.5  # a paused or partitioned member does not count as primary, so there is no need to wait for it
 
 RECIPES: Mapping[str, Recipe] = {
     "3.4.23": Recipe(apt=("etcd-server=3.4.23*",), binaries=("etcd",)),
@@ -54,8 +53,8 @@ PROMISES = (
 )
 
 
-class Etcd(Target):
-    """etcd on any cluster."""
+class Etcd(Database):
+    """The target for etcd, either started by the run or already running."""
 
     name: ClassVar[str] = "etcd"
     title: ClassVar[str] = "etcd over its JSON gateway: registers, transactions, sets, locks, watches; optional stale reads"
@@ -73,7 +72,7 @@ class Etcd(Target):
         ),
         "multiplexed": Option(0, "how many idle watches share a stream with each watch, as those of one application do"),
         "user": Option("", "who logs in"),
-        "password": Option("", "env:NAME, the variable that has the password", secret=True),
+        "password": PASSWORD_OPTION,
         **TLS_OPTIONS,
     }
     workloads: ClassVar[Sequence[str]] = ("register", "set", "list-append")
@@ -81,19 +80,19 @@ class Etcd(Target):
     versions: ClassVar[Sequence[str]] = tuple(RECIPES)
     levels: ClassVar[Mapping[str, Mapping[str, str]]] = {reads: {"reads": reads} for reads in ("serializable", "linearizable")}
     members: tuple[str, ...] = ()  # for a joining node: the members, including itself
-    failover_s: ClassVar[float] = 1.5  # the election timeout is drawn from 1 to 2 s; 1.0 s was measured after a kill
+    failover_s: ClassVar[float] = 1.5  # the election timeout is random, from 1 to 2 s; 1.0 s was measured after a kill
     promises: ClassVar[Sequence[Promise]] = PROMISES
 
-    def __init__(self, options: Mapping[str, Any]) -> None:
-        super().__init__(options)
-        build_context(options)
+    client_type = CoordinatingClient
+    detect_instance = staticmethod(etcd_attached.recognise)
+    inspect_system = staticmethod(etcd_attached.survey)
 
     def recipe(self) -> Recipe:
-        """Debian's package, or the PyPI wheel."""
+        """Return the recipe for the chosen version: Debian's package or the PyPI wheel."""
         return RECIPES[self.opt["version"]]
 
     def service(self, node: Node, site: Site) -> Service:
-        """One member. The same command also restarts it: etcd ignores the initial cluster once it has data."""
+        """Return the command for one member. It also serves for restarts: etcd ignores the initial cluster once it has data."""
         listen = site.listen(node)
         peers = {other.name: self.peer_url(site, other) for other in site.nodes}
         initial = {name: url for name, url in peers.items() if not self.members or name in self.members}
@@ -113,34 +112,17 @@ class Etcd(Target):
         if self.opt["snapshot_count"]:
             arguments["snapshot-count"] = str(self.opt["snapshot_count"])
         if self.opt["progress"] == "periodic":
-            arguments["experimental-watch-progress-notify-interval"] = "100ms"  # the least; the default is ten minutes
+            arguments["experimental-watch-progress-notify-interval"] = "100ms"  # the minimum; the default is ten minutes
         if self.opt["compaction"]:
             arguments |= {"auto-compaction-mode": "periodic", "auto-compaction-retention": f"{self.opt['compaction']}s"}
         return Service([site.program("etcd"), *(f"--{name}={value}" for name, value in arguments.items())])
 
-    @classmethod
-    def recognise(cls, container: Container) -> Instance | None:
-        """By the running program."""
-        return etcd_attached.recognise(container)
-
-    async def survey(self, site: Site) -> Survey:
-        """The members' roles, and what others keep there."""
-        return await etcd_attached.survey(site, self.opt)
-
     async def tidy(self, site: Site, prefix: str) -> int:
-        """Remove a run's keys."""
+        """Delete the run's keys, and return how many there were."""
         return await etcd_attached.tidy(site, self.opt, prefix)
 
-    async def preflight(self, site: Site) -> Sequence[str]:
-        """Refuse a wrong login, wrong TLS options, and writes that would exhaust the quota."""
-        return await run_preflight(self.survey(site))
-
-    def client_class(self) -> type:
-        """Register with cas, Transactions, Set, Replica, locks and watches."""
-        return CoordinatingClient
-
     async def ready(self, access: Access) -> str | None:
-        """None if a linearizable read succeeds."""
+        """Return None if a linearizable read succeeds, else the error."""
         client = EtcdClient(access._replace(options={**access.options, "reads": "linearizable"}))
         try:
             await client.open()
@@ -152,40 +134,31 @@ class Etcd(Target):
         return None
 
     def peer_url(self, site: Site, node: Node) -> str:
-        """The URL at which peers reach a member; it identifies the member."""
+        """Return the URL at which peers reach a member. It also identifies the member."""
         return _url(site.address(node), PEER_PORT)
 
     async def version(self, access: Access) -> str:
-        """The version in the member's status."""
+        """Return the version from the member's status."""
         client = EtcdClient(access)
         try:
             return str((await client.status())["version"])
         finally:
             client.close()
 
-    def holders(self, key: str, nodes: Sequence[Node]) -> Sequence[str]:
-        """Every member holds everything."""
-        return [node.name for node in nodes]
-
     def membership(self) -> EtcdMembers:
-        """Uses etcd's own API."""
+        """Return the adapter for etcd's membership API."""
         return EtcdMembers(self.peer_url)
 
-    async def primaries(self, site: Site) -> Sequence[str]:
-        """Members that claim to be leader; all are asked at once."""
-        leading = await asyncio.gather(*(self._leads(Access(node, site, self.opt, STATUS_LIMIT_S)) for node in site.nodes))
-        return [node.name for node, leads in zip(site.nodes, leading, strict=True) if leads]
+    @staticmethod
+    async def find_primaries(site: Site, options: Mapping[str, Any]) -> list[Node]:
+        """Return the members that claim to be leader."""
+        return await filter_servers(site, options, STATUS_LIMIT_S, _is_leader)
 
-    async def _leads(self, access: Access) -> bool:
-        client = EtcdClient(access)
-        try:
-            says = await client.status()
-        except (OSError, Definite, Indefinite):
-            return False
-        finally:
-            client.close()
-        own = says["header"]["member_id"]
-        return bool(own == says.get("leader"))
+
+async def _is_leader(access: Access) -> bool:
+    with contextlib.closing(EtcdClient(access)) as client:
+        status = await client.status()
+    return bool(status["header"]["member_id"] == status.get("leader"))
 
 
 def _url(host: str, port: int) -> str:

@@ -1,7 +1,7 @@
-"""An etcd that runs already: recognised by its program, asked for its state, and cleared of what a run wrote.
+"""Support for an etcd that is already running: detection, the preflight check, and removal of a run's keys.
 
-Why it exists  people have an etcd in their compose project, alone or beside what it coordinates; they should not have to describe it.
-Relies on      flags and ETCD_… variables, which are the same settings; status and counting, which change nothing.
+Users have etcd in their compose projects, alone or beside the system that it coordinates, and should not have to describe it. Its settings
+are read from flags and the equivalent ETCD_… variables. The status and count requests used here change nothing.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from splitbrain.harness.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.systems.facts import Container, Instance, Survey, option_of
 from splitbrain.harness.target import Access, Node, Site
 from splitbrain.harness.words import counted
+from splitbrain.targets.database import display_name, display_names
 from splitbrain.targets.etcd_client import CLIENT_PORT, EtcdClient
 from splitbrain.targets.refusals import UNTOUCHED, AccessError, explain_silence
 
@@ -48,7 +49,7 @@ class _Member(NamedTuple):
 
 
 def recognise(container: Container) -> Instance | None:
-    """An etcd member; None if none runs there."""
+    """Return the etcd member that runs in the container, or None."""
     argv = container.process("etcd")
     if argv is None:
         return None
@@ -65,13 +66,13 @@ def recognise(container: Container) -> Instance | None:
 
 
 async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
-    """Ask all members. UsageError for several clusters or a refused login, SetupError for a member that does not answer."""
+    """Query all members. Raise UsageError for several clusters or a refused login, and SetupError if a member does not answer."""
     answers = await asyncio.gather(*(_ask(node, site, options) for node in site.nodes))
     said = {node.name: answer.status for node, answer in zip(site.nodes, answers, strict=True)}
     if len({status["header"]["cluster_id"] for status in said.values()}) > 1:
-        names = ", ".join(_called(node) for node in site.nodes)
+        names = display_names(site.nodes)
         raise UsageError(f"{names} are members of several clusters", "nothing was touched", "test one: --service")
-    leaderless = [_called(node) for node in site.nodes if not int(said[node.name].get("leader", 0))]
+    leaderless = [display_name(node) for node in site.nodes if not int(said[node.name].get("leader", 0))]
     keys = max(answer.keys for answer in answers)
     found = Survey(
         roles={name: "primary" if each["header"]["member_id"] == each.get("leader") else "replica" for name, each in said.items()},
@@ -80,11 +81,11 @@ async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
         trouble=f"{', '.join(leaderless)} has no leader" if leaderless else "",
         faults=SAFE,
     )
-    return _add_quota(found, {_called(node): answer for node, answer in zip(site.nodes, answers, strict=True)})
+    return _add_quota(found, {display_name(node): answer for node, answer in zip(site.nodes, answers, strict=True)})
 
 
 async def tidy(site: Site, options: Mapping[str, Any], prefix: str) -> int:
-    """Remove all keys with this prefix, by the first member that answers: how many there were."""
+    """Delete all keys with this prefix through the first member that answers, and return how many there were."""
     errors: list[str] = []
     for node in site.nodes:
         client = EtcdClient(Access(node, site, options, stretch(ASK_S)))
@@ -92,25 +93,25 @@ async def tidy(site: Site, options: Mapping[str, Any], prefix: str) -> int:
             await client.open()
             return await client.remove(prefix)
         except (OSError, Definite, Indefinite) as error:
-            errors.append(f"{_called(node)}: {str(error) or type(error).__name__}")
+            errors.append(f"{display_name(node)}: {str(error) or type(error).__name__}")
         finally:
             client.close()
     raise Indefinite("; ".join(errors))
 
 
 async def _ask(node: Node, site: Site, options: Mapping[str, Any]) -> _Member:
-    """What a member says of itself."""
-    access, called = Access(node, site, options, stretch(ASK_S)), _called(node)
+    """Read a member's status, key count and quota, and check that the user may write."""
+    access, called = Access(node, site, options, stretch(ASK_S)), display_name(node)
     client = EtcdClient(access)
     try:
         await client.open()
         member = _Member(await client.status(), await client.count(), await client.read_quota())
-        if member.alarm or member.nearly_full:  # even a write that is never made counts against the quota
+        if member.alarm or member.nearly_full:  # skip the write check: even a write that is not applied counts against the quota
             return member
         try:
             if int(member.status.get("leader", 0)) and not await client.may_write(site.run_id or "splitbrain"):
                 raise AccessError(f"{called} lets this user write nothing", UNTOUCHED, LOGIN_HINT)
-        except Indefinite:  # its majority may just have gone, which it has noticed by now
+        except Indefinite:  # it may just have lost its quorum; if so, its status says so by now
             member = member._replace(status=await client.status())
             if int(member.status.get("leader", 0)):
                 raise
@@ -129,7 +130,7 @@ async def _ask(node: Node, site: Site, options: Mapping[str, Any]) -> _Member:
 
 
 def _add_quota(found: Survey, members: Mapping[str, _Member]) -> Survey:
-    """The survey with what alarms and quotas mean for a run. members: by their containers' names."""
+    """Return the survey with the consequences of alarms and quotas added. `members` is keyed by container name."""
     if alarm := next((member.alarm for member in members.values() if member.alarm), ""):
         way_out = f"{SPACE_HINT}; then: etcdctl alarm disarm" if "NOSPACE" in alarm else ""
         return found._replace(trouble=f"it refuses writes because of an alarm: {alarm}", way_out=way_out)
@@ -145,7 +146,3 @@ def _add_quota(found: Survey, members: Mapping[str, _Member]) -> Survey:
     if member.nearly_full:
         return found._replace(unsafe=says, way_out=SPACE_HINT)
     return found._replace(warnings=(says,)) if member.free < WARN_BELOW else found
-
-
-def _called(node: Node) -> str:
-    return node.label or node.name

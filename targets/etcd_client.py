@@ -1,9 +1,10 @@
-"""etcd's client: registers, transactions of micro-ops and sets on the JSON gateway of one member.
+"""The etcd client: registers, transactions and sets, through the JSON gateway of one member.
 
-Why it exists  translates a workload's calls to etcd: a register is a key, a cas is a txn that compares the value, a transaction reads and
-               then commits if no key that it read has changed, a set has one key for each element.
-Relies on      one table that says what each etcd error proves. An error is definite only if the request was refused before it was proposed
-               to Raft: a proposal that timed out, or whose leader was lost, may still be committed.
+A register is a key, and compare-and-set is a txn that compares the value. A transaction reads its keys, then commits only if none of them
+has changed. A set has one key for each element.
+
+An error is definite only if the request was refused before it was proposed to Raft (see DEFINITE_ERRORS). A proposal that timed out, or
+whose leader was lost, may still be committed.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from splitbrain.targets.tls import build_context
 
 CLIENT_PORT = 2379
 PAGE = 5000  # keys per page: in some versions the gateway refuses answers of more than 4 MB
-TRIES = 3  # for a transaction whose keys changed meanwhile: a mismatch has no effect, so a retry is safe
+TRIES = 3  # a transaction whose keys have changed has no effect, so a retry is safe
 
 DEFINITE: Mapping[str, str] = {
     "etcdserver: no leader": "checked before the request is handled",
@@ -69,7 +70,7 @@ class EtcdClient:
         self.http.close()
 
     async def read(self, key: str, ext: Ext = None) -> Any:
-        """A register's value; None if it was never written."""
+        """Return a register's value, or None if it was never written."""
         answer = await self.call("kv/range", self._range(key))
         return value_of(answer["kvs"][0]) if answer.get("kvs") else None
 
@@ -78,7 +79,7 @@ class EtcdClient:
         await self.call("kv/put", put_of(key, value))
 
     async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool:
-        """Compare the value as JSON text; None as old value means that the key does not exist."""
+        """Compare and set, comparing values as JSON text. An old value of None means that the key must not exist."""
         wanted = {"target": "VALUE", "value": _json(old)} if old is not None else {"target": "VERSION", "version": 0}
         compare = {"key": key_text(key), "result": "EQUAL", **wanted}
         answer = await self.call("kv/txn", {"compare": [compare], "success": [{"requestPut": put_of(key, new)}]})
@@ -99,7 +100,7 @@ class EtcdClient:
         raise Definite(f"a key changed during the transaction, {TRIES} times")
 
     async def _snapshot(self, keys: Sequence[str]) -> tuple[dict[str, Any], dict[str, str]]:
-        """Values and mod_revisions of keys at one revision, without keys that do not exist."""
+        """Return the values and mod_revisions of the keys at one revision. Missing keys are left out."""
         answer = await self.call("kv/txn", {"success": [{"requestRange": self._range(key)} for key in keys]})
         values, revisions = {}, {}
         for key, response in zip(keys, answer["responses"], strict=True):
@@ -108,20 +109,20 @@ class EtcdClient:
         return values, revisions
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
-        """Write the element's key."""
+        """Add an element to a set by writing its key."""
         await self.call("kv/put", put_of(f"{name}/{_plain(element)}", element))
 
     async def elements(self, name: str, ext: Ext = None) -> Sequence[Any]:
-        """All elements, read from the key names, at one revision."""
+        """Return all elements of a set, decoded from the key names at one revision."""
         start = f"{name}/"
         return [msgspec.json.decode(b64decode(pair["key"])[len(start.encode()) :]) for pair in await self._pages(start, keys_only=True)]
 
     async def dump(self, prefix: str = "", ext: Ext = None) -> Mapping[str, Any]:
-        """This member's own data."""
+        """Return this member's local copy of the data."""
         return {b64decode(pair["key"]).decode(): value_of(pair) for pair in await self._pages(prefix, serializable=True)}
 
     async def _pages(self, prefix: str, keys_only: bool = False, serializable: bool = False) -> list[dict[str, Any]]:
-        """Every pair below a prefix. The other pages are read at the revision of the first."""
+        """Return all key-value pairs with a prefix. Later pages are read at the revision of the first."""
         start = prefix.encode() or b"\0"
         end = start[:-1] + bytes((start[-1] + 1,)) if prefix else b"\0"  # from \0 to \0: all keys
         query = {"range_end": b64encode(end).decode(), "limit": PAGE, "serializable": serializable or self.serializable}
@@ -136,23 +137,23 @@ class EtcdClient:
         return found
 
     async def status(self) -> Mapping[str, Any]:
-        """The member's own view: `header.member_id`, `leader`, `raftTerm`."""
+        """Return the member's status, including `header.member_id`, `leader` and `raftTerm`."""
         says: Mapping[str, Any] = await self.call("maintenance/status", {})
         return says
 
     async def read_quota(self) -> int:
-        """The size in bytes at which this member stops all writes, from its metrics; 0 if they do not say."""
+        """Return the database size in bytes at which this member refuses writes, or 0 if its metrics do not report it."""
         _, text = await self.http.exchange("/metrics", {})
         found = re.search(rb"^etcd_server_quota_backend_bytes ([0-9.e+]+)$", text, re.MULTILINE)
         return int(float(found[1])) if found else 0
 
     async def count(self) -> int:
-        """How many keys there are."""
+        """Return the total number of keys."""
         every = {"key": b64encode(b"\0").decode(), "range_end": b64encode(b"\0").decode()}
         return int((await self.call("kv/range", {**every, "count_only": True, "serializable": True})).get("count", 0))
 
     async def may_write(self, key: str) -> bool:
-        """Whether this user may write the key. Nothing is written: permissions are checked before the condition, which is never met."""
+        """Return whether this user may write the key. Nothing is written: etcd checks permissions before the always-false condition."""
         never = {"key": key_text(key), "result": "LESS", "target": "VERSION", "version": 0}
         try:
             await self.call("kv/txn", {"compare": [never], "success": [{"requestPut": put_of(key, 0)}]})
@@ -163,7 +164,7 @@ class EtcdClient:
         return True
 
     async def remove(self, prefix: str) -> int:
-        """Remove all keys with a prefix: how many there were."""
+        """Delete all keys with a prefix, and return how many there were."""
         answer = await self.call("kv/deleterange", below(prefix))
         return int(answer.get("deleted", 0))
 
@@ -172,14 +173,14 @@ class EtcdClient:
         self.http.authorization = str((await self.call("auth/authenticate", self.login))["token"])
 
     async def call(self, method: str, body: Mapping[str, Any]) -> Any:
-        """Call the gateway; errors become Definite or Indefinite."""
+        """Call a method of the gateway and return its response. Raise Definite or Indefinite for an error."""
         if self.login["name"] and not self.http.authorization and method != "auth/authenticate":
             await self._log_in()
         status, answer = await self.http.post(f"/v3/{method}", body)
         if status == 200 and isinstance(answer, dict):
             return answer
         said = str(answer.get("message") or answer.get("error")) if isinstance(answer, dict) else "an answer that is not etcd's"
-        if said == "etcdserver: invalid auth token":  # a member that restarted has forgotten it
+        if said == "etcdserver: invalid auth token":  # a member forgets its tokens when it restarts
             self.http.authorization = ""
         raise (Definite if said in DEFINITE else Indefinite)(f"{status} {said}")
 
@@ -188,7 +189,7 @@ class EtcdClient:
 
 
 def _perform(micro_ops: Sequence[MicroOp], values: dict[str, Any]) -> tuple[list[list[Any]], list[str]]:
-    """Apply micro-ops to the values read, in place: (completed micro-ops, keys written)."""
+    """Apply micro-ops to `values` in place. Return the completed micro-ops and the keys that were written."""
     done: list[list[Any]] = []
     written: dict[str, None] = {}
     for f, key, value in micro_ops:
@@ -202,18 +203,18 @@ def _perform(micro_ops: Sequence[MicroOp], values: dict[str, Any]) -> tuple[list
 
 
 def below(prefix: str) -> dict[str, str]:
-    """The range of all keys with a prefix."""
+    """Return the key range that covers all keys with a prefix."""
     raw = prefix.encode()
     return {"key": key_text(prefix), "range_end": b64encode(raw[:-1] + bytes((raw[-1] + 1,))).decode()}
 
 
 def put_of(key: str, value: Any) -> dict[str, str]:
-    """The request that writes a key."""
+    """Return the request that writes a key."""
     return {"key": key_text(key), "value": _json(value)}
 
 
 def key_text(key: str) -> str:
-    """A key as the gateway takes it."""
+    """Encode a key as base64, as the gateway requires."""
     return b64encode(key.encode()).decode()
 
 
@@ -226,5 +227,5 @@ def _json(value: Any) -> str:
 
 
 def value_of(pair: Mapping[str, Any]) -> Any:
-    """The value of a key in an answer."""
+    """Decode the value of a key-value pair in a response."""
     return msgspec.json.decode(b64decode(pair["value"]))

@@ -1,8 +1,8 @@
-"""What applications coordinate with in etcd: locks, with and without a lease, and watched keys.
+"""Coordination primitives on etcd: locks, with and without a lease, and watched keys.
 
-Why it exists  a lock is a key that only one client can create, and its revision is the fencing token. A lease may end while its holder's
-               write is on the way, so only a write that compares the token is safe (option `fencing`).
-Relies on      etcd_client.py for calls and what their errors prove. Leases are not renewed, so they end by themselves after a run.
+A lock is a key that only one client can create, and its creation revision is the fencing token. A lease may expire while its holder's write
+is in flight, so only a write that compares the token is safe (option `fencing`). Leases are never renewed, so they expire by themselves
+after a run.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ LOST = "the lock is not held any more"
 
 class _Held(NamedTuple):
     token: int
-    until: float  # its lease began after it was asked for, so it lasts at least so long
+    until: float  # the lease lasts at least until then, because it began after it was requested
 
 
 class CoordinatingClient(EtcdClient):
@@ -39,11 +39,11 @@ class CoordinatingClient(EtcdClient):
         self._held: dict[str, _Held] = {}
 
     async def acquire(self, name: str, ext: Ext = None) -> Any:
-        """Take a lock until it is released."""
+        """Try to take a lock that is held until it is released."""
         return await self._take(name, "0", float("inf"))
 
     async def lease(self, name: str, ext: Ext = None) -> Any:
-        """Take a lock until it is released, or its lease ends."""
+        """Try to take a lock that is held until it is released or its lease expires."""
         try:
             if await self._token(name):
                 return False
@@ -61,20 +61,20 @@ class CoordinatingClient(EtcdClient):
         return Result(True, {"token": token})
 
     async def release(self, name: str, ext: Ext = None) -> None:
-        """Delete the lock's key, unless it is somebody else's by now."""
+        """Delete the lock's key. Raise Definite if this client no longer holds the lock."""
         held = self._held.get(name)
         if held is None or not await self._if_created(name, held.token, {"requestDeleteRange": {"key": key_text(name)}}):
             raise Definite(LOST)
         del self._held[name]
 
     async def holds(self, name: str, ext: Ext = None) -> bool:
-        """With fencing etcd is asked, else this client's clock."""
+        """Return whether this client holds the lock: with fencing by asking etcd, else by the client's own clock."""
         if (held := self._held.get(name)) is None:
             return False
         return await self._token(name) == held.token if self.fencing else time.monotonic() < held.until
 
     async def use(self, name: str, ext: Ext = None) -> int:
-        """Read the protected number, and write the next one."""
+        """Read the number that the lock protects, write the next one, and return it."""
         if not await self.holds(name):
             raise Definite(LOST)
         key = f"{name}/number"
@@ -86,11 +86,11 @@ class CoordinatingClient(EtcdClient):
         return number
 
     async def _token(self, name: str) -> int:
-        """Of the lock's holder; 0 if it is free."""
+        """Return the fencing token of the lock's holder, or 0 if the lock is free."""
         return next((int(pair["create_revision"]) for pair in (await self.call("kv/range", {"key": key_text(name)})).get("kvs", ())), 0)
 
     async def _if_created(self, key: str, revision: int, request: Mapping[str, Any]) -> int:
-        """Make a request if the key was created at this revision (0: does not exist). Returns the new revision, else 0."""
+        """Execute a request only if the key was created at this revision (0: it does not exist). Return the new revision, else 0."""
         compare = {"key": key_text(key), "result": "EQUAL", "target": "CREATE", "create_revision": revision}
         answer = await self.call("kv/txn", {"compare": [compare], "success": [request]})
         return _revision(answer) if answer.get("succeeded") else 0
@@ -100,12 +100,12 @@ class CoordinatingClient(EtcdClient):
         return Result(None, {"revision": _revision(await self.call("kv/put", put_of(key, value)))})
 
     async def delete(self, key: str, ext: Ext = None) -> Result:
-        """Delete a watched key; that makes no revision if there is none."""
+        """Delete a watched key. Deleting a missing key creates no revision."""
         answer = await self.call("kv/deleterange", {"key": key_text(key)})
         return Result(None, {"revision": _revision(answer) if int(answer.get("deleted", 0)) else None})
 
     async def watch(self, prefix: str, from_revision: int, ext: Ext = None) -> AsyncIterator[Any]:
-        """All changes of keys with this prefix after a revision, as they are delivered together, and marks of progress."""
+        """Yield all changes to keys with this prefix after a revision, batched as etcd delivers them, and progress notifications."""
         start = {"start_revision": from_revision + 1}
         requests: list[Any] = [
             {"create_request": {**below(prefix), **start, "prev_kv": True, "progress_notify": self.progress == "periodic"}}
@@ -115,7 +115,7 @@ class CoordinatingClient(EtcdClient):
         async with contextlib.aclosing(self.http.stream("/v3/watch", *requests)) as answers:
             async for answer in answers:
                 result = answer.get("result")
-                if result and int(result.get("watch_id", 0)) > 0:  # ours is the stream's first; -1 means all
+                if result and int(result.get("watch_id", 0)) > 0:  # skip the idle watches: ours has id 0, and -1 addresses all
                     continue
                 if result and (oldest := int(result.get("compact_revision", 0))) > 0:
                     raise Compacted(oldest - 1)

@@ -1,7 +1,7 @@
-"""etcd's membership: the member list of each member, and how a node leaves and joins.
+"""Membership changes in etcd: listing the members, and removing and adding a node.
 
-Why it exists  the fault `membership` uses node names; etcd identifies members by an ID that changes with each join, and by their peer URL.
-Relies on      a member answering the list from its own state (etcd 3.4 and 3.5); an announced member having a peer URL but no name yet.
+The fault `membership` uses node names, while etcd identifies a member by its peer URL and by an ID that changes with each join. In etcd 3.4
+and 3.5 a member answers the list request from its own state. A member that was added but has not started yet has a peer URL and no name.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from splitbrain.targets.etcd_client import EtcdClient
 
 
 class EtcdMembers:
-    """harness.target.Membership for etcd. `peer_url(site, node)` identifies a node's member."""
+    """The `Membership` of etcd. `peer_url(site, node)` returns the URL that identifies a node's member."""
 
     def __init__(self, peer_url: Callable[[Site, Node], str]) -> None:
         self._peer_url = peer_url
 
     async def view(self, access: Access) -> Sequence[str] | None:
-        """Nodes whose peer URLs this member lists."""
+        """Return the nodes whose peer URLs this member lists."""
         listed = {url for member in await self._list(access) for url in member.get("peerURLs", ())}
         return [node.name for node in access.site.nodes if self._peer_url(access.site, node) in listed]
 
@@ -43,7 +43,7 @@ class EtcdMembers:
             await self._call(access, "cluster/member/add", {"peerURLs": [url]})
         members = await self.view(access)
         joining = copy.copy(runs)
-        joining.members = tuple(members or ())  # type: ignore[attr-defined]  # it is an Etcd: what this node ran
+        joining.members = tuple(members or ())  # type: ignore[attr-defined]  # `runs` is always an Etcd
         return joining
 
     async def _list(self, access: Access) -> list[dict[str, Any]]:

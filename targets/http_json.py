@@ -1,9 +1,10 @@
-"""JSON over HTTP/1.1: one persistent connection, one request at a time.
+"""A minimal client for JSON over HTTP/1.1: one persistent connection, one request at a time, and no retries.
 
-Why it exists  clients of systems with an HTTP interface need thousands of calls a second, no hidden retries, and to know whether a request
-               was sent at all; general HTTP libraries retry and do not tell.
-Relies on      asyncio's streams. Errors before a request is written are `Definite` (a refused connection stays an OSError, so that workers
-               back off); later errors prove nothing, and the connection is not used again.
+It exists for speed. A run makes thousands of calls a second on the machine that also runs the nodes, and httpx needs about 20 times as much
+CPU for each call (docs/dependencies.md).
+
+An error before the request is written is `Definite`, except that a refused connection stays an OSError, so that workers back off. After any
+later error the outcome is unknown, and the connection is not used again.
 """
 
 from __future__ import annotations
@@ -18,8 +19,8 @@ import msgspec
 from splitbrain.harness.errors import Definite, Indefinite
 
 FIRST_TRIES_S = (0.2, 0.4)  # nothing is sent before there is a connection, so a retry repeats nothing
-QUOTED = 120  # bytes of an answer that is not JSON, in the error
-HEAD_LIMIT = 1 << 16  # bytes of a response's head, or of a chunk's size line; bodies are not limited
+QUOTED = 120  # how much of a response that is not JSON is quoted in the error
+HEAD_LIMIT = 1 << 16  # for a response's headers, and for a chunk's size line; bodies are not limited
 
 
 class JsonConnection:
@@ -34,18 +35,17 @@ class JsonConnection:
         self.host_line = f"Host: {name}:{port}\r\nContent-Type: application/json\r\n".encode()
 
     async def open(self) -> None:
-        """Connect. ConnectionRefusedError, or Definite with the reason."""
+        """Connect. Raise ConnectionRefusedError if the port is closed, and Definite for any other failure."""
         try:
             async with asyncio.timeout(self.timeout_s):
                 self.streams = await self._connected()
         except ConnectionRefusedError:
             raise
-        except OSError as error:  # TimeoutError is one
+        except OSError as error:  # includes TimeoutError
             raise Definite(f"not sent, no connection: {str(error) or type(error).__name__}") from error
 
     async def _connected(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """Retry early if there is no answer: a SYN to a node that is just starting is lost, and the kernel repeats it only after a
-        second."""
+        """Open the TCP connection, retrying early: a SYN to a node that is just starting is lost, and Linux resends it only after 1 s."""
         for patience_s in FIRST_TRIES_S:
             try:
                 async with asyncio.timeout(patience_s):
@@ -61,7 +61,7 @@ class JsonConnection:
             streams[1].transport.abort()
 
     async def post(self, path: str, body: Any) -> tuple[int, Any]:
-        """Send a JSON body: (status, JSON of the answer). Indefinite if the answer is missing or invalid."""
+        """Send a JSON body, and return the status and the decoded response. Raise Indefinite if the response is missing or not JSON."""
         status, answer = await self.exchange(path, body)
         try:
             return status, msgspec.json.decode(answer) if answer else None
@@ -69,7 +69,7 @@ class JsonConnection:
             raise Indefinite(f"sent, then: status {status}, no JSON: {answer[:QUOTED].decode(errors='replace').strip()!r}") from error
 
     async def exchange(self, path: str, body: Any) -> tuple[int, bytes]:
-        """Send a JSON body: (status, body of the answer). Indefinite if the answer is missing."""
+        """Send a JSON body, and return the status and the raw response body. Raise Indefinite if the response is missing."""
         reader, writer = await self._usable()
         request, whole = self._request(path, body), False
         try:
@@ -86,10 +86,10 @@ class JsonConnection:
                 self.close()
 
     async def stream(self, path: str, body: Any, *more: Any) -> AsyncGenerator[Any, None]:
-        """Send JSON messages: each line of an answer that goes on, without a time limit. The connection ends with it."""
+        """Send JSON messages, and yield each line of the streamed response, without a timeout. The connection is closed at the end."""
         reader, writer = await self._usable()
         try:
-            # unless told that, Go's servers throw away the messages that they have not read when they begin to answer
+            # Without `Connection: close`, Go's servers discard the unread part of a request when they begin to respond.
             writer.write(self._request(path, body, *more, fields=b"Connection: close\r\n"))
             status, fields = await _head(reader)
             if status != 200 or fields.get("transfer-encoding", "").lower() != "chunked":
@@ -125,7 +125,7 @@ async def _head(reader: asyncio.StreamReader) -> tuple[int, dict[str, str]]:
 
 
 async def _response(reader: asyncio.StreamReader) -> tuple[int, bool, bytes]:
-    """(status, whether the connection may be used again, body)."""
+    """Read a response. Return its status, whether the connection may be reused, and its body."""
     status, fields = await _head(reader)
     keep = fields.get("connection", "").lower() != "close"
     if fields.get("transfer-encoding", "").lower() == "chunked":
@@ -136,7 +136,7 @@ async def _response(reader: asyncio.StreamReader) -> tuple[int, bool, bytes]:
 
 
 async def _chunk(reader: asyncio.StreamReader) -> bytes:
-    """The next chunk; the last one is empty."""
+    """Read the next chunk of a chunked body. The last chunk is empty."""
     size = int((await reader.readuntil(b"\r\n")).split(b";")[0], 16)
     return (await reader.readexactly(size + 2))[:-2] if size else b""
 

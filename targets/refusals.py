@@ -1,6 +1,6 @@
-"""Errors for a node of an attached system that a target cannot use, and the part of a preflight check that all targets share.
+"""Errors for attached nodes that a target cannot use, and the part of the preflight check that all targets share.
 
-Why it exists  "does not answer" is wrong if the cause is TLS or the login, and a container's log does not name the options that help.
+"Does not answer" is misleading if the cause is TLS or the login, and a container's log does not name the options that would help.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class AccessError(UsageError):
 async def explain_silence(
     access: Access, port: int, error: BaseException, preamble: Callable[[socket.socket], object] | None = None
 ) -> SplitbrainError:
-    """The error for a node whose port gave no usable answer: AccessError if TLS is the cause, else SetupError."""
+    """Return the error for a node that gave no usable answer: AccessError if TLS is the cause, else SetupError."""
     name = access.node.label or access.node.name
     if (found := await diagnose_tls(name, access.endpoint(port), access.options, preamble)) is not None:
         return AccessError(found.seen, found.left, found.way_out)
@@ -34,9 +34,9 @@ async def explain_silence(
 
 
 async def run_preflight(surveying: Awaitable[Survey]) -> Sequence[str]:
-    """A survey's warnings. A system that is broken or slow passes: a named target tests it as it is.
+    """Await a survey and return its warnings. A broken or slow system passes, because a named target tests it as it is.
 
-    Raises: AccessError; UsageError if the run's writes would harm existing data.
+    Raise AccessError if the login or TLS options are refused, and UsageError if the run's writes would harm existing data.
     """
     survey = Survey()
     with contextlib.suppress(SetupError, Definite, Indefinite, OSError):

@@ -1,11 +1,12 @@
-"""What the clients of SQL databases share: where each statement goes, whole transactions, and registers, lists and accounts in tables.
+"""The shared part of the SQL clients: routing of statements, transactions, and registers, lists and accounts stored in tables.
 
-Why it exists  PostgreSQL and MariaDB differ in a few statements, in their libraries and in what their errors prove; the rest is here, once.
-Relies on      an error before the COMMIT was sent being certain, because the server then rolls back. After any error of a COMMIT
-               the connection is dropped: the transaction may still be open, and MariaDB's next BEGIN would commit it.
+PostgreSQL and MariaDB differ only in a few statements, in their libraries, and in which errors are definite.
 
-An application connects to the primary and stays with it until an error: so does this. With reads=any, transactions that only read go to the
-client's own node, which may be a replica.
+Like an application, a client connects to the primary and stays there until an error. With reads=any, read-only transactions go to the
+client's own node, which may be a replica. The parameter `whom` chooses between these two connections: "primary" or "own".
+
+Any error before COMMIT was sent is definite, because the server then rolls back. After a failed COMMIT the connection is dropped: the
+transaction may still be open, and MariaDB's next BEGIN would commit it.
 """
 
 from __future__ import annotations
@@ -25,9 +26,9 @@ from splitbrain.harness.promise import OBJECTS
 from splitbrain.harness.target import Access, Node
 from splitbrain.targets.sql_objects import Objects, Rows
 
-OURS = "splitbrain_"  # before the name of every schema that is written to
+OURS = "splitbrain_"  # of every schema that a run writes to
 ISOLATION_LEVELS = ("read-committed", "repeatable-read", "serializable")
-READERS = (OBJECTS, "sequential", "causal", "causal-chain", "causal-reverse")  # what a promise about stale reads applies to
+READERS = (OBJECTS, "sequential", "causal", "causal-chain", "causal-reverse")  # the workloads that stale reads affect
 APPENDS = Option(
     "in-place", "computed: a list is read, and written back with one element more, as many applications do", ("in-place", "computed")
 )
@@ -41,30 +42,31 @@ TABLE_NAME = re.compile(r"\b(from|into|update) (?=(?:things|members|queued|locks
 
 
 def schema(prefix: str) -> str:
-    """Where a run keeps all that it writes; prefix: its id, or what its keys begin with."""
+    """Return the name of the schema that holds a run's data. `prefix` is the run's id, or the prefix of its keys."""
     return OURS + "".join(each if each.isalnum() else "_" for each in prefix.rstrip("-")).lower()
 
 
 class Connection(Protocol):
-    """A connection. `ask` raises Definite for what certainly did not happen, Indefinite for what nobody knows."""
+    """A SQL connection. `ask` raises Definite if the statement certainly had no effect, and Indefinite if that is unknown."""
 
     broken: bool
 
     async def ask(self, statement: str, *values: Any) -> Rows:
-        """One statement: its rows."""
+        """Execute a statement and return its rows."""
         ...
 
     async def close(self) -> None:
-        """Drop it at once."""
+        """Close the connection at once."""
         ...
 
 
 class SqlClient(Objects):
-    """A client of one process, which belongs to one node. A database adds its connections and the statements that it writes in its own way.
+    """The client of one process, bound to one node. A subclass supplies connections and the statements of its SQL dialect.
 
-    PUT             insert a name and its "value" or "items" (the column {0}), or replace what is there
-    APPEND, ADD_TO  insert them, or append to a list, add to a number
-    READ_ONLY       how errors begin that say that this server takes no writes
+    PUT        upsert a name with its "value" or "items" (the column {0})
+    APPEND     insert a list, or append to it
+    ADD_TO     insert a number, or add to it
+    READ_ONLY  prefixes of the errors that mean that this server accepts no writes
     """
 
     errors: ClassVar[ErrorTable] = ErrorTable((ConnectionRefusedError,))
@@ -77,34 +79,34 @@ class SqlClient(Objects):
     def __init__(self, access: Access) -> None:
         super().__init__()
         self.access = access
-        self._wires: dict[str, Connection] = {}  # "own" node, "primary"
-        self.follows = False  # the own node is a replica
-        self.table_prefix = ""  # set by `enter` if the run's tables share a schema or database with other tables
+        self._wires: dict[str, Connection] = {}  # keyed by "own" and "primary"
+        self.follows = False  # the client's own node is a replica
+        self.table_prefix = ""  # set by `use_run_tables` if the run's tables share a schema or database with other tables
         self._open: Connection | None = None  # the connection of the transaction in progress
         self._failure = ""  # the first error in that transaction
 
     @abstractmethod
     async def connect(self, access: Access) -> Connection:
-        """A connection with this run's settings."""
+        """Open a connection with this run's session settings."""
 
     @abstractmethod
-    async def is_replica(self, wire: Connection) -> bool:
-        """The server takes its data from another one."""
+    async def is_replica(self, connection: Connection) -> bool:
+        """Return whether the server replicates from another one."""
 
     @abstractmethod
     async def leading(self) -> Sequence[Node]:
-        """The nodes that take writes."""
+        """Return the nodes that accept writes."""
 
     @abstractmethod
-    async def enter(self, wire: Connection, makes: bool) -> None:
-        """Use the run's own tables there, and make them if they are missing."""
+    async def enter(self, connection: Connection, makes: bool) -> None:
+        """Point the connection at the run's tables. If `makes` is true, create those that are missing."""
 
     @abstractmethod
     async def begin(self, whom: str) -> None:
         """Begin a transaction with the isolation level of the session."""
 
     async def open(self) -> None:
-        """Connect where the first operation will go. Definite without a run (`splitbrain diff`): it must make no tables there."""
+        """Connect to the primary. Raise Definite outside a run (`splitbrain diff`), where no tables may be created."""
         if not self.access.site.run_id:
             raise Definite("only what a run wrote can be compared, and only in servers that the run started")
         await self._to("primary")
@@ -120,11 +122,12 @@ class SqlClient(Objects):
             await client.close()
 
     async def close(self) -> None:
-        """Drop all connections."""
+        """Close all connections."""
         for wire in self._wires.values():
             await wire.close()
 
     async def _to(self, whom: str) -> Connection:
+        """Return the "own" or the "primary" connection, reconnecting if it is missing or broken."""
         if whom in self._wires and not self._wires[whom].broken:
             return self._wires[whom]
         await self._drop(whom)
@@ -137,6 +140,7 @@ class SqlClient(Objects):
             raise
 
     async def _reconnect(self, whom: str) -> Connection:
+        """Connect to the client's own node. If the primary is wanted and that node is a replica, connect to the primary instead."""
         found = self._wires[whom] = await self.connect(self.access)
         if whom == "own":
             self.follows = await self.is_replica(found)
@@ -154,15 +158,15 @@ class SqlClient(Objects):
             await self._wires.pop(whom).close()
 
     async def ask_write(self, statement: str, *values: Any) -> Rows:
-        """One statement at the primary, which is a transaction."""
+        """Execute a statement on the primary. Outside a transaction it commits by itself."""
         return await self.ask("primary", statement, *values)
 
     async def ask_read(self, statement: str, *values: Any) -> Rows:
-        """One statement that changes nothing."""
+        """Execute a read-only statement on the node that the option `reads` selects."""
         return await self.ask(self._reads_at, statement, *values)
 
     async def ask_own(self, statement: str, *values: Any) -> Rows:
-        """One statement at this client's node."""
+        """Execute a statement on this client's own node."""
         return await self.ask("own", statement, *values)
 
     @property
@@ -170,7 +174,7 @@ class SqlClient(Objects):
         return "own" if self.access.options["reads"] == "any" else "primary"
 
     async def ask(self, whom: str, statement: str, *values: Any) -> Rows:
-        """One statement at the client's "own" node, or at the "primary"."""
+        """Execute a statement in the open transaction, or else on the "own" or the "primary" connection."""
         if self._open is not None and self._failure:  # the server may have rolled back, and would commit this statement on its own
             raise Definite(self._failure)
         wire = self._open or await self._to(whom)
@@ -185,7 +189,7 @@ class SqlClient(Objects):
             raise
 
     async def at_once(self, body: Callable[[], Answer[Any]], writes: bool = True) -> Any:
-        """A transaction, or a part of the one that is open. Whatever ends it before the COMMIT was sent is certain."""
+        """Run `body` as a transaction, or as part of the open one. Every failure before COMMIT was sent is raised as Definite."""
         if self._open is not None:
             return await _call(body)
         whom = "primary" if writes else self._reads_at
@@ -221,7 +225,7 @@ class SqlClient(Objects):
                 await self._drop(whom)
 
     async def read(self, key: str, ext: Ext = None) -> Any:
-        """A register's value; None if it was never written."""
+        """Return a register's value, or None if it was never written."""
         return _value(await self.ask_read(REGISTER, key))
 
     async def write(self, key: str, value: Any, ext: Ext = None) -> None:
@@ -229,26 +233,26 @@ class SqlClient(Objects):
         await self.put(key, value)
 
     async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool:
-        """Compare and set, in one statement; None as old value means that the key does not exist."""
+        """Compare and set in one statement. An old value of None means that the key must not exist."""
         if old is None:
             return await self.insert_new("insert into things (name, value) values (%s, %s)", key, json.dumps(new))
         statement = "update things set value = %s where name = %s and value = %s"
         return await self.changes(statement, json.dumps(new), key, json.dumps(old))
 
     async def txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> list[list[Any]]:
-        """Appends to lists and reads of them, each a statement."""
+        """Run a transaction of list appends and reads, with one statement for each."""
         return await self._micro_ops(micro_ops, LIST, self.append_to, _items)
 
     async def rw_txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> list[list[Any]]:
-        """Writes of registers and reads of them, each a statement."""
+        """Run a transaction of register writes and reads, with one statement for each."""
         return await self._micro_ops(micro_ops, REGISTER, self.put, _value)
 
     async def put(self, key: str, value: Any) -> None:
-        """Write a register, also in a transaction that is open."""
+        """Write a register, within the open transaction if there is one."""
         await self.ask_write(self.PUT.format("value"), key, json.dumps(value))
 
     async def append_to(self, key: str, value: Any) -> None:
-        """One more element of a list, in the transaction that is open."""
+        """Append an element to a list in the open transaction: in place or by read-modify-write, as the option `appends` says."""
         if self.access.options["appends"] == "in-place":
             await self.ask_write(self.APPEND, key, json.dumps(value))
             return
@@ -274,11 +278,11 @@ class SqlClient(Objects):
         return list(await self.at_once(body, writes))
 
     async def transaction(self, body: Callable[[OpenTransaction], Answer[Any]], ext: Ext = None) -> Any:
-        """Read, decide, write: at the primary, since nobody knows yet whether it will write."""
+        """Run an interactive transaction. It goes to the primary, since it is not yet known whether it will write."""
         return await self.at_once(lambda: body(_Open(self)))
 
     async def transfer(self, source: str, target: str, amount: int, ext: Ext = None) -> None:
-        """Read two balances, compute, write both."""
+        """Move an amount between two accounts by reading both balances and writing the new ones."""
 
         async def body(txn: OpenTransaction) -> None:
             opened: Any = txn
@@ -289,7 +293,7 @@ class SqlClient(Objects):
         await self.transaction(body)
 
     async def balances(self, accounts: Sequence[str], ext: Ext = None) -> dict[str, int]:
-        """All by one statement, which sees one moment."""
+        """Return the accounts' balances, read by one statement and so from one snapshot."""
         places = ", ".join(["%s"] * len(accounts))
         return {
             name: int(value) for name, value in await self.ask_read(f"select name, value from things where name in ({places})", *accounts)
@@ -300,11 +304,11 @@ class SqlClient(Objects):
         await self.ask_write(self.ADD_TO, name, str(amount))
 
     async def value(self, name: str, ext: Ext = None) -> int:
-        """A counter's value."""
+        """Return a counter's value."""
         return int(await self.read(name) or 0)
 
     async def current(self, name: str, ext: Ext = None) -> int:
-        """What it is."""
+        """Return a counter's value (the name that the capability Increments uses)."""
         return await self.value(name)
 
 
@@ -315,16 +319,16 @@ class _Open:
         self._client = client
 
     async def get(self, key: str) -> Any:
-        """A register's value, or the list that was appended to."""
+        """Return a register's value, or the list if the key was appended to."""
         rows = await self._client.ask_write("select value, items from things where name = %s", key)
         return _items([row[1:] for row in rows]) if rows and rows[0][1] is not None else _value(rows)
 
     async def put(self, key: str, value: Any) -> None:
-        """Write it."""
+        """Write a register."""
         await self._client.put(key, value)
 
     async def append(self, key: str, value: Any) -> None:
-        """One more element of a list."""
+        """Append an element to a list."""
         await self._client.append_to(key, value)
 
 

@@ -1,7 +1,7 @@
-"""What else applications keep in SQL tables: sets, queues, locks, rows that there may be only one of.
+"""More data types stored in SQL tables: sets, queues, locks, and rows that must be unique under a predicate.
 
-Why it exists  each is a usual statement or two, and each shows another way to lose or repeat something.
-Relies on      a single statement being whole; each database taking a row out of a queue in its own way.
+Each uses one or two ordinary statements, and each exposes another way to lose or repeat an operation. Single statements are assumed to be
+atomic. Each database supplies its own way to take a row from a queue.
 """
 
 from __future__ import annotations
@@ -20,42 +20,42 @@ union all select name, null, null, element from members where left(name, %s) = %
 
 
 class Objects(abc.ABC):
-    """Capabilities Set, ElementSet, Queue, Stack, PriorityQueue, Lock, PredicateInserts, Replica."""
+    """A mixin with the capabilities Set, ElementSet, Queue, Stack, PriorityQueue, Lock, PredicateInserts and Replica."""
 
     def __init__(self) -> None:
-        self._tokens: dict[str, int] = {}  # lock -> what shows that it is ours
+        self._tokens: dict[str, int] = {}  # lock that this client holds -> its fencing token
 
     @abc.abstractmethod
     async def ask_read(self, statement: str, *values: Any) -> Rows:
-        """One statement that changes nothing."""
+        """Execute a read-only statement."""
 
     @abc.abstractmethod
     async def ask_write(self, statement: str, *values: Any) -> Rows:
-        """One statement at the primary."""
+        """Execute a statement on the primary."""
 
     @abc.abstractmethod
     async def ask_own(self, statement: str, *values: Any) -> Rows:
-        """One statement at the client's own node, which may be a replica."""
+        """Execute a statement on the client's own node, which may be a replica."""
 
     @abc.abstractmethod
     async def changes(self, statement: str, *values: Any) -> bool:
-        """An UPDATE or DELETE at the primary; False if there was no such row."""
+        """Execute an UPDATE or DELETE on the primary, and return whether it matched a row."""
 
     @abc.abstractmethod
     async def insert_new(self, statement: str, *values: Any) -> bool:
-        """An INSERT at the primary; False if there is a row with that key."""
+        """Execute an INSERT on the primary, and return False if the key already exists."""
 
     @abc.abstractmethod
     async def at_once(self, body: Callable[[], Answer[Any]], writes: bool = True) -> Any:
-        """What is asked in `body`, as one transaction."""
+        """Run the statements of `body` as one transaction."""
 
     @abc.abstractmethod
     async def take(self, name: str, order: str) -> Any:
-        """Take the first value of a queue out, in that order; None if there is none."""
+        """Remove and return a queue's first value in the given SQL order, or None if it is empty."""
 
     @abc.abstractmethod
     async def take_lock(self, name: str) -> int | None:
-        """Mark the lock's row as held: its new token; None if somebody holds it."""
+        """Mark the lock's row as held, and return the new fencing token. Return None if it is already held."""
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
         """Put an element into a set."""
@@ -66,19 +66,19 @@ class Objects(abc.ABC):
         return await self.changes("delete from members where name = %s and element = %s", name, json.dumps(element))
 
     async def contains(self, name: str, element: Any, ext: Ext = None) -> bool:
-        """Is it in the set?"""
+        """Return whether the element is in the set."""
         return bool(await self.ask_read("select 1 from members where name = %s and element = %s", name, json.dumps(element)))
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
-        """All elements of a set."""
+        """Return all elements of a set."""
         return [json.loads(element) for (element,) in await self.ask_read("select element from members where name = %s", name)]
 
     async def enqueue(self, name: str, value: Any, ext: Ext = None) -> None:
-        """One row more."""
+        """Add a value to the end of a queue."""
         await self.ask_write("insert into queued (name, value) values (%s, %s)", name, json.dumps(value))
 
     async def dequeue(self, name: str, ext: Ext = None) -> Any:
-        """Take the first row; None if there is none."""
+        """Remove and return the oldest value, or None if there is none."""
         return await self.take(name, "id")
 
     async def push(self, name: str, value: Any, ext: Ext = None) -> None:
@@ -86,7 +86,7 @@ class Objects(abc.ABC):
         await self.enqueue(name, value)
 
     async def pop(self, name: str, ext: Ext = None) -> Any:
-        """Take the last row; None if there is none."""
+        """Remove and return the newest value, or None if there is none."""
         return await self.take(name, "id desc")
 
     async def insert(self, name: str, value: int, ext: Ext = None) -> None:
@@ -94,12 +94,12 @@ class Objects(abc.ABC):
         await self.enqueue(name, value)
 
     async def take_largest(self, name: str, ext: Ext = None) -> int | None:
-        """Take the largest number; None if there is none."""
+        """Remove and return the largest number, or None if there is none."""
         found = await self.take(name, "cast(value as decimal(20)) desc")
         return None if found is None else int(found)
 
     async def acquire(self, name: str, ext: Ext = None) -> Any:
-        """A row that one client has marked; nobody else does until it takes the mark away. Its number is the fencing token."""
+        """Try to take a lock by marking its row as held. Return the fencing token in a Result, or False if another client holds it."""
         token = await self.take_lock(name)
         if token is None:
             return False
@@ -107,14 +107,14 @@ class Objects(abc.ABC):
         return Result(True, {"token": token})
 
     async def release(self, name: str, ext: Ext = None) -> None:
-        """Take the mark away. After a refusal it is still ours, so the token is kept until then."""
+        """Release a lock. If the statement is refused, the lock is still held, so the token is forgotten only after success."""
         ours = "update locks set held = false where name = %s and token = %s and held"
         if name not in self._tokens or not await self.changes(ours, name, self._tokens[name]):
             raise Definite("not released: this client does not have the lock any more")
         del self._tokens[name]
 
     async def insert_if_none(self, key: str, table: int, row: int, ext: Ext = None) -> bool:
-        """Look in both tables, and insert only if neither has a row with this key."""
+        """Insert a row only if neither of the two tables has one with this key. Return whether it was inserted."""
 
         async def body() -> bool:
             for other in (0, 1):
@@ -126,7 +126,7 @@ class Objects(abc.ABC):
         return bool(await self.at_once(body))
 
     async def dump(self, prefix: str = "", ext: Ext = None) -> Mapping[str, Any]:
-        """What this node alone holds of registers, lists and sets."""
+        """Return this node's local copy of the registers, lists and sets."""
         held: dict[str, Any] = {}
         for name, value, items, element in await self.ask_own(DUMP, len(prefix), prefix, len(prefix), prefix):
             if element is not None:

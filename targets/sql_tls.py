@@ -1,8 +1,7 @@
-"""Explains a failed connection to an SQL server whose cause is TLS.
+"""Explains a failed connection to a SQL server if its cause is TLS.
 
-Why it exists  these servers negotiate TLS inside their own protocol and ask for a client certificate per account, so the cause is in the
-               text of the library's error, and a plain handshake would not show it.
-Relies on      the English messages of libpq, OpenSSL, PyMySQL and the servers.
+These servers negotiate TLS inside their own protocol and require client certificates per account, so a plain handshake would not show the
+cause. It is matched in the English error messages of libpq, OpenSSL, PyMySQL and the servers.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ REJECTED = ("unknown ca", "bad certificate", "certificate expired", "unsupported
 
 
 def explain_tls_error(called: str, error: Exception, options: Mapping[str, Any]) -> AccessError | None:
-    """The error to report, with the options that help; None if TLS is not the cause."""
+    """Return an error with a hint for the node named `called`, or None if TLS is not the cause."""
     text, files = str(error).lower(), read_files(options)
     if "has group or world access" in text:
         seen, hint = f"libpq does not use the key {files.key}, which other users may read", f"chmod 600 {shlex.quote(files.key)}"

@@ -1,7 +1,7 @@
 """TLS for the targets' clients: the options, the SSL context, and a probe that finds out what a server requires.
 
-Why it exists  every client library reports a failed handshake in other words, often as a reset connection. The probe names the cause.
-Relies on      the standard library's ssl. Host names are never verified: nodes are reached by address, often through a relay.
+Every client library reports a failed handshake differently, often as a connection reset, so the probe determines the cause with the
+standard library's ssl. Host names are never verified: nodes are reached by address, often through a relay.
 """
 
 from __future__ import annotations
@@ -39,21 +39,18 @@ class TlsFiles(NamedTuple):
 
 
 def uses_tls(options: Mapping[str, Any]) -> bool:
-    """True if clients connect by TLS."""
+    """Return whether clients connect by TLS."""
     return any(options.get(name) for name in TLS_OPTIONS)
 
 
 def read_files(options: Mapping[str, Any]) -> TlsFiles:
-    """The options' paths, with `~` expanded and the default of `key`."""
+    """Return the paths from the options, with `~` expanded and `key` defaulting to `cert`."""
     cert, key, ca = (str(Path(options[name]).expanduser()) if options.get(name) else "" for name in TlsFiles._fields)
     return TlsFiles(cert, key or cert, ca)
 
 
 def build_context(options: Mapping[str, Any]) -> ssl.SSLContext | None:
-    """The clients' SSL context; None without TLS.
-
-    Raises: UsageError for a file that is missing or has the wrong content.
-    """
+    """Return the clients' SSL context, or None without TLS. Raise UsageError if a file is missing or has the wrong content."""
     return _load_context(read_files(options)) if uses_tls(options) else None
 
 
@@ -87,16 +84,17 @@ def _explain_load(error: OSError, wanted: str) -> str:
 
 
 def _refuse_passphrase(path: str) -> str:
-    """Called by OpenSSL for an encrypted key; without it OpenSSL would prompt on the terminal."""
+    """Raise UsageError for an encrypted key. Without this callback OpenSSL would prompt on the terminal."""
     raise UsageError(f"option key: {path} is encrypted", way_out="decrypt a copy: openssl pkey -in FILE -out plain.key")
 
 
 async def diagnose_tls(
     name: str, address: tuple[str, int], options: Mapping[str, Any], preamble: Callable[[socket.socket], object] | None = None
 ) -> UsageError | None:
-    """After a failed connection: the error to report if TLS is the cause, else None. Sends nothing but a handshake.
+    """Probe a server after a failed connection, and return an error if TLS is the cause, else None. Only a handshake is sent.
 
-    name: the node as the user knows it. preamble: the protocol's plain-text exchange before the handshake, if it has one.
+    name: the node's name as the user knows it.
+    preamble: performs the protocol's plain-text exchange before the handshake, if it has one.
     """
     context = _load_context(read_files(options))
     outcome = await asyncio.to_thread(_try_handshake, address, context, preamble)
@@ -117,7 +115,7 @@ async def diagnose_tls(
 
 
 def _try_handshake(address: tuple[str, int], context: ssl.SSLContext, preamble: Callable[[socket.socket], object] | None) -> OSError | None:
-    """The error of a handshake; None if the server accepts it."""
+    """Attempt a TLS handshake, and return its error, or None if the server accepts it."""
     try:
         with socket.create_connection(address, stretch(HANDSHAKE_S)) as plain:
             if preamble is not None:
@@ -135,5 +133,8 @@ def _try_handshake(address: tuple[str, int], context: ssl.SSLContext, preamble: 
 
 
 def _is_certificate_alert(error: OSError | None) -> bool:
-    """In TLS 1.2, OpenSSL and Erlang answer a missing certificate with the general alert `handshake failure`."""
+    """Return whether the server objected to the client certificate.
+
+    In TLS 1.2, OpenSSL and Erlang answer a missing certificate with the general alert `handshake failure`.
+    """
     return error is not None and any(alert in str(error) for alert in (*CERTIFICATE_ALERTS, "ALERT_HANDSHAKE_FAILURE"))

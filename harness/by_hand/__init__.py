@@ -1,1 +1,1 @@
-"""Faults by hand, without workload or verdict: `splitbrain fault`, the probes of `splitbrain doctor`, and `splitbrain look`."""
+"""Commands that work on a cluster without a workload or verdict: `splitbrain fault`, `look`, and the probes of `doctor`."""

@@ -1,8 +1,8 @@
-"""A fault by hand: breaks a running cluster, shows the proof while the fault lasts, and undoes it. No workload, no verdict.
+"""`splitbrain fault`: inject one fault into a running cluster, show its proof while it lasts, and heal it.
 
-Why it exists  people try a fault on their own system before they trust a tool with a run, and reproduce by hand what a run has found.
-Relies on      the same worker, plane, agent and proofs as a run; the store is not used. Ctrl-C ends the fault early and heals it; if this
-               process is killed, the agent heals it.
+Users try a fault on their own system before they trust the tool with a run, and reproduce manually what a run has found. There is no
+workload and no verdict, and nothing is written to the store, but the nemesis worker, fault backend, agent and proofs are those of a run.
+Ctrl-C heals the fault early. If this process is killed, the agent heals it.
 """
 
 from __future__ import annotations
@@ -38,17 +38,17 @@ from splitbrain.harness.target import Node, Recipe, Service, Site, Target, node_
 
 UP_LIMIT_S, DOWN_LIMIT_S, OP_LIMIT_S = 120.0, 90.0, 60.0
 LOOK_EVERY_S = 0.5
-ASSUMED_T_S = 1.0  # the failover time is unknown here; times in T have been refused before
+ASSUMED_T_S = 1.0  # the failover time T is unknown here; durations given as multiples of T were rejected earlier
 
 
 class UnknownTarget(Target):
-    """A target for a system about which only its nodes are known."""
+    """A placeholder target for a system of which only the nodes are known."""
 
     name: ClassVar[str] = "by-hand"
 
 
 class IdleTarget(UnknownTarget):
-    """The same for ssh hosts, where a node must run a service: this one does nothing."""
+    """A placeholder target for ssh hosts. There every node must run a service, so this one sleeps."""
 
     def recipe(self) -> Recipe:
         return Recipe()
@@ -58,33 +58,38 @@ class IdleTarget(UnknownTarget):
 
 
 class FaultResult(msgspec.Struct):
-    """The result, which `--json` prints."""
+    """The outcome of a manual fault, as `--json` prints it.
+
+    in_place   the fault was injected, and verified to have taken effect
+    exercised  the fault affected the system, for example by dropping packets
+    why        the reason why it could not be injected or healed
+    """
 
     fault: str
     nodes: Mapping[str, str]  # node -> its container or host name
-    left_out: Mapping[str, str] = {}  # container of the same project that no fault can reach -> why
+    left_out: Mapping[str, str] = {}  # container of the same project that faults cannot reach -> the reason
     in_place: bool = False
     exercised: bool = False
     healed: bool = False
     why: str = ""
     mechanism: str = ""
     lasted_s: float = 0.0
-    struck: Any = None  # nodes or pairs
+    struck: Any = None  # the affected nodes, or pairs of nodes
     evidence: Mapping[str, Any] = {}
     heal: Mapping[str, Any] = {}
     damaged: Mapping[str, Sequence[str]] = {}  # node -> damaged files, which no heal can restore
     moved: list[str] = []  # containers with a new address after their restart
-    left_behind: list[str] = []  # what stays changed after the heal, a sentence each
-    still_down: list[str] = []  # nodes that do not work again after their restart
+    left_behind: list[str] = []  # one sentence for each change that remains after the heal
+    still_down: list[str] = []  # nodes that did not recover after their restart
 
     @property
     def exit_code(self) -> int:
-        """0 if the fault was in place and is healed, and all nodes came back."""
+        """The command's exit code: 0 if the fault took effect and was healed, and all nodes recovered."""
         return EXIT_VALID if self.in_place and self.healed and not self.still_down else EXIT_UNKNOWN
 
 
 class ManualFault:
-    """One fault on one attached cluster."""
+    """Injects one fault into an attached cluster and heals it. `line` describes the fault like a line of a schedule."""
 
     def __init__(self, plan: Plan, line: Mapping[str, Any], nodes: Sequence[str], lasts_s: float, view: FaultView) -> None:
         self.plan, self.line, self.asked, self.lasts_s, self.view = plan, dict(line), list(nodes), lasts_s, view
@@ -94,7 +99,7 @@ class ManualFault:
         self.result = FaultResult(str(line["fault"]), {})
 
     async def run(self) -> FaultResult:
-        """Attach, break, wait, heal, detach. Raises SplitbrainError if attaching fails; later problems are in the result."""
+        """Attach, inject, wait, heal and detach. Raise SplitbrainError if attaching fails; later problems are in the result."""
         loop = asyncio.get_running_loop()
         for number in (signal.SIGINT, signal.SIGTERM):
             loop.add_signal_handler(number, self._interrupt)
@@ -148,6 +153,7 @@ class ManualFault:
         self.stop.set()
 
     async def _break(self, cluster: Cluster) -> None:
+        """Inject the fault through a schedule of one line, hold it for its duration, and heal it."""
         names = [node.name for node in cluster.nodes]
         known = [each._replace(name=self.result.nodes[each.key]) for each in known_nodes(cluster.nodes)]
         if self.asked:
@@ -184,7 +190,7 @@ class ManualFault:
         await asyncio.wait({striking}, timeout=OP_LIMIT_S)
 
     async def _struck(self, striking: asyncio.Future[Op]) -> Op | None:
-        """The injection's completion; None after a timeout or an interrupt: whatever was injected is healed like everything else."""
+        """Return the injection's completion, or None after a timeout or an interrupt. A partial injection is healed later."""
         stopped = asyncio.ensure_future(self.stop.wait())
         await Deadline(OP_LIMIT_S).wait(striking, stopped)
         stopped.cancel()
@@ -201,7 +207,7 @@ class ManualFault:
         self.view.injected(self.result)
 
     async def _last(self, cluster: Cluster, instant: bool) -> None:
-        """Wait until the time is over, or an interrupt."""
+        """Show the fault's effects until its time is over or the user interrupts."""
         if instant:
             return
         with self.view.lasting(self.result, self.lasts_s):
@@ -212,7 +218,7 @@ class ManualFault:
                     await asyncio.wait_for(self.stop.wait(), min(LOOK_EVERY_S, left))
 
     async def _heal(self, cluster: Cluster, worker: Any, instant: bool) -> None:
-        """Heal the fault, for its evidence; then heal everything, and check that nothing is left."""
+        """Heal this fault to collect its evidence, then heal everything and check that nothing is left."""
         heal: Mapping[str, Any] = {}
         if self.result.in_place and not instant:
             done = await _bounded(worker.invoke(Op(1, 0, "nemesis:0", INVOKE, "heal", {"of": 0})), "the heal did not complete")
@@ -227,6 +233,7 @@ class ManualFault:
             self.result.why = "; ".join(left["left"])
 
     async def _within(self, limit_s: float, step: Any, seen: str) -> None:
+        """Await a step. Raise KeyboardInterrupt if the user interrupts it, and SetupError if it times out."""
         task = asyncio.ensure_future(step)
         stopped = asyncio.ensure_future(self.stop.wait())
         deadline = Deadline(limit_s)
@@ -253,7 +260,7 @@ class ManualFault:
 
 
 async def _bounded(step: Any, seen: str) -> Any:
-    """A step with a timeout: None if it took too long."""
+    """Await a step and return its result. If it times out, log the message and return None."""
     try:
         return await Deadline(OP_LIMIT_S).run(step)
     except TimeoutError:
@@ -262,7 +269,7 @@ async def _bounded(step: Any, seen: str) -> Any:
 
 
 def _names_of(asked: Sequence[str], known: Sequence[Known], left_out: Sequence[LeftOut]) -> list[str]:
-    """Nodes by any of their names. UsageError for an unknown name, with the existing ones, or with the reason why it is not a node."""
+    """Resolve node, container or host names to node names. Raise UsageError for a name that is unknown or is not a node."""
     found, missing = all_meant(asked, known)
     if missing:
         away = meant(missing[0], [Known(each.why, each.name, also=each.also) for each in left_out])
@@ -273,7 +280,10 @@ def _names_of(asked: Sequence[str], known: Sequence[Known], left_out: Sequence[L
 
 
 def break_by_hand(plan: Plan, line: Mapping[str, Any], nodes: Sequence[str], lasts_s: float, view: FaultView) -> FaultResult:
-    """Attach, break for the given time, heal. Raises SplitbrainError if attaching fails; KeyboardInterrupt before that."""
+    """Attach to the cluster, inject the fault for the given time, and heal it.
+
+    Raise SplitbrainError if attaching fails, and KeyboardInterrupt if the user interrupts before it is complete.
+    """
     cluster = cluster_class(plan.cluster)
     cluster.prepare((IdleTarget if plan.ssh else UnknownTarget)({}), plan.offline, view.say, attach=True)
     box: list[FaultResult] = []

@@ -1,7 +1,6 @@
-"""The analysis of `splitbrain look`: the systems in a project, the roles of its containers, and suitable faults and workloads.
+"""The analysis behind `splitbrain look`: the systems in a project, the roles of its containers, and suitable faults and workloads.
 
-Why it exists  a run without a target needs the same.
-Relies on      targets' `recognise` and `survey`; neither changes anything.
+A run without a named target uses the same analysis. It calls only the targets' `recognise` and `survey`, which change nothing.
 """
 
 from __future__ import annotations
@@ -30,12 +29,12 @@ BROKEN, REPAIR = "it is broken already: ", "repair it first, or name a target to
 SURVEY_S = 20.0
 ANY_DATA = "damages what is on disk"
 ALWAYS_LOSING: Mapping[str, str] = dict.fromkeys(("bit_flip", "truncate", "chunks"), ANY_DATA)
-USUAL_FAULTS = ("partition", "pause", "kill")  # for a user's target whose survey suggests none
-RESTARTING = ("kill", "stop", "restart", "rolling", "memory", "fds")  # faults that end a container, or may do so
+USUAL_FAULTS = ("partition", "pause", "kill")  # for a user's target that suggests no faults
+RESTARTING = ("kill", "stop", "restart", "rolling", "memory", "fds")  # faults that stop a container, or may do so
 
 
 class Row(msgspec.Struct):
-    """A container that belongs to a system. `name`: its owner's name for it."""
+    """A container that belongs to a system. `node` is its node name (n1, ...), and `name` is the container's name."""
 
     node: str
     name: str
@@ -44,11 +43,16 @@ class Row(msgspec.Struct):
 
 
 class Found(msgspec.Struct):
-    """A system in the project: its target, its containers, the result of its survey. `wrong`: why no run is possible, with the way out.
+    """A system detected in the project, with its target, its containers, and the result of the target's `survey`.
 
-    avoided   kind of fault -> why a container would not come back after it; like those in `losing`, it is only injected by name
-    warnings  the survey's; `on_restart`: what restarts change for the project's owner
-    answered  the survey completed; `unsafe`: it says that a run's writes would destroy data
+    holds       a description of the existing data
+    losing      kind of fault -> the existing data that it could destroy; such faults are only injected if requested by name
+    avoided     kind of fault -> why a container would not come back after it; these too must be requested by name
+    wrong       why no run is possible; `way_out` is the hint for the user
+    warnings    limits that a run may reach
+    on_restart  what restarts would change for the project's owner
+    answered    the system answered all queries
+    unsafe      a run's writes would destroy existing data
     """
 
     target: str
@@ -72,11 +76,11 @@ class Found(msgspec.Struct):
 
 
 class Looked(msgspec.Struct):
-    """All that was seen.
+    """Everything that `splitbrain look` found in a project.
 
-    beside    containers of none of these systems, and why they are left out
-    possible  kinds of faults that can be made there; not_tried: why that is not known
-    unknown   the containers that run something else, as they were seen: never shown, for they have secrets in them
+    beside      container that belongs to none of the systems -> why it is left out
+    possible    the kinds of faults that can be injected there; `not_tried` says why that is unknown
+    unknown     the containers that run something else; never displayed, because they contain secrets
     on_restart  what a restart would do to those containers
     """
 
@@ -89,26 +93,27 @@ class Looked(msgspec.Struct):
 
 
 def look(attach: Attach, options: Mapping[str, Any], target: str = "") -> Looked:
-    """Analyse a project. options: the target's, from `-o`, for values that its containers do not show. UsageError, SetupError.
+    """Inspect a project's containers. Raise UsageError or SetupError if that is not possible.
 
-    target: look only for this one, which may be a user's file.
+    options: the target's options from `-o`, for values that the containers do not reveal.
+    target: detect only this target, which may be a user's file.
     """
     return asyncio.run(_attached(attach, options, target))
 
 
 def look_at_hosts(ssh: Ssh, options: Mapping[str, Any], target: str = "") -> Looked:
-    """The same for what listens on these hosts. No run can attach to that: its links can be broken by hand."""
+    """Inspect the programs that listen on these ssh hosts. Runs cannot attach to them, but `splitbrain fault` can partition them."""
     with hosts(ssh) as there:
         return asyncio.run(_look(there, options, target))
 
 
 def try_faults(looked: Looked) -> None:
-    """Find out which faults this Engine can make, by trying them on a node of our own."""
+    """Find out which faults this Docker Engine supports by trying them on a node of our own, and add the result to the report."""
     from splitbrain.harness.by_hand.probing import probe_clusters, rows
 
     probed = probe_clusters(["docker"])
     looked.not_tried = probed["docker"].why
-    left_out = OWN_VOLUME | {"command"}  # their disks are not ours; only they know which command to run
+    left_out = OWN_VOLUME | {"command"}  # we do not own the user's disks, and do not know which command to run
     possible = [row.fault for row in rows(probed) if row.cells["docker"][0]]
     looked.possible = [name for name in possible if find("faults", name).effect not in left_out]
 
@@ -119,7 +124,8 @@ async def _attached(attach: Attach, options: Mapping[str, Any], target: str) -> 
 
 
 async def _look(there: Project | Hosts, options: Mapping[str, Any], target: str = "") -> Looked:
-    """Libraries may leave tasks of a connection that was refused: their errors have been reported by then."""
+    """Detect the systems among the containers or hosts, and inspect each one."""
+    # Client libraries may leave failed tasks behind after a refused connection. Their errors have already been reported.
     asyncio.get_running_loop().set_exception_handler(lambda loop, context: None)
     known = list(filter(None, [find_system(target, there.seen)])) if target else systems(there.seen)
     found = [await _survey(there, system, options) for system in known]
@@ -134,7 +140,7 @@ async def _look(there: Project | Hosts, options: Mapping[str, Any], target: str 
 
 
 async def _survey(there: Project | Hosts, system: System, options: Mapping[str, Any]) -> Found:
-    """One system: facts from outside, then its own answers."""
+    """Describe one system from its containers and from its own answers. Failures are recorded in the report, not raised."""
     cls = target_class(system.target)
     nodes = [node for node in there.nodes if node.name in system.instances]
     rows = [Row(node.name, node.label, system.instances[node.name].role, system.instances[node.name].version) for node in nodes]
@@ -171,12 +177,13 @@ async def _survey(there: Project | Hosts, system: System, options: Mapping[str, 
 
 
 async def _trouble(there: Project | Hosts, helper: System) -> str:
-    """What a system that another one relies on says is wrong with it; "" also if we may not ask it."""
+    """Return why a helper system (such as Patroni's etcd) is broken; "" if it works or cannot be queried."""
     wrong = (await _survey(there, helper, {})).wrong
     return wrong.removeprefix(BROKEN) if wrong.startswith(BROKEN) else ""
 
 
 def _tell(found: Found, survey: Survey) -> None:
+    """Copy a target's survey into the system's report."""
     for row in found.nodes:
         row.role = survey.roles.get(row.node, row.role)
         row.version = survey.versions.get(row.node, row.version)
@@ -191,7 +198,7 @@ def _tell(found: Found, survey: Survey) -> None:
 
 
 def _note_restart_risks(found: Found, containers: Sequence[Container]) -> None:
-    """Leave faults that end containers out of the default if one of them would not come back."""
+    """Remove faults that stop containers from the default faults if some container would not come back."""
     found.on_restart = [text for each in containers for text in each.on_restart]
     if why := "; ".join(each.no_restart for each in containers if each.no_restart):
         found.avoided = dict.fromkeys(RESTARTING, why)
@@ -199,7 +206,7 @@ def _note_restart_risks(found: Found, containers: Sequence[Container]) -> None:
 
 
 def only_one(looked: Looked, commands: Sequence[str]) -> Found:
-    """The system to test. SetupError if there is none, more than one, or one that cannot be tested now."""
+    """Return the system to test. Raise SetupError if there is none, more than one, or one that cannot be tested now."""
     if not looked.systems:
         there = in_short(looked.beside.items())
         way_out = "splitbrain look … --write mydb.py begins a target for it; docs/write-a-target.md says the rest"

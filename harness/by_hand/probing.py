@@ -1,10 +1,10 @@
-"""Finds out for `splitbrain doctor` which faults each kind of cluster can make, by starting a small one in a separate process.
+"""Finds out for `splitbrain doctor` which faults each kind of cluster supports, by starting a small cluster in a separate process.
 
-Why it exists  only trying shows whether a mechanism works: kernels, capabilities and programs differ in ways that version numbers do not
-               show.
-Relies on      the cluster's own `probe`: an agent beside one idle node; everything it creates ends with the process.
+Only trying shows whether a mechanism works: Linux kernels, capabilities and programs differ in ways that version numbers do not reveal. The
+cluster's own `probe` starts a fault agent beside one idle node, and everything that it creates ends with the process.
 
-`python -P -m harness.by_hand.probing CLUSTER` prints one line of JSON: {"mechanisms": {effect: Mechanism}} or {"why", "mend"}.
+Run as a program with a cluster's name, this module prints one line of JSON: {"mechanisms": {effect: Mechanism}} on success, else {"why":
+reason, "mend": hint}.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class Nothing(Target):
 
 
 class Probed(NamedTuple):
-    """A cluster's answer: its mechanisms, or why it has none and how to fix that."""
+    """The result of probing a cluster: its mechanisms by effect, or the reason why it has none (`why`) and a hint (`mend`)."""
 
     mechanisms: Mapping[str, Mechanism]
     why: str = ""
@@ -54,7 +54,7 @@ class Probed(NamedTuple):
 
 
 def probe_clusters(clusters: Sequence[str]) -> dict[str, Probed]:
-    """Probe all clusters at once, for at most LIMIT_S."""
+    """Probe all clusters concurrently, waiting at most PROBE_TIMEOUT_S for each."""
     argv = [sys.executable, "-P", "-m", "splitbrain.harness.by_hand.probing"]
     asked = {name: subprocess.Popen([*argv, name], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) for name in clusters}
     return {name: _answer(process) for name, process in asked.items()}
@@ -66,7 +66,7 @@ def _answer(process: subprocess.Popen[str]) -> Probed:
         out, err = process.communicate(timeout=limit_s)
         found = json.loads(out.strip().rpartition("\n")[2])
     except subprocess.TimeoutExpired:
-        process.terminate()  # it removes its containers, volumes and loop devices, which a kill would leave behind
+        process.terminate()  # lets it remove its containers, volumes and loop devices, which SIGKILL would leave behind
         try:
             process.communicate(timeout=stretch(CLEAN_UP_S))
         except subprocess.TimeoutExpired:
@@ -87,14 +87,14 @@ OF_TARGETS: Mapping[str, str] = {  # these depend on the target, not on the mach
 
 
 class Row(NamedTuple):
-    """A row of doctor's table: a fault, and for each cluster the mechanism's name or why it is not possible (and how to fix that)."""
+    """A row of doctor's table. `cells` maps each cluster to (True, the mechanism's name) or (False, the reason and a hint)."""
 
     fault: str
     cells: Mapping[str, tuple[bool, str]]
 
 
 def rows(probed: Mapping[str, Probed]) -> list[Row]:
-    """Each registered fault with its mechanism on each cluster."""
+    """Return a row for each registered fault, with its mechanism on each cluster."""
     found = []
     for name in names("faults"):
         fault = find("faults", name)

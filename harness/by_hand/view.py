@@ -1,7 +1,7 @@
-"""The output of `splitbrain fault`: the proof, the current effects, and the remaining time.
+"""The output of `splitbrain fault`: the fault's proof, its current effects, and the remaining time.
 
-Why it exists  users need evidence that the fault really took effect.
-Relies on      the plane's evidence, which is only displayed here. On a terminal the view is redrawn; otherwise each event is a line.
+It only displays the evidence that the fault backend collected. On a terminal the view is redrawn in place; otherwise each event is printed
+as a line.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ SHOWN = 12
 
 
 class FaultView:
-    """text_only: no redrawing; silent: no output (`--json`)."""
+    """Displays the progress of a manual fault. `text_only` turns off redrawing; `silent` leaves stdout to `--json`."""
 
     def __init__(self, text_only: bool = False, silent: bool = False) -> None:
         self.text_only, self.silent = text_only or not sys.stdout.isatty(), silent
@@ -40,7 +40,7 @@ class FaultView:
             print(line, flush=True)
 
     def injected(self, result: Any) -> None:
-        """The injection has completed."""
+        """Show whether the injection took effect."""
         if self.silent:
             return
         if not result.in_place:
@@ -55,7 +55,7 @@ class FaultView:
 
     @contextlib.contextmanager
     def lasting(self, result: Any, lasts_s: float) -> Iterator[None]:
-        """While the fault lasts."""
+        """Show a live panel for the duration of the block, or print one line if redrawing is off."""
         self._result = result
         if self.text_only or self.silent:
             self.say(f"it lasts {lasts_s:g} s; Ctrl-C heals at once")
@@ -114,12 +114,12 @@ class FaultView:
 
 
 def _called(result: Any) -> str:
-    """The nodes with their container or host names."""
+    """Return the nodes with their container or host names, as one line."""
     return ", ".join(f"{node} = {label}" if label != node else node for node, label in result.nodes.items())
 
 
 def rows(evidence: Mapping[str, Any]) -> list[list[str]]:
-    """Evidence as rows: node or pair, and what was measured."""
+    """Return the evidence as table rows: a node or a pair of nodes, followed by what was measured there."""
     found = []
     for pair in _pairs(evidence):
         found.append([f"{pair['src']} → {pair['dst']}", *_said(pair)])

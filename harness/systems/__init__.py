@@ -1,1 +1,1 @@
-"""Systems that run already: what can be seen of their containers, and a target drafted from it."""
+"""Systems that are already running: what can be observed about their containers, and a target drafted from that."""

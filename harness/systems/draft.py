@@ -1,7 +1,6 @@
-"""Writes a draft of a target's file for an unknown system: with its names, program and port, and methods to fill in.
+"""Writes a draft target for an unknown system, with its name, program and port filled in and methods left to complete.
 
-Why it exists  the containers already show half of what a target needs.
-Relies on      the chosen containers having a program in common: the one that most of them run.
+The containers already reveal half of what a target needs. The draft is for the program that most of the listening containers run.
 """
 
 from __future__ import annotations
@@ -76,7 +75,7 @@ class {name}(sb.Target):
 
 
 def draft(containers: Iterable[Container]) -> str:
-    """The file's text. UsageError if none of the containers listens anywhere."""
+    """Return the text of the draft. Raise UsageError if no container listens on a port."""
     listening = [(os.path.basename(each.processes[0][0]), each) for each in containers if each.ports and any(each.processes[:1])]
     if not listening:
         says = "no container of an unknown system listens on a port, so there is nothing to write a target for"
@@ -90,7 +89,7 @@ def draft(containers: Iterable[Container]) -> str:
 
 
 def write(path: Path, containers: Iterable[Container]) -> None:
-    """Write the draft into a new file. UsageError if there is one."""
+    """Write the draft to a new file. Raise UsageError if the file exists or cannot be written."""
     text = draft(containers)
     try:
         with path.open("x") as file:

@@ -1,8 +1,7 @@
-"""Facts about a container from outside, and the system that a target recognises in it.
+"""Facts about a container as seen from outside, and about the system that a target detects in it.
 
-Why it exists  users name a project, not a system, so each target recognises its own programs.
-Relies on      plain data, so that recognition can be tested with recorded containers; running programs, because an image's name proves
-               nothing.
+Users name a project, not a system, so each target detects its own programs. Detection goes by running processes, because an image can have
+any name. These types are plain data, so that detection can be tested with recorded containers.
 """
 
 from __future__ import annotations
@@ -22,15 +21,15 @@ VARIABLE = re.compile(r"\$\$?(?:\{(\w+)(?::?[-=?]([^}]*))?\}|(\w+))")
 class Container(msgspec.Struct, frozen=True, kw_only=True):
     """A container, inspected without changing it.
 
-    name       its owner's name for it; `service` of a compose project
+    name       the name by which its owner knows it; `service` is its service in a compose project
     command    entry point and arguments, as one list
-    processes  argv of each process in it; programs that set their own title show that
+    processes  the argv of each process in it, or the title of a process that sets its own
     ports      TCP ports that its processes listen on
-    networks   its networks' names -> its address there
-    volumes    where volumes and folders of the host are mounted
-    state      running, exited, ...; `health` from its health check, "" without one
-    no_restart why it would not come back after a kill; "" if its settings do not show that
-    on_restart what a restart changes for its owner, a sentence each
+    networks   network name -> its address there
+    volumes    the paths at which volumes and host folders are mounted
+    state      running, exited, ...; `health` is the result of its health check, "" without one
+    no_restart why it would not come back after a kill; "" if its settings give no such reason
+    on_restart one sentence for each thing that a restart changes for its owner
     """
 
     name: str
@@ -48,22 +47,22 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     on_restart: tuple[str, ...] = ()
 
     def process(self, *programs: str) -> tuple[str, ...] | None:
-        """argv of the first process of one of these programs; None if none runs."""
+        """Return the argv of the first process that runs one of these programs, or None."""
         return next((argv for argv in self.processes if argv and os.path.basename(argv[0]) in programs), None)
 
     def words(self) -> list[str]:
-        """The words of its command, including those of a shell script, with environment variables expanded."""
+        """Return the words of its command. A script passed to `sh -c` is split too, with environment variables expanded."""
         found: list[str] = []
         for before, word in zip(["", *self.command], self.command, strict=False):
             found += self.split(word) if SCRIPT.fullmatch(before) else [word]
         return found
 
     def filled(self, text: str) -> str:
-        """Expand $NAME and ${NAME:-other} in a text."""
+        """Expand $NAME and ${NAME:-default} in a text, using the container's environment."""
         return VARIABLE.sub(lambda each: self.env.get(each[1] or each[3]) or each[2] or "", text)
 
     def split(self, text: str) -> list[str]:
-        """The words of a shell's text, with environment variables expanded."""
+        """Split a shell command into words, with environment variables expanded."""
         try:
             return [self.filled(word) for word in shlex.split(text, comments=True)]
         except ValueError:  # an unclosed quote
@@ -73,14 +72,14 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
 class Instance(msgspec.Struct, frozen=True):
     """The part of a target's system that runs in one container.
 
-    system     its usual name: Redis, Valkey
-    role       primary, replica, sentinel, arbiter, proxy, ...; "" where only the system itself knows (Survey)
-    serves     clients talk to it; all others are nodes too, which faults can hit
+    system     the product's usual name: Redis, Valkey
+    role       primary, replica, sentinel, arbiter, proxy, ...; "" if only the system itself knows (see Survey)
+    serves     clients connect to it; instances that do not serve are still nodes, and faults can hit them
     version    "" if it is not visible from outside
-    ports      name of a port of the target (`Target.ports`) -> the port here, if it differs
-    options    the target's options that follow from it, such as user and password; nodes do not carry them
-    addresses  filled in by whoever asks: its container's, on all networks, since a system may call a node by any of them
-    helpers    targets that it uses for itself, and not as a system of its own: Patroni keeps its state in an etcd
+    ports      port name (`Target.ports`) -> the port in this container, if it differs
+    options    the target's options found in the container, such as user and password; removed before it is stored in a Node
+    addresses  the container's addresses on all networks, since a system may refer to a node by any of them; filled in by the caller
+    helpers    targets that this system uses internally and that are not tested on their own: Patroni keeps its state in etcd
     """
 
     system: str
@@ -93,24 +92,24 @@ class Instance(msgspec.Struct, frozen=True):
     helpers: tuple[str, ...] = ()
 
     def __hash__(self) -> int:
-        """Without the mappings, so that a node with an instance can be a key."""
+        """Hash without the mappings, so that a node with an instance can be a dictionary key."""
         return hash((self.system, self.role, self.serves, self.addresses))
 
 
 class Survey(NamedTuple):
-    """A running system's own answers before a run; asking changes nothing.
+    """The result of a preflight check: what a running system reports before a run, through queries that change nothing.
 
     roles       node -> its current role: primary, replica, ...
     versions    node -> the version that it runs
-    failover_s  T from the system's settings; None: use the target's default
-    holds       existing data, as text: "1204 keys"; "" if there is none
-    losing      kind of fault -> the data that it might destroy. Such faults must be requested by name
-    trouble     why it is already broken before any fault; "" if it works
+    failover_s  the failover time T derived from the system's settings; None: use the target's default
+    holds       a description of the existing data, such as "1204 keys"; "" if there is none
+    losing      kind of fault -> the data that it might destroy; such faults must be requested by name
+    trouble     why the system is already broken before any fault; "" if it works
     workload    the workload that suits its configuration; "" for the target's first
     faults      suitable and harmless kinds of faults, used if no schedule is given
     schedule    the most effective schedule of such faults; "" if there is none
-    warnings    limits that a run may reach (memory, quotas), a sentence each
-    unsafe      why a run's own writes would destroy existing data; then no run begins
+    warnings    one sentence for each limit that a run may reach (memory, quotas)
+    unsafe      why a run's own writes would destroy existing data; if set, no run begins
     way_out     the hint for `unsafe` or `trouble`; "" for the general one
     """
 
@@ -129,7 +128,7 @@ class Survey(NamedTuple):
 
 
 def option_of(words: Sequence[str], *names: str) -> str:
-    """The value of the last `--name value`, `--name=value` or `-n value` among a command's words; "" if there is none."""
+    """Return the value of the last `--name value`, `--name=value` or `-n value` among a command's words, or ""."""
     found = ""
     for word, following in zip(words, [*words[1:], ""]):
         name, equals, value = word.partition("=")

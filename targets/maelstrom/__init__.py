@@ -1,7 +1,7 @@
 """Programs written for Maelstrom: nodes in any language that read and write messages as JSON lines.
 
-Runs       your program, once for each node, as a real process; its messages are carried by the harness (harness/messages)
-Ready      it has answered init (and topology, for broadcast)
+Runs       your program, once for each node, as a real process; the harness carries its messages
+Ready      the node has answered init (and topology, for broadcast)
 Primary    not known
 Options    bin, args, api, latency, latency_dist, loss, topology, first, names, timing, log
 Log        what the program writes to stderr
@@ -40,7 +40,7 @@ from splitbrain.targets.maelstrom.topology import TOPOLOGIES, neighbours
 
 
 class Api(NamedTuple):
-    """What the nodes can be asked: the client, and our workload."""
+    """One of Maelstrom's workloads: the client class that speaks it, and the name of the corresponding Splitbrain workload."""
 
     client: type[MaelstromClient]
     workload: str
@@ -59,7 +59,7 @@ APIS: Mapping[str, Api] = {
     "txn-rw-register": Api(client.Txn, "rw-register"),
 }
 LAST_WORD_S = 0.4
-ANSWER_S = 0.5  # how long a node gets for a request before it is asked again whether it still serves
+ANSWER_S = 0.5  # how long a node may take to answer before it is probed, and then to answer the probe
 PROBES: Mapping[str, Mapping[str, Any]] = {  # requests that change no data; other workloads have a plain read
     "echo": {"type": "echo", "echo": "are you there?"},
     "unique-ids": {"type": "generate"},
@@ -72,7 +72,7 @@ NODE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,31}")
 
 
 class Maelstrom(Target):
-    """Nodes that speak Maelstrom's protocol."""
+    """The target for nodes that speak Maelstrom's protocol."""
 
     name: ClassVar[str] = "maelstrom"
     title: ClassVar[str] = "programs written for Maelstrom, in any language; see `splitbrain maelstrom test --help`"
@@ -119,7 +119,7 @@ class Maelstrom(Target):
             raise UsageError(f"log: {unknown[0]!r} cannot be shown", way_out=f"-o log={','.join(KINDS)}")
         self.network = MessageNetwork(quality, shown)
         self.network.on_start = self._started
-        self._said: dict[str, str | None] = {}  # node -> what it still has to do; None: it is ready
+        self._said: dict[str, str | None] = {}  # node -> why it is not ready; None once it is
         self._all_there = asyncio.Event()
         self._starting: dict[str, asyncio.Task[None]] = {}
         self._served: set[str] = set()
@@ -127,11 +127,11 @@ class Maelstrom(Target):
 
     @classmethod
     def judges(cls, options: Mapping[str, Any]) -> list[CheckerSpec]:
-        """What the nodes wrote, and the limits."""
+        """Return the checker that examines the nodes' messages and enforces the option `limits`."""
         return [CheckerSpec("messages", {"limits": limits_of(str(options.get("limits", "")))})]
 
     def node_names(self, count: int) -> list[str]:
-        """The given names; else n1, n2, .., or from n0 on. UsageError for names that cannot be used."""
+        """Return the names from the option `names`, else n1, n2, ... (or n0, n1, ...). Raise UsageError for unusable names."""
         if not self.opt["names"]:
             return [f"n{i + self.opt['first']}" for i in range(count)]
         names = str(self.opt["names"]).split(",")
@@ -145,19 +145,19 @@ class Maelstrom(Target):
         return names
 
     def draw_faults(self, plan: Plan, nodes: Sequence[str]) -> tuple[list[dict[str, Any]], list[str]]:
-        """The partitions with Maelstrom's timing as lines of a schedule, and the faults that are left to be drawn as usual."""
+        """Return schedule lines for partitions with Maelstrom's timing, and the other faults, which are sampled as usual."""
         if not self.fixed_load or "partition" not in plan.nemesis or {"default", "all"} & set(plan.nemesis):
             return [], plan.nemesis
         others = [name for name in plan.nemesis if name != "partition"]
         return draw_partitions(plan.seed, plan.interval, plan.time_limit, len(nodes)), others
 
     def recipe(self) -> Recipe:
-        """Nothing but the program. UsageError if there is none that can be started."""
+        """Return a recipe that only needs Python, for the launcher. Raise UsageError if the node program cannot be started."""
         self.program()
         return Recipe(python=True)
 
     def program(self) -> str:
-        """The program's full path."""
+        """Return the node program's full path. Raise UsageError if it is missing or not executable."""
         given = str(self.opt["bin"])
         if not given:
             raise UsageError("the nodes' program is missing", way_out="--bin ./node")
@@ -170,23 +170,23 @@ class Maelstrom(Target):
         return str(path)
 
     def service(self, node: Node, site: Site) -> Service:
-        """The program, connected to the network."""
+        """Return the command that starts the program through the launcher, which connects it to the message network."""
         starter = [site.program("python3"), "-I", "-S", str(Path(launch.__file__))]
         return Service([*starter, str(self.network.folder), node.name, *self.argv()])
 
     def argv(self) -> list[str]:
-        """The program and its arguments."""
+        """Return the program and its arguments."""
         return [self.program(), *shlex.split(str(self.opt["args"]))]
 
     def greetings(self, node: str, nodes: Sequence[str]) -> list[dict[str, Any]]:
-        """What a node is asked before all others: init; and topology, once all nodes have been initialised."""
+        """Return the first requests that a node gets: init and, for broadcast, topology, which is sent once all nodes are initialised."""
         init = {"type": "init", "node_id": node, "node_ids": list(nodes)}
         if self.opt["api"] != "broadcast":
             return [init]
         return [init, {"type": "topology", "topology": neighbours(self.opt["topology"], nodes)}]
 
     def conduct(self, setup: Any, folder: Path) -> int | None:
-        """Play a stored order."""
+        """Replay the stored message order that the option `replay` names. Return None without that option."""
         if not self.opt["replay"]:
             return None
         from splitbrain.harness.messages.explore.record import conduct
@@ -194,15 +194,15 @@ class Maelstrom(Target):
         return conduct(setup, folder, self.opt["replay"])
 
     def client_class(self) -> type:
-        """The class for the workload that the nodes are written for."""
+        """Return the client class for the workload that the nodes implement."""
         return self.api.client
 
     def client(self, access: Access) -> MaelstromClient:
-        """One more name in the network."""
+        """Return a new client in the run's message network."""
         return self.client_in(access, self.network)
 
     def client_in(self, access: Access, network: Net) -> MaelstromClient:
-        """The same in another network."""
+        """Return a new client in the given network."""
         return self.api.client(access, network)
 
     def _started(self, node: str) -> None:
@@ -214,6 +214,7 @@ class Maelstrom(Target):
         self._starting[node] = asyncio.ensure_future(self._begin(node, caller, caller.ask(node, init), more))
 
     async def _begin(self, node: str, caller: Caller, asking: Any, more: Sequence[dict[str, Any]]) -> None:
+        """Await the node's reply to init, then send it the remaining startup requests once all nodes have replied."""
         try:
             await asking
             for greeting in more:
@@ -230,10 +231,10 @@ class Maelstrom(Target):
             caller.close()
 
     async def ready(self, access: Access) -> str | None:
-        """None once the node has answered what it is asked at its start. SetupError if it never will."""
+        """Return None once the node has answered its startup requests, else the reason. Raise SetupError if it never will."""
         node, network = access.node.name, self.network
         said = self._said.get(node, "it was not started")
-        if node in self._served:  # after a fault
+        if node in self._served:  # it was ready before, so this is a check after a fault
             said = said or (await self._probe(node) if self.fixed_load else network.silence(node)) or None
             return said and f"{said}{network.said(node)}"
         if node in network.told:
@@ -245,13 +246,16 @@ class Maelstrom(Target):
         pipes = network.nodes.get(node)
         ended = pipes is not None and not pipes.open
         if ended or time.monotonic() > self._asked_at[node] + float(self.opt["ready_timeout"]) - LAST_WORD_S:
-            await asyncio.sleep(LAST_WORD_S / 2)  # for its last lines
+            await asyncio.sleep(LAST_WORD_S / 2)  # let its last log lines arrive
             seen = f"{node} ended before it was ready" if ended else f"{node} was not ready within {self.opt['ready_timeout']:g} s: {said}"
             raise SetupError(f"{seen}{network.said(node)}", "nothing was run", f"try it by hand: {self._by_hand(node)}")
         return said
 
     async def _probe(self, node: str) -> str:
-        """Nothing if the node answers clients. After the load, only a new request tells a hung node from a request that was lost."""
+        """Return "" if the node answers clients, else the reason.
+
+        After the load has ended, only a new request can tell a hung node from a request that was lost.
+        """
         unanswered = self.network.unanswered
         if unanswered.get(node):
             await asyncio.sleep(ANSWER_S)
@@ -271,7 +275,7 @@ class Maelstrom(Target):
 
 
 def limits_of(text: str) -> dict[str, float]:
-    """The option `limits`. UsageError if it cannot be read."""
+    """Parse the option `limits` (name=number,...). Raise UsageError if it is malformed."""
     found = {}
     for part in filter(None, text.split(",")):
         name, _, value = part.partition("=")

@@ -1,7 +1,7 @@
-"""Clients of Maelstrom's nodes: one class for each of its workloads, with the methods that our workloads call.
+"""Clients for Maelstrom nodes: one class for each Maelstrom workload, translating capability methods into its requests.
 
-Why it exists  our workloads know capabilities, and nodes know Maelstrom's requests.
-Relies on      the error codes for what a failure proves. Our keys end in a number, and nodes get that number alone, as from Maelstrom.
+Maelstrom's error codes decide whether a failure is definite. Splitbrain's keys end in a number, and nodes get only that number, as they
+would from Maelstrom.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ class MaelstromClient:
         self.node, self._network = access.node.name, network
 
     def begin(self) -> None:
-        """Take a new name in the network."""
+        """Join the network under a new client name."""
         self.caller = Caller(self._network)
 
     async def open(self) -> None:
-        """The same."""
+        """Join the network."""
         self.begin()
 
     async def close(self) -> None:
@@ -39,31 +39,31 @@ class MaelstromClient:
         self.caller.close()
 
     async def ask(self, do: str, **fields: Any) -> dict[str, Any]:
-        """One request to the client's node."""
+        """Send a request of type `do` to the client's node, and return the reply's body."""
         return await self.caller.ask(self.node, {"type": do, **fields})
 
     async def get(self, do: str, field: str, kind: Any, **fields: Any) -> Any:
-        """One request, and the field of its answer."""
+        """Send a request of type `do`, and return one field of the reply, which must have the type `kind`."""
         body = {"type": do, **fields}
         return self.caller.field(self.node, body, await self.caller.ask(self.node, body), field, kind)
 
 
 class Echo(MaelstromClient):
-    """echo"""
+    """The client for Maelstrom's workload echo."""
 
     async def echo(self, value: Any, ext: Ext = None) -> Any:
         return await self.get("echo", "echo", Any, echo=value)
 
 
 class UniqueIds(MaelstromClient):
-    """unique-ids"""
+    """The client for Maelstrom's workload unique-ids."""
 
     async def next_id(self, ext: Ext = None) -> Any:
         return await self.get("generate", "id", Any)
 
 
 class Broadcast(MaelstromClient):
-    """broadcast"""
+    """The client for Maelstrom's workload broadcast, which is checked as a set."""
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
         await self.ask("broadcast", message=element)
@@ -74,7 +74,7 @@ class Broadcast(MaelstromClient):
 
 
 class GSet(MaelstromClient):
-    """g-set"""
+    """The client for Maelstrom's workload g-set."""
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
         await self.ask("add", element=element)
@@ -85,7 +85,7 @@ class GSet(MaelstromClient):
 
 
 class Counter(MaelstromClient):
-    """g-counter and pn-counter"""
+    """The client for Maelstrom's workloads g-counter and pn-counter."""
 
     async def add(self, name: str, amount: int, ext: Ext = None) -> None:
         await self.ask("add", delta=amount)
@@ -96,10 +96,10 @@ class Counter(MaelstromClient):
 
 
 class LinKv(MaelstromClient):
-    """lin-kv"""
+    """The client for Maelstrom's workload lin-kv."""
 
     async def read(self, key: str, ext: Ext = None) -> Any:
-        """None for a key that does not exist."""
+        """Return the key's value, or None if it does not exist."""
         try:
             return await self.get("read", "value", Any, key=number_of(key))
         except Refused as error:
@@ -111,7 +111,7 @@ class LinKv(MaelstromClient):
         await self.ask("write", key=number_of(key), value=value)
 
     async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool:
-        """False if the key has another value, or does not exist."""
+        """Compare and set. Return False if the key has another value or does not exist."""
         try:
             await self.ask("cas", key=number_of(key), **{"from": old, "to": new})
         except Refused as error:
@@ -122,10 +122,10 @@ class LinKv(MaelstromClient):
 
 
 class Txn(MaelstromClient):
-    """txn-list-append and txn-rw-register"""
+    """The client for Maelstrom's workloads txn-list-append and txn-rw-register."""
 
     async def txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> Sequence[MicroOp]:
-        """The transaction with what its reads found."""
+        """Execute a transaction, and return its micro-ops with the values read."""
         asked = [[f, number_of(key), value] for f, key, value in micro_ops]
         done: list[list[Any]] = await self.get("txn", "txn", list[list[Any]], txn=asked)
         if [mop[:2] for mop in done] != [mop[:2] for mop in asked] or any(len(mop) != 3 for mop in done):
@@ -136,7 +136,7 @@ class Txn(MaelstromClient):
 
 
 class Kafka(MaelstromClient):
-    """kafka: each client keeps the offsets that it reads from, and commits what it has read."""
+    """The client for Maelstrom's workload kafka. It tracks the offsets that it reads from, and commits what it has read."""
 
     def __init__(self, access: Access, network: Net) -> None:
         super().__init__(access, network)
@@ -149,12 +149,12 @@ class Kafka(MaelstromClient):
         return name
 
     async def send(self, topic: str, value: Any, ext: Ext = None) -> int:
-        """The offset."""
+        """Append a value to a log, and return its offset."""
         offset: int = await self.get("send", "offset", int, key=self._of(topic), msg=value)
         return offset
 
     async def poll(self, ext: Ext = None) -> Mapping[str, Sequence[Sequence[Any]]]:
-        """What follows in the logs that were assigned."""
+        """Return the next records of the assigned logs, and commit their offsets."""
         answer = await self.get("poll", "msgs", dict[str, list[tuple[int, Any]] | None], offsets=self.next)
         found: dict[str, list[tuple[int, Any]]] = {name: pairs for name, pairs in answer.items() if pairs}
         read = {name: max(offset for offset, _ in pairs) for name, pairs in found.items()}
@@ -164,13 +164,13 @@ class Kafka(MaelstromClient):
         return {self.topics.get(name, name): pairs for name, pairs in found.items()}
 
     async def assign(self, topics: Sequence[str], ext: Ext = None) -> None:
-        """Begin where the last client stopped."""
+        """Read these logs from now on, starting at their committed offsets."""
         names = [self._of(topic) for topic in topics]
         committed = await self.get("list_committed_offsets", "offsets", dict[str, int], keys=names)
         self.next = {name: committed.get(name, 0) for name in names}
 
     async def subscribe(self, topics: Sequence[str], ext: Ext = None) -> None:
-        """There are no groups."""
+        """Assign the logs; Maelstrom has no consumer groups."""
         await self.assign(topics)
 
     async def seek(self, topic: str, offset: int, ext: Ext = None) -> None:
@@ -178,7 +178,7 @@ class Kafka(MaelstromClient):
 
 
 def number_of(key: str) -> int:
-    """The number at the end of one of our keys."""
+    """Return the number at the end of a key."""
     found = _NUMBER.search(key)
     assert found is not None, f"{key} has no number"
     return int(found[0])

@@ -1,11 +1,11 @@
 """Partitions with Maelstrom's timing: the network is partitioned and healed in turn, each for `--nemesis-interval` on average.
 
-Why it exists  our own partitions are scaled to a system's failover time. Nodes written for Maelstrom declare none, and are meant to survive
-               partitions of up to twice the interval.
-Relies on      Jepsen's partition package: lengths and pauses are uniform in [0, 2 * interval], and the shapes are the ones below.
+Splitbrain's own partitions are scaled to a system's failover time. Maelstrom nodes declare none, and are meant to survive partitions of up
+to twice the interval. As in Jepsen's partition package, lengths and pauses are uniform in [0, 2 * interval], and the shapes are those
+below.
 
 Two things are not left to chance, so that a short test is not a weak one: the first partition lasts at least the interval (if the time
-limit allows), and it splits the cluster in two, which every topology notices.
+limit allows), and it splits the cluster in two, which affects every topology.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from random import Random
 from typing import Any
 
 SHORTEST_S = 1.0  # heartbeats of idle nodes are up to a second apart: a shorter partition may drop nothing
-WARM_UP = 0.2  # the largest part of the time limit before the first partition, in which nodes can elect a leader
+WARM_UP = 0.2  # of the time limit: the time before the first partition, in which nodes can elect a leader
 
 
 def draw_partitions(seed: int, interval_s: float, limit_s: float, nodes: int) -> list[dict[str, Any]]:
-    """Lines of a schedule in order of time; the same arguments give the same lines."""
+    """Return schedule lines in order of time. The same arguments give the same lines."""
     rng = Random(f"{seed} partition")
-    splits = ["one", "majority", "minority-third"] if nodes > 3 else ["one"]  # with three nodes, these are all the same or cut nothing
+    splits = ["one", "majority", "minority-third"] if nodes > 3 else ["one"]  # with three nodes the others are the same, or block nothing
     shapes = [*splits, "majorities-ring"] if nodes > 2 else splits
     lengths = _draw_lengths(rng, interval_s)
     at = rng.uniform(0.5, 1.0) * min(interval_s / 2, WARM_UP * limit_s)
@@ -34,7 +34,7 @@ def draw_partitions(seed: int, interval_s: float, limit_s: float, nodes: int) ->
 
 
 def _draw_lengths(rng: Random, mean_s: float) -> Iterator[float]:
-    """Uniform in [0, 2 * mean], in pairs: a long one, then one that is as far below the mean."""
+    """Yield lengths that are uniform in [0, 2 * mean], in pairs: a long one, then one equally far below the mean."""
     while True:
         above = rng.uniform(0, mean_s)
         yield mean_s + above

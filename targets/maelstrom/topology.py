@@ -1,7 +1,6 @@
-"""Which nodes are neighbours in the topology that `broadcast` offers: a line, a grid, a tree, or all of them.
+"""The topologies that the workload `broadcast` suggests to nodes: a line, a grid, a tree, or a complete graph.
 
-Why it exists  nodes may use it to spread messages; the exercises compare topologies.
-Relies on      the nodes' order.
+Nodes may use the topology to spread messages, and Maelstrom's exercises compare them. Positions follow the order of the nodes.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ TOPOLOGIES = ("grid", "line", "tree", "tree2", "tree3", "tree4", "total")
 
 
 def neighbours(name: str, nodes: Sequence[str]) -> dict[str, list[str]]:
-    """Node -> its neighbours; links go both ways."""
+    """Return each node's neighbours in the named topology. Links go both ways."""
     count = len(nodes)
     if name == "total":
         links = [(a, b) for b in range(count) for a in range(b)]

@@ -1,7 +1,7 @@
-"""Whether a node has all that the others had when they were asked.
+"""Checks whether a node has everything that the writable nodes had when they were queried.
 
-Why it exists  each kind of replication counts its progress in its own way, and an application's user may not read log positions.
-Relies on      no load running when the tables' checksums are compared.
+Each kind of replication measures progress in its own way. If the user may not read log positions, as is common for an application's user,
+table checksums are compared instead, which works only while no load is running.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from splitbrain.targets.sql_client import schema
 
 
 async def find_lag(access: Access, leading: Sequence[Node]) -> str | None:
-    """What the node lacks, as text; None if nothing. leading: the nodes that take writes."""
+    """Return a description of what the node lacks, or None if it is up to date. `leading` are the nodes that accept writes."""
     async with places.wire(access) as asked:
         in_galera, member = bool(await places.galera(asked)), await read_member(asked)
     if in_galera:
@@ -35,7 +35,7 @@ async def find_lag(access: Access, leading: Sequence[Node]) -> str | None:
 
 async def _compare_sequence_numbers(access: Access, others: Sequence[Node]) -> str | None:
     reached = []
-    for node in [*others, access.node]:  # its own last: it only grows
+    for node in [*others, access.node]:  # read its own number last, since the numbers only grow
         async with places.wire(access._replace(node=node)) as asked:
             member = await places.galera(asked)
         reached.append(int(member["wsrep_last_committed"]))

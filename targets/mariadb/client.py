@@ -1,11 +1,10 @@
-"""MariaDB's client, and MySQL's: what it writes in its own way of the statements that all SQL databases share.
+"""The client for MariaDB and MySQL: the statements and session setup in which they differ from other SQL databases.
 
-Why it exists  see sql_client.py.
-Relies on      wire.py for what an error proves. InnoDB's locking reads (`for update`) see the latest rows, whatever the isolation level,
-               and wait for whoever changes them. MySQL has no RETURNING, so what needs an answer is a transaction.
+InnoDB's locking reads (`for update`) see the latest rows at every isolation level, and wait for transactions that are changing them. MySQL
+has no RETURNING, so a write that must return a value is a transaction.
 
-Consumers of a queue take turns, by a row in `locks`, and then read a snapshot. A locking scan of the queue is not enough: at READ COMMITTED
-it misses a row that is inserted behind it while it waits, and returns a later one.
+Consumers of a queue take turns by locking a row in `locks`, and then read a snapshot. A locking scan of the queue is not enough: at READ
+COMMITTED it misses a row that is inserted behind it while it waits, and returns a later one.
 """
 
 from __future__ import annotations
@@ -39,37 +38,37 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
     READ_ONLY: ClassVar[tuple[str, ...]] = ("1290", "1792")
 
     async def connect(self, access: Access) -> Wire:
-        """Logged in, with limits."""
+        """Open a connection and configure its session."""
         return await settled(await places.wire_to(access).open(), access)
 
-    async def is_replica(self, wire: Connection) -> bool:
-        """Not so in a Galera cluster: each of its members takes writes."""
-        assert isinstance(wire, Wire)
-        return await places.follows(wire)
+    async def is_replica(self, connection: Connection) -> bool:
+        """Return whether writes must not go to this server. Members of a Galera cluster all accept writes."""
+        assert isinstance(connection, Wire)
+        return await places.follows(connection)
 
     async def leading(self) -> Sequence[Node]:
-        """Nodes that take writes."""
+        """Return the nodes that accept writes."""
         return await places.believers(self.access.site, self.access.options)
 
-    async def enter(self, wire: Connection, makes: bool) -> None:
-        """Select the run's database. In a cluster, statements wait for earlier writes of other members unless an option says otherwise."""
-        assert isinstance(wire, Wire)
+    async def enter(self, connection: Connection, makes: bool) -> None:
+        """Select the run's database. In a cluster, also make statements wait for other members' writes, unless an option says otherwise."""
+        assert isinstance(connection, Wire)
         options, name = self.access.options, schema(self.access.site.run_id)
-        member = await read_member(wire)
+        member = await read_member(connection)
         if member is not None and member.can_wait:
-            await wire.ask("set session group_replication_consistency = %s", options["group_replication_consistency"].upper())
-        if options["wsrep_sync_wait"] is None and is_on((await read_variables(wire, "wsrep_on")).get("wsrep_on")):
-            await wire.ask(f"set session wsrep_sync_wait = {SYNC_WAIT}")
-        if makes and len(await tables.find(wire, name, options["database"])) < len(tables.TABLES):
+            await connection.ask("set session group_replication_consistency = %s", options["group_replication_consistency"].upper())
+        if options["wsrep_sync_wait"] is None and is_on((await read_variables(connection, "wsrep_on")).get("wsrep_on")):
+            await connection.ask(f"set session wsrep_sync_wait = {SYNC_WAIT}")
+        if makes and len(await tables.find(connection, name, options["database"])) < len(tables.TABLES):
             if member is None:
-                await tables.make(wire, name, options["database"])
+                await tables.make(connection, name, options["database"])
             else:
                 await self._make_in_group(name)
         database, self.table_prefix = tables.locate(name, options["database"])
-        await wire.ask(f"use {tables.quote(database)}")
+        await connection.ask(f"use {tables.quote(database)}")
 
     async def _make_in_group(self, name: str) -> None:
-        """One client on one member creates the tables: a group with several primaries does not detect conflicts of DDL statements."""
+        """Create the tables on one member, one client at a time: a multi-primary group does not detect conflicting DDL statements."""
         leading = await self.leading()
         if not leading:
             raise Definite("not sent: no node is the primary")
@@ -77,15 +76,15 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
             await tables.make(first, name, self.access.options["database"], locks=True)
 
     async def begin(self, whom: str) -> None:
-        """The session has the isolation level."""
+        """Begin a transaction at the session's isolation level."""
         await self.ask(whom, "begin")
 
     async def changes(self, statement: str, *values: Any) -> bool:
-        """False if there was no such row."""
+        """Execute an UPDATE or DELETE, and return whether it matched a row."""
         return bool((await self.ask_write(statement, *values))[0][0])
 
     async def insert_new(self, statement: str, *values: Any) -> bool:
-        """False if there is a row with that key."""
+        """Execute an INSERT, and return False if the key already exists."""
         try:
             await self.ask_write(statement, *values)
         except Definite as error:
@@ -95,7 +94,7 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
         return True
 
     async def take(self, name: str, order: str) -> Any:
-        """Take the first value of a queue out, in that order."""
+        """Remove and return a queue's first value in the given SQL order, or None if it is empty."""
 
         async def body() -> Any:
             await self.ask_write(TAKE_TURN, f"queue {name}")
@@ -107,7 +106,7 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
         return await self.at_once(body)
 
     async def drain(self, name: str, ext: Ext = None) -> list[Any]:
-        """Take all that is left."""
+        """Remove and return all remaining values of a queue."""
 
         async def body() -> list[Any]:
             await self.ask_write(TAKE_TURN, f"queue {name}")
@@ -119,7 +118,7 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
         return list(await self.at_once(body))
 
     async def take_lock(self, name: str) -> int | None:
-        """Mark the lock's row, unless it is marked."""
+        """Mark the lock's row as held, and return the new fencing token. Return None if it is already held."""
 
         async def body() -> int | None:
             rows = await self.ask_write("select token, held from locks where name = %s for update", name)
@@ -136,7 +135,7 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
         return found
 
     async def increment(self, name: str, ext: Ext = None) -> int:
-        """One more; what it became."""
+        """Add one to a counter, and return the new value."""
 
         async def body() -> int:
             await self.ask_write(self.ADD_TO, name, "1")
@@ -145,23 +144,23 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
         return int(await self.at_once(body))
 
     async def next_id(self, ext: Ext = None) -> int:
-        """The id that a new row was given."""
+        """Insert a row, and return its auto-increment id."""
         return int((await self.ask_write("insert into ids values ()"))[0][1])
 
 
-async def settled(wire: Wire, access: Access) -> Wire:
-    """The connection with what a run asks of its sessions. Definite if the server does not have one of the settings."""
+async def settled(connection: Wire, access: Access) -> Wire:
+    """Apply the run's session settings, and return the connection. Raise Definite if the server lacks one of them."""
     settings: dict[str, Any] = {
         "sql_mode": "'STRICT_TRANS_TABLES'",
         "completion_type": "'NO_CHAIN'",  # else COMMIT may begin a transaction, in which single statements stay uncommitted
         "innodb_lock_wait_timeout": max(1, int(0.8 * access.timeout_s)),  # the server gives up first, so that more outcomes are known
-        **({"idle_transaction_timeout": max(2, int(2 * access.timeout_s))} if wire.is_mariadb else {}),
+        **({"idle_transaction_timeout": max(2, int(2 * access.timeout_s))} if connection.is_mariadb else {}),
         **{name: access.options[name] for name in SETTINGS if access.options[name] not in ("", None)},
     }
     try:
-        await wire.ask(f"set {', '.join(f'session {name} = {value}' for name, value in settings.items())}")
-        await wire.ask(f"set session transaction isolation level {access.options['isolation'].replace('-', ' ')}")
+        await connection.ask(f"set {', '.join(f'session {name} = {value}' for name, value in settings.items())}")
+        await connection.ask(f"set session transaction isolation level {access.options['isolation'].replace('-', ' ')}")
     except BaseException:
-        await wire.close()
+        await connection.close()
         raise
-    return wire
+    return connection

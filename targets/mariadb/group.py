@@ -1,7 +1,8 @@
-"""What a MySQL server knows of its Group Replication group.
+"""Reads a MySQL server's view of its Group Replication group.
 
-Why it exists  a member has no row in SHOW REPLICA STATUS, and secondaries are read-only: they look like replicas that receive nothing.
-Relies on      performance_schema.replication_group_members; for a user who may not read it, the server's variables.
+Members need their own check: they have no row in SHOW REPLICA STATUS and secondaries are read-only, so they would look like replicas that
+receive nothing. The state comes from performance_schema.replication_group_members. For a user who may not read that table, only the
+server's variables are used.
 """
 
 from __future__ import annotations
@@ -19,10 +20,10 @@ DETECTION_S = 5.0  # before the expel timeout begins: https://dev.mysql.com/doc/
 class Member(NamedTuple):
     """A server's view of its group.
 
-    state     its own: ONLINE, RECOVERING, OFFLINE or ERROR; "" if the user may not know, and then `size` and `reached` are 0
-    reached   members that it can reach, itself included
-    expel_s   how long the group waits for a silent member
-    rejoins   an expelled member tries to come back by itself
+    state     its own state: ONLINE, RECOVERING, OFFLINE or ERROR; "" if the user may not read it, and then `size` and `reached` are 0
+    reached   the number of members that it can reach, including itself
+    expel_s   how long the group waits before it expels an unresponsive member
+    rejoins   an expelled member tries to rejoin automatically
     can_wait  it has group_replication_consistency (from MySQL 8.0.14 on)
     """
 
@@ -37,25 +38,25 @@ class Member(NamedTuple):
 
     @property
     def problem(self) -> str:
-        """Why it cannot serve clients; "" if it can."""
+        """The reason why it cannot serve clients; "" if it can."""
         if self.state not in ("ONLINE", ""):
             return f"is {self.state} in its replication group"
         return f"reaches only {self.reached} of the {self.size} members of its group" if 0 < 2 * self.reached <= self.size else ""
 
 
-async def read_member(asked: Wire) -> Member | None:
-    """None if the server is not configured for a group."""
-    if asked.is_mariadb:
+async def read_member(connection: Wire) -> Member | None:
+    """Return the server's view of its group, or None if it is not configured for one."""
+    if connection.is_mariadb:
         return None
-    found = await read_variables(asked, "group_replication_%")
+    found = await read_variables(connection, "group_replication_%")
     settings = {name.removeprefix("group_replication_"): value for name, value in found.items()}
     if not settings.get("group_name"):
         return None
     try:
-        rows = await asked.ask(MEMBERS)
+        rows = await connection.ask(MEMBERS)
         state = next((str(state) for own, state in rows if own), "OFFLINE")
     except Definite as error:
-        if not str(error).startswith("1142"):
+        if not str(error).startswith("1142"):  # 1142: the user may not read the table
             raise
         rows, state = [], ""
     return Member(

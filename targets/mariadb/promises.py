@@ -1,8 +1,8 @@
-"""What MariaDB and MySQL promise, by their manuals.
+"""The consistency models that MariaDB and MySQL promise, according to their manuals.
 
-Why it exists  the isolation level alone does not decide it: product, settings and the kind of cluster do too.
-Relies on      `Mariadb.settings`, which adds to the options: product, cluster (none, galera, single-primary or multi-primary), stale_reads,
-               lost_updates, and the servers' own innodb_snapshot_isolation.
+The model depends not only on the isolation level, but also on the product, its settings and the kind of cluster. The conditions refer to
+`Mariadb.settings`, which adds these to the options: product, cluster (none, galera, single-primary or multi-primary), stale_reads,
+lost_updates, and the servers' own innodb_snapshot_isolation.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""A MariaDB or MySQL in somebody's container, told by its running program; its port, and who may log in.
+"""Detects MariaDB or MySQL in a container from its process, with its port and login.
 
-Why it exists  images have any name; the program is one, and the images that people use take user, password and database from variables.
-Relies on      root where its password is known: the user that such images make for an application may not create a database, so
-               its runs use the application's.
+An image can have any name, but the program's name is fixed, and the common images take user, password and database from environment
+variables. The root login is preferred if its password is known. The application user that such images create may not create a database, so
+its runs use the application's database.
 """
 
 from __future__ import annotations
@@ -11,23 +11,24 @@ from collections.abc import Sequence
 from typing import Any
 
 from splitbrain.harness.systems.facts import Container, Instance, option_of
+from splitbrain.targets.database import first_env
 from splitbrain.targets.mariadb.wire import PORT
 
 PROGRAMS = ("mariadbd", "mysqld")
 GROUP_PORT = 4567  # the members of a Galera cluster talk there
 BEGINS = ("--wsrep-new-cluster", "--wsrep_new_cluster")
 BITNAMI = "MARIADB_GALERA_CLUSTER_BOOTSTRAP"
-FOUNDER = "founder"  # a member that begins a new cluster at each start
+FOUNDER = "founder"  # the role of a member that bootstraps a new cluster at each start
 ROOT = ("MARIADB_ROOT_PASSWORD", "MYSQL_ROOT_PASSWORD")
 ROOT_HOST = ("MARIADB_ROOT_HOST", "MYSQL_ROOT_HOST")
 RANDOM_ROOT = ("MARIADB_RANDOM_ROOT_PASSWORD", "MYSQL_RANDOM_ROOT_PASSWORD")
 DATABASE = ("MARIADB_DATABASE", "MYSQL_DATABASE")
-NOT_FOR_CLIENTS = (GROUP_PORT, 33060, 33061, 33062)  # MySQL's X protocol, Group Replication and administration
+NOT_FOR_CLIENTS = (GROUP_PORT, 33060, 33061, 33062)  # Galera; MySQL's X protocol, Group Replication and admin port
 LOGINS = (("MARIADB_USER", "MARIADB_PASSWORD"), ("MYSQL_USER", "MYSQL_PASSWORD"))
 
 
 def recognise(container: Container) -> Instance | None:
-    """What of MariaDB runs there; None if nothing does."""
+    """Return the MariaDB or MySQL server, or the Galera arbitrator, that runs in the container; None if there is none."""
     if container.process("garbd") is not None:
         return Instance("MariaDB", "arbitrator", serves=False, ports={"group": GROUP_PORT})
     argv = container.process(*PROGRAMS)
@@ -47,14 +48,10 @@ def recognise(container: Container) -> Instance | None:
 
 
 def _login(env: Any) -> dict[str, str]:
-    password = _first(env, ROOT)
+    password = first_env(env, ROOT)
     named: Sequence[tuple[str, str]] = [(env[user], env.get(its, "")) for user, its in LOGINS if env.get(user)]
-    root_works = password and not _first(env, RANDOM_ROOT) and _first(env, ROOT_HOST) not in ("localhost", "127.0.0.1")
+    root_works = password and not first_env(env, RANDOM_ROOT) and first_env(env, ROOT_HOST) not in ("localhost", "127.0.0.1")
     if root_works or not named:
         return {"user": "root", "password": password}
-    database = _first(env, DATABASE)
+    database = first_env(env, DATABASE)
     return {"user": named[0][0], "password": named[0][1], **({"database": database} if database else {})}
-
-
-def _first(env: Any, names: Sequence[str]) -> str:
-    return next((env[name] for name in names if env.get(name)), "")

@@ -1,10 +1,11 @@
-"""How a node starts its MariaDB: alone, as the primary or a replica of it, or as a member of a Galera cluster.
+"""Starts MariaDB on a node: alone, as a primary or replica, or as a member of a Galera cluster.
 
-Why it exists  a Galera cluster needs somebody who begins it, and after a crash of all its nodes the position that each one recovered.
-               Its state transfers do not work as root, which is who runs a node's service: in a container there is a user mysql, and
-               elsewhere a user namespace in which root goes by another number.
-Relies on      data folders that are made alike on each node: so replicas begin at the first transaction. In a Galera cluster n1 gives the
-               others its data. gvwstate.dat, by which members that were all killed find together again.
+Every node initialises its data folder in the same way, so replicas can start from the first transaction. In a Galera cluster n1 bootstraps,
+and transfers its state to the others. Members that were all killed find each other again through gvwstate.dat, and each must be restarted
+with its recovered position.
+
+A node's service runs as root, but Galera's state transfers do not work as root. The script therefore uses a user namespace in which root
+has another uid or, where that is not possible (in a container), the user mysql.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from splitbrain.targets.mariadb.wire import PORT
 
 RECIPE = Recipe(apt=("mariadb-server",))  # with Galera and rsync
 TOPOLOGIES = ("single", "replica", "galera")
-STATE = "5b117b5a-0000-11f0-8000-000000000001"  # what Galera calls the state of a new folder; any uuid will do
+STATE = "5b117b5a-0000-11f0-8000-000000000001"  # Galera's state id for a new data folder; any UUID will do
 START = """set -e
 data=$1 group=$2 state=$3 follow=$4; shift 4
 PATH=$PATH:/usr/sbin
@@ -58,7 +59,7 @@ start slave;
 
 
 def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
-    """The shell that makes the data folder, if there is none, and becomes the server."""
+    """Return the shell command that initialises the data folder if necessary, and then executes the server."""
     topology, first = options["topology"], site.nodes[0]
     if topology == "single" and len(site.nodes) > 1:
         raise UsageError("topology=single is one server, which nobody follows", way_out="--nodes 1, or -o topology=replica")
@@ -88,7 +89,7 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
 
 
 def _galera(node: Node, site: Site) -> dict[str, Any]:
-    """Shorter times than the defaults: a silent member is suspected after 2 s, not 5."""
+    """Return a member's Galera settings. Timeouts are shorter than the defaults: a silent member is suspected after 2 s, not 5."""
     provider = {
         "gmcast.listen_addr": f"tcp://{site.listen(node)}:4567",
         "ist.recv_bind": site.listen(node),

@@ -1,7 +1,7 @@
-"""What a running MariaDB says of itself before a run: roles, what others keep there, which faults may cost them that.
+"""The preflight check of a running MariaDB or MySQL: roles, existing data, and the faults that could destroy it.
 
-Why it exists  a run in somebody's project must not lose what is not its own, and must not begin where something is broken already.
-Relies on      settings, SHOW and information_schema, which change nothing.
+A run in a user's project must not lose existing data, and must not begin if the system is already broken. Only variables, SHOW statements
+and information_schema are read.
 """
 
 from __future__ import annotations
@@ -15,9 +15,10 @@ from typing import Any, NamedTuple
 from splitbrain.harness.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.systems.facts import Survey
 from splitbrain.harness.target import Access, Node, Site
+from splitbrain.targets.database import display_name, display_names, serving_nodes
 from splitbrain.targets.mariadb.client import settled
 from splitbrain.targets.mariadb.group import Member, read_member
-from splitbrain.targets.mariadb.places import galera, servers, upstream, wire
+from splitbrain.targets.mariadb.places import galera, upstream, wire
 from splitbrain.targets.mariadb.recognise import FOUNDER
 from splitbrain.targets.mariadb.variables import is_on, normalize, read_variables
 from splitbrain.targets.mariadb.wire import Wire
@@ -27,7 +28,7 @@ from splitbrain.targets.sql_tls import explain_tls_error
 
 ASK_S, FACTS_S = 3.0, 10.0
 SYSTEM_DATABASES = ("mysql", "sys", "information_schema", "performance_schema")
-ENDS = ("kill", "restart", "stop", "memory")  # faults that end a server
+ENDS = ("kill", "restart", "stop", "memory")  # faults that stop a server
 STATE = """select @@version, @@global.read_only, @@global.innodb_flush_log_at_trx_commit, @@global.log_bin, @@global.sync_binlog,
 @@global.innodb_doublewrite"""
 THEIRS = f"""from information_schema.tables where table_type = 'BASE TABLE'
@@ -37,11 +38,15 @@ SUSPECT = re.compile(r"evs\.suspect_timeout = PT([\d.]+)S")
 
 
 class Said(NamedTuple):
-    """A server's answers.
+    """The state and settings of one server.
 
-    member  its state in a Galera cluster; `group`: in a MySQL replication group
-    source  what it says of the server that it follows; None if the user may not know
-    usable  the existing databases in which the user may create tables
+    flush        innodb_flush_log_at_trx_commit
+    logs         the binary log is on; `syncs_log`: it is synced at each commit
+    whole_pages  the doublewrite buffer can repair torn pages
+    member       its Galera status variables; `group`: its view of a MySQL replication group
+    source       its replica status; None if the user may not read it
+    suspect_s    the seconds after which Galera suspects a silent member
+    usable       the existing databases in which the user may create tables
     """
 
     version: str
@@ -60,37 +65,37 @@ class Said(NamedTuple):
 
     @property
     def follows(self) -> bool:
-        """A replica."""
+        """True for a replica, a secondary, or a member that has lost its group."""
         return bool(self.read_only or (self.group.problem if self.group else self.source))
 
     @property
     def cluster_id(self) -> str:
-        """What all members of its cluster have in common; "" if it is in none."""
+        """The id that all members of its cluster share; "" if it is in none."""
         return self.group.group if self.group else self.member.get("wsrep_cluster_state_uuid", "")
 
     @property
     def role(self) -> str:
-        """As `look` shows it."""
+        """Its role, as `splitbrain look` shows it."""
         if self.member or (self.group and not self.group.single_primary):
             return "member"
         return "primary" if not self.follows else "secondary" if self.group else "replica"
 
 
 async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
-    """Ask all servers. UsageError for a wrong password or several systems, SetupError for a node that does not answer."""
-    nodes = servers(site)
+    """Query all servers. Raise UsageError for a refused login or several systems, and SetupError if a node does not answer."""
+    nodes = serving_nodes(site)
     answers = await asyncio.gather(*(_asked(node, site, options) for node in nodes))
     said = {node.name: answer for node, answer in zip(nodes, answers, strict=True)}
     primaries = [node for node in nodes if not said[node.name].follows]
     if len({said[node.name].cluster_id or node.name for node in primaries}) > 1:
-        seen = f"{_called(primaries)} are primaries of their own, which know nothing of each other"
+        seen = f"{display_names(primaries)} are primaries of their own, which know nothing of each other"
         raise UsageError(seen, "nothing was touched", "test one: --service")
     if primaries:
         _check_privileges(primaries[0], said[primaries[0].name], options)
     in_galera, members = any(each.member for each in answers), [each.group for each in answers if each.group]
     is_group = in_galera or bool(members)
     holds = await _holds(primaries[0], site, options) if primaries else ""
-    draws = ("partition", "pause") if is_group else ("partition", "pause", "kill")  # a whole group that ended may not come back
+    draws = ("partition", "pause") if is_group else ("partition", "pause", "kill")  # a fully stopped group may not come back
     losing = _losing([said[node.name] for node in primaries], is_group, [node for node in site.nodes if _founds(node)]) if holds else {}
     expel_s = [member.expel_s for member in members] + [each.suspect_s + 1 for each in answers if each.member]
     return Survey(
@@ -100,14 +105,15 @@ async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
         holds=holds,
         losing=losing,
         trouble=_trouble(nodes, said, primaries, in_galera) or _missing(said.values(), len(site.nodes)),
-        workload="set" if any(said[node.name].flush == 0 for node in primaries) else "",  # a server that is ended loses acknowledged writes
+        # such a server loses acknowledged writes when it is killed
+        workload="set" if any(said[node.name].flush == 0 for node in primaries) else "",
         faults=tuple(kind for kind in draws if kind not in losing),
     )
 
 
 async def read_facts(site: Site, options: Mapping[str, Any]) -> dict[str, Any]:
-    """What the promises depend on beside the options. Raises like `survey`."""
-    nodes = servers(site)
+    """Return the facts about the servers that promises depend on. Raise the same errors as `inspect_mariadb`."""
+    nodes = serving_nodes(site)
     answers = await asyncio.gather(*(_asked(node, site, options, FACTS_S) for node in nodes))
     for node, each in zip(nodes, answers, strict=True):
         if not each.follows:
@@ -125,8 +131,8 @@ async def read_facts(site: Site, options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _check_privileges(node: Node, said: Said, options: Mapping[str, Any]) -> None:
-    """UsageError if the user cannot create the run's tables."""
-    database, called = options.get("database"), _called([node])
+    """Raise AccessError if the user cannot create the run's tables."""
+    database, called = options.get("database"), display_name(node)
     if said.may_write:
         return
     if said.usable:
@@ -139,7 +145,7 @@ def _check_privileges(node: Node, said: Said, options: Mapping[str, Any]) -> Non
 
 
 async def _asked(node: Node, site: Site, options: Mapping[str, Any], timeout_s: float = ASK_S) -> Said:
-    called = node.label or node.name
+    called = display_name(node)
     access = Access(node, site, options, timeout_s)
     try:
         async with wire(access) as asked:
@@ -147,16 +153,16 @@ async def _asked(node: Node, site: Site, options: Mapping[str, Any], timeout_s: 
             return await _read_state(asked, options.get("database", ""))
     except (Definite, Indefinite, OSError) as error:
         if refusal := explain_tls_error(called, error, options) or _explain_refusal(called, error, options):
-            refusal.way_out += "; if these are several systems, test one: --service" if len(servers(site)) > 1 else ""
+            refusal.way_out += "; if these are several systems, test one: --service" if len(serving_nodes(site)) > 1 else ""
             raise refusal from error
         text = str(error).removeprefix("not sent: ")
         raise SetupError(f"{called} does not answer: {text}", "nothing was touched", f"docker logs {called}") from error
 
 
-async def _read_state(asked: Wire, database: str) -> Said:
-    member, state = await galera(asked), (await asked.ask(STATE))[0]
-    grants = [text for (text,) in await asked.ask("show grants")]
-    names = [name for (name,) in await asked.ask("show databases") if name not in SYSTEM_DATABASES]
+async def _read_state(connection: Wire, database: str) -> Said:
+    member, state = await galera(connection), (await connection.ask(STATE))[0]
+    grants = [text for (text,) in await connection.ask("show grants")]
+    names = [name for (name,) in await connection.ask("show databases") if name not in SYSTEM_DATABASES]
     usable = tuple(name for name in names if any(_creates(grant, name) for grant in grants))
     return Said(
         version=str(state[0]),
@@ -166,17 +172,17 @@ async def _read_state(asked: Wire, database: str) -> Said:
         syncs_log=int(state[4]) == 1,
         whole_pages=normalize(state[5]) in ("ON", "DETECT_AND_RECOVER"),  # DETECT_ONLY and FAST do not repair a torn page
         member=member,
-        source=await upstream(asked),
+        source=await upstream(connection),
         may_write=database in usable if database else any(map(_creates, grants)),
-        suspect_s=await _suspects(asked) if member else 0.0,
-        group=await read_member(asked),
-        snapshot_isolation=any(map(is_on, (await read_variables(asked, "innodb_snapshot_isolation")).values())),
+        suspect_s=await _suspects(connection) if member else 0.0,
+        group=await read_member(connection),
+        snapshot_isolation=any(map(is_on, (await read_variables(connection, "innodb_snapshot_isolation")).values())),
         usable=usable,
     )
 
 
 def _explain_refusal(called: str, error: Exception, options: Mapping[str, Any]) -> AccessError | None:
-    """The error for a login or a setting that a server refuses, with the options that help; None for any other error."""
+    """Return an error with a hint if the server refused the login or a setting; None for any other error."""
     text = str(error).removeprefix("not sent: ")
     if text.startswith(("1045", "1698", "1130")):
         seen = f"{'refuses the login' if options['password'] else 'wants a password, and none was found'}: {text[5:]}"
@@ -194,14 +200,14 @@ def _explain_refusal(called: str, error: Exception, options: Mapping[str, Any]) 
     return AccessError(f"{called} {seen}", "nothing was touched", way_out)
 
 
-async def _suspects(asked: Wire) -> float:
-    """After how many seconds a silent member is taken for lost."""
-    found = SUSPECT.search(str((await asked.ask("select @@global.wsrep_provider_options"))[0][0]))
+async def _suspects(connection: Wire) -> float:
+    """Return the seconds after which Galera suspects a silent member."""
+    found = SUSPECT.search(str((await connection.ask("select @@global.wsrep_provider_options"))[0][0]))
     return float(found[1]) if found else 5.0
 
 
 def _creates(grant: str, database: str = f"{OURS}x") -> bool:
-    """One line of SHOW GRANTS: may the user create this database, by default a run's, and tables in it?"""
+    """Return whether a line of SHOW GRANTS lets the user create this database (by default a run's) and tables in it."""
     found = GRANT.match(grant)
     if found is None or not re.search(r"ALL PRIVILEGES|\bCREATE(,|$)", found[1]):
         return False
@@ -212,7 +218,7 @@ def _creates(grant: str, database: str = f"{OURS}x") -> bool:
 
 
 async def _holds(node: Node, site: Site, options: Mapping[str, Any]) -> str:
-    """Tables of others, with their rows as the statistics estimate them."""
+    """Describe the tables that do not belong to a run, with their estimated row count."""
     async with wire(Access(node, site, options, ASK_S)) as asked:
         tables, rows = (await asked.ask(f"select count(*), coalesce(sum(table_rows), 0) {THEIRS}"))[0]
     return f"{tables} table{'s' * (tables > 1)} with about {rows} rows" if tables else ""
@@ -223,14 +229,14 @@ def _founds(node: Node) -> bool:
 
 
 def _losing(primaries: Sequence[Said], is_group: bool, founders: Sequence[Node]) -> dict[str, str]:
-    """Kind of fault -> what others could lose by it."""
+    """Return kind of fault -> the damage that it could do to existing data."""
     found: dict[str, str] = {}
     if is_group:
         found = dict.fromkeys(ENDS, "if all members end at once, somebody must begin the cluster anew by hand")
     if any(each.group and not each.group.rejoins for each in primaries):
         found |= dict.fromkeys(("partition", "pause"), "an expelled member stays out of the group (group_replication_autorejoin_tries)")
     if founders:
-        found = dict.fromkeys(ENDS, f"{_called(founders)} begins a new cluster at each start, and does not come back to this one")
+        found = dict.fromkeys(ENDS, f"{display_names(founders)} begins a new cluster at each start, and does not come back to this one")
     if any(each.flush == 0 for each in primaries):
         found |= dict.fromkeys((*ENDS, "power"), "innodb_flush_log_at_trx_commit is 0: a server that is ended forgets its last second")
     if any(each.flush != 1 or (each.logs and not each.syncs_log) for each in primaries):
@@ -241,32 +247,28 @@ def _losing(primaries: Sequence[Said], is_group: bool, founders: Sequence[Node])
 
 
 def _trouble(nodes: Sequence[Node], said: Mapping[str, Said], primaries: Sequence[Node], is_group: bool) -> str:
-    """Why it is broken already; "" if it is whole."""
+    """Return why the system is already broken, or "" if it is healthy."""
     if is_group:
         lost = [node for node in nodes if said[node.name].member.get("wsrep_local_state_comment", "Synced") != "Synced"]
         if lost:
-            return f"{_called(lost)} is not in step with the cluster"
-    if lost_members := [f"{_called([node])} {group.problem}" for node in nodes if (group := said[node.name].group) and group.problem]:
+            return f"{display_names(lost)} is not in step with the cluster"
+    if lost_members := [f"{display_name(node)} {group.problem}" for node in nodes if (group := said[node.name].group) and group.problem]:
         return "; ".join(lost_members)
     if not primaries:
         return "no node is the primary"
     if alone := [node for node in nodes if said[node.name].follows and not _receives(said[node.name])]:
-        return f"{_called(alone)} does not receive what the primary writes"
+        return f"{display_names(alone)} does not receive what the primary writes"
     return ""
 
 
 def _missing(said: Iterable[Said], here: int) -> str:
-    """How many members of a cluster run elsewhere, or have just ended; "" if all are here."""
+    """Return a message if the cluster has more members than run here (others run elsewhere, or have just stopped), else ""."""
     size = max((each.group.size if each.group else int(each.member.get("wsrep_cluster_size", 0)) for each in said), default=0)
     return f"the cluster has {size} members, and {here} of them run here" if size > here else ""
 
 
 def _receives(said: Said) -> bool:
-    """False only if it is known that a replica is not fed."""
+    """Return False only if a replica is known not to be replicating."""
     if said.member or said.group or said.source is None:
         return True
     return said.source.get("Slave_IO_Running") == "Yes" == said.source.get("Slave_SQL_Running")
-
-
-def _called(nodes: Sequence[Node]) -> str:
-    return ", ".join(node.label or node.name for node in nodes)

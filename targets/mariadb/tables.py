@@ -1,8 +1,8 @@
-"""The tables of a run: made before its load, and dropped with all that is in them.
+"""Creates a run's tables before the load, and drops them afterwards.
 
-Why it exists  an attached server belongs to somebody: one name says what is ours. It is the name of a database of the run's own or, with
-               -o database, the prefix of each table.
-Relies on      a named lock on one server, and `if not exists`, since the members of a Galera cluster share no lock.
+An attached server has an owner, so everything that a run creates carries the run's name: as the name of a separate database or, with -o
+database, as the prefix of each table. Concurrent creation is made safe by a named lock on one server and by `if not exists`, since the
+members of a Galera cluster share no locks.
 """
 
 from __future__ import annotations
@@ -26,48 +26,48 @@ LOCK_S = 10
 
 
 def locate(name: str, database: str) -> tuple[str, str]:
-    """The database with the tables of the run `name`, and their prefix. database: the option of that name."""
+    """Return the database that holds the tables of the run `name`, and their prefix. `database` is the option's value."""
     return (database, f"{name}_") if database else (name, "")
 
 
 def quote(identifier: str) -> str:
-    """A name that the user chose, for a statement without parameters."""
+    """Quote an identifier that the user chose, for a statement without parameters."""
     return "`" + identifier.replace("`", "``") + "`"
 
 
-async def find(wire: Connection, name: str, database: str = "") -> list[str]:
-    """The run's tables that exist, as a statement names them."""
+async def find(connection: Connection, name: str, database: str = "") -> list[str]:
+    """Return the qualified names of the run's existing tables."""
     home, prefix = locate(name, database)
-    there = {table for (table,) in await wire.ask(EXISTING, home)}
+    there = {table for (table,) in await connection.ask(EXISTING, home)}
     return [f"{quote(home)}.{prefix}{table}" for table in TABLES if prefix + table in there]
 
 
-async def make(wire: Connection, name: str, database: str = "", locks: bool = False) -> None:
-    """Make the tables, unless they are there. locks: only one client makes them; older Galera versions have no named locks."""
-    if locks and not (await wire.ask("select get_lock(%s, %s)", name, LOCK_S))[0][0]:
+async def make(connection: Connection, name: str, database: str = "", locks: bool = False) -> None:
+    """Create the missing tables. With `locks`, take a named lock (which older Galera versions lack) so that only one client does."""
+    if locks and not (await connection.ask("select get_lock(%s, %s)", name, LOCK_S))[0][0]:
         raise Definite("not sent: another client is still creating the tables")
-    (home, prefix), there = locate(name, database), await find(wire, name, database)
+    (home, prefix), there = locate(name, database), await find(connection, name, database)
     if not database and not there:
-        await wire.ask(f"create database if not exists {name} {CHARSET}")
+        await connection.ask(f"create database if not exists {name} {CHARSET}")
     for table, columns in TABLES.items():
         if (full := f"{quote(home)}.{prefix}{table}") not in there:
-            await wire.ask(f"create table if not exists {full} ({columns}) engine=InnoDB {CHARSET}")
+            await connection.ask(f"create table if not exists {full} ({columns}) engine=InnoDB {CHARSET}")
     if locks:  # after an error the caller closes the connection, which releases it
-        await wire.ask("select release_lock(%s)", name)
+        await connection.ask("select release_lock(%s)", name)
 
 
-async def drop(wire: Connection, name: str, database: str = "") -> int:
-    """Drop them: how many tables had something in them."""
-    tables = await find(wire, name, database)
-    filled = [table for table in tables if await wire.ask(f"select 1 from {table} limit 1")]
+async def drop(connection: Connection, name: str, database: str = "") -> int:
+    """Drop the run's tables, and return how many were not empty."""
+    tables = await find(connection, name, database)
+    filled = [table for table in tables if await connection.ask(f"select 1 from {table} limit 1")]
     if not database:
-        await wire.ask(f"drop database if exists {name}")
+        await connection.ask(f"drop database if exists {name}")
     elif tables:
-        await wire.ask(f"drop table if exists {', '.join(tables)}")
+        await connection.ask(f"drop table if exists {', '.join(tables)}")
     return len(filled)
 
 
-async def checksum(wire: Connection, name: str, database: str = "") -> list[int]:
-    """A checksum of each of the run's tables."""
-    tables = await find(wire, name, database)
-    return [row[1] for row in await wire.ask(f"checksum table {', '.join(tables)}")] if tables else []
+async def checksum(connection: Connection, name: str, database: str = "") -> list[int]:
+    """Return a checksum for each of the run's tables."""
+    tables = await find(connection, name, database)
+    return [row[1] for row in await connection.ask(f"checksum table {', '.join(tables)}")] if tables else []

@@ -1,7 +1,7 @@
 """Reads server variables whose type or existence depends on the product and its version.
 
-Why it exists  a switch is 0 or 1 in one version and an enumeration in the next: from MariaDB 12 on, `read_only` is 'OFF', 'ON', 'NO_LOCK'
-               or 'NO_LOCK_NO_ADMIN'. Selecting a variable that a server lacks is an error; SHOW VARIABLES leaves it out.
+A switch is 0 or 1 in one version and an enumeration in the next: from MariaDB 12 on, `read_only` is 'OFF', 'ON', 'NO_LOCK' or
+'NO_LOCK_NO_ADMIN'. Selecting a variable that a server lacks is an error, while SHOW VARIABLES just leaves it out.
 """
 
 from __future__ import annotations
@@ -12,16 +12,16 @@ from splitbrain.targets.sql_client import Connection
 
 
 def normalize(value: Any) -> str:
-    """A switch or an enumeration as text in upper case; 0 is OFF and 1 is ON."""
+    """Return a switch or an enumeration as upper-case text, with 0 as OFF and 1 as ON."""
     text = (value.decode() if isinstance(value, bytes) else str(value or 0)).upper()
     return {"0": "OFF", "1": "ON"}.get(text, text)
 
 
 def is_on(value: Any) -> bool:
-    """False for OFF in any spelling, True for every other value."""
+    """Return False for OFF in any spelling, and True for every other value."""
     return normalize(value) != "OFF"
 
 
-async def read_variables(asked: Connection, pattern: str) -> dict[str, str]:
-    """The global variables whose names match a LIKE pattern."""
-    return {name.lower(): str(value or "") for name, value in await asked.ask("show global variables like %s", pattern)}
+async def read_variables(connection: Connection, pattern: str) -> dict[str, str]:
+    """Return the global variables whose names match a LIKE pattern."""
+    return {name.lower(): str(value or "") for name, value in await connection.ask("show global variables like %s", pattern)}

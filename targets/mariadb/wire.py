@@ -1,8 +1,7 @@
-"""One connection to a MariaDB or MySQL server, by the library PyMySQL, and what each of the server's errors proves.
+"""A connection to a MariaDB or MySQL server through PyMySQL, and the classification of errors as definite or indefinite.
 
-Why it exists  a lost connection proves nothing about a write, and some errors that the server answers prove that it is undone.
-Relies on      a statement that fails being undone, and the transaction by the ROLLBACK that follows. The library repeats nothing, and opens
-               no lost connection anew. It blocks, so each connection has a thread.
+After a lost connection the outcome of a write is unknown, but some server errors guarantee that the statement was undone; the ROLLBACK that
+follows undoes the rest of the transaction. PyMySQL neither retries nor reconnects. It blocks, so each connection has its own thread.
 """
 
 from __future__ import annotations
@@ -15,8 +14,8 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.install import install_hint
+from splitbrain.harness.errors import Definite, Indefinite
+from splitbrain.targets.database import import_library
 from splitbrain.targets.sql_objects import Rows
 from splitbrain.targets.tls import build_context
 
@@ -24,7 +23,7 @@ T = TypeVar("T")
 CODES = "https://mariadb.com/docs/server/reference/error-codes/mariadb-error-code-reference"
 INNODB = "https://dev.mysql.com/doc/en/innodb-error-handling.html"
 GALERA = "https://galeracluster.com/library/kb/error-unknown-command.html"
-REFUSED: Mapping[int, tuple[str, str]] = {  # the error's number -> (what the server has not done, where that is written)
+REFUSED: Mapping[int, tuple[str, str]] = {  # error number -> (why the statement had no effect, the source)
     1020: ("another transaction has changed the row since this one's snapshot: this one is rolled back", CODES),
     1040: ("there are too many connections", CODES),
     1044: ("the user may not use this database", CODES),
@@ -48,7 +47,7 @@ REFUSED: Mapping[int, tuple[str, str]] = {  # the error's number -> (what the se
     1698: ("nobody is logged in", CODES),
     1792: ("a transaction that only reads writes nothing", CODES),
 }
-"""Not here on purpose: 2006 and 2013 (the connection is lost), 1053 and 1927 (the server ends, or the connection is killed), 1180 (an error
+"""Deliberately missing: 2006 and 2013 (lost connection), 1053 and 1927 (the server shuts down, or the connection is killed), 1180 (an error
 during the commit), 1317, 1969 and 3024 (interrupted or timed out, perhaps after it was replicated), 3100 and 3101 (Group Replication gave
 up on the commit, which other members may have received)."""
 ROLLED_BACK = (1020, 1213)  # the only answers to COMMIT that the manuals describe as a rollback of the whole transaction
@@ -56,16 +55,12 @@ PORT = 3306
 
 
 def library() -> Any:
-    """The library PyMySQL. UsageError with the command that installs it."""
-    try:
-        return importlib.import_module("pymysql")
-    except ImportError as error:
-        way_out = install_hint("pymysql", "mariadb")
-        raise UsageError("the target mariadb needs the Python library PyMySQL, which is not installed here", way_out=way_out) from error
+    """Return the client library PyMySQL. Raise UsageError if it is not installed."""
+    return import_library("pymysql", library_name="PyMySQL", requirement="pymysql", target="mariadb")
 
 
 class Wire:
-    """A connection. `ask` raises Definite for what certainly did not happen, Indefinite for what nobody knows."""
+    """A connection. `ask` raises Definite if the statement certainly had no effect, and Indefinite if that is unknown."""
 
     def __init__(self, address: tuple[str, int], options: Mapping[str, Any], timeout_s: float) -> None:
         self.address, self.options, self.timeout_s = address, options, timeout_s
@@ -104,15 +99,15 @@ class Wire:
 
     @property
     def is_mariadb(self) -> bool:
-        """False: MySQL."""
+        """True for MariaDB, False for MySQL."""
         return "MariaDB" in str(self._connection.server_version)
 
     async def ask(self, statement: str, *values: Any) -> Rows:
-        """One statement: its rows; of one that has none, how many it found, and the id that it made."""
+        """Execute a statement and return its rows. Without a result set, return one row: (rows matched, last insert id)."""
         return (await self._answer(statement, values))[1]
 
     async def table(self, statement: str) -> list[dict[str, Any]]:
-        """Rows with the names of their columns, as SHOW gives them."""
+        """Execute a statement such as SHOW, and return its rows as dictionaries keyed by column name."""
         names, rows = await self._answer(statement, ())
         return [dict(zip(names, row, strict=True)) for row in rows]
 
@@ -134,15 +129,15 @@ class Wire:
             raise
 
     def _shut(self) -> None:
-        """End what the thread waits for."""
+        """Shut the socket down, which unblocks the connection's thread."""
         self.broken = True
         sock = getattr(self._connection, "_sock", None)
         if sock is not None:
-            with contextlib.suppress(OSError):  # the other side was faster
+            with contextlib.suppress(OSError):  # the server has already closed it
                 sock.shutdown(socket.SHUT_RDWR)
 
     async def close(self) -> None:
-        """Say goodbye, if it works, and drop it; without waiting."""
+        """Close the connection without waiting; gracefully unless it is broken."""
         goodbye = not self.broken
         if self.broken:
             self._shut()
@@ -161,7 +156,7 @@ def _execute(connection: Any, statement: str, values: Sequence[Any]) -> tuple[li
 
 
 def told(error: Exception, certain: Collection[int] = REFUSED) -> Definite | Indefinite:
-    """What an error proves of the statement that it ended. certain: the numbers that rule out an effect of this statement."""
+    """Return Definite if the error's number is in `certain`, which rules out that the statement took effect; else Indefinite."""
     return (Definite if error.args and error.args[0] in certain else Indefinite)(_text(error))
 
 

@@ -1,9 +1,12 @@
-"""Reads a stream's messages by the thousand, straight from NATS's text protocol.
+"""Reads a stream's messages in bulk, by parsing NATS's text protocol directly.
 
-Why it exists  the library handles each message by itself, so that after a long run reading a set of a million elements on each server took
-               longer than the rest of the way to the verdict.
-Relies on      values as JSON, which has no line breaks: so a message is two lines. The consumer counts its deliveries, and nothing is lost
-               if the last one's number is how many came. Protocol: https://docs.nats.io/reference/reference-protocols/nats-protocol
+The client library handles each message separately, which is too slow for reading a set of a million elements on every server after a long
+run.
+
+Values are JSON without line breaks, so each message is exactly two lines: `MSG subject sid reply size`, and the payload. The consumer
+numbers its deliveries, so nothing was lost if the last number equals the number of messages received.
+
+Protocol: https://docs.nats.io/reference/reference-protocols/nats-protocol
 """
 
 from __future__ import annotations
@@ -25,28 +28,28 @@ ASIDE = (b"PING", b"PONG", b"INFO", b"+OK", b"-ERR")
 
 
 class Block(NamedTuple):
-    """Messages that came together: the number of the last one in the stream, and their values."""
+    """Messages that arrived together: the stream sequence number of the last one, and their values."""
 
     number: int
     values: list[Any]
 
 
 class Bulk:
-    """An ordered consumer on a connection of its own. wire: asks JetStream for it."""
+    """An ordered consumer that is read over its own socket. `connection` is only used to create and delete the consumer."""
 
-    def __init__(self, wire: Wire) -> None:
-        self.wire = wire
-        self._consumer = self.server = ""  # server: where it reads
+    def __init__(self, connection: Wire) -> None:
+        self.wire = connection
+        self._consumer = self.server = ""  # server: the one that hosts the consumer
         self._reader: asyncio.StreamReader
         self._writer: asyncio.StreamWriter | None = None
         self._rest = b""
         self._count = 0
 
     async def open(self, stream: str, subject: str, start: int) -> Bulk:
-        """Begin with message `start`."""
+        """Connect, and start consuming at sequence number `start`."""
         options, inbox = self.wire.options, self.wire.inbox()
         self._reader, self._writer = await asyncio.open_connection(*self.wire.address, limit=BUFFER)
-        await self._reader.readline()  # the server's greeting
+        await self._reader.readline()  # skip the server's INFO message
         if (context := build_context(options)) is not None:
             await self._writer.start_tls(context)
         self._writer.write(f"CONNECT {json.dumps(_login(options))}\r\nSUB {inbox} 1\r\nPING\r\n".encode())
@@ -57,7 +60,7 @@ class Bulk:
         return self
 
     async def next(self, but: str) -> Block:
-        """What has come since, as soon as there is a message. but: how the subjects of messages end whose values are left out."""
+        """Wait for at least one message, and return all that have arrived, omitting values whose subject's last token is `but`."""
         heads: list[bytes] = []
         while not heads:
             heads, values = self._messages(await self._reader.read(CHUNK))
@@ -70,23 +73,24 @@ class Bulk:
         return Block(number, msgspec.json.decode(b"[%b]" % b",".join(kept)))
 
     def _messages(self, data: bytes) -> tuple[list[bytes], list[bytes]]:
-        """First and second lines of all messages that are whole."""
+        """Return the header lines and payloads of all complete messages, and keep the remainder for the next call."""
         if not data:
             raise Indefinite("the connection ended")
         data = self._rest + data
         *lines, self._rest = data.split(b"\r\n")
-        if any(word in data for word in ASIDE):  # no JSON begins like these
+        if any(word in data for word in ASIDE):  # no JSON payload begins like a control line
             if wrong := next((line for line in lines if line.startswith(b"-ERR")), None):
                 raise Indefinite(wrong.decode())
             if b"PING" in lines and self._writer is not None:
                 self._writer.write(b"PONG\r\n")
             lines = [line for line in lines if not line.startswith(ASIDE)]
+        # A header whose payload has not arrived yet goes back into the buffer.
         if len(lines) % 2:
             self._rest = lines.pop() + b"\r\n" + self._rest
         return lines[::2], lines[1::2]
 
     async def aclose(self) -> None:
-        """End it."""
+        """Close the socket and delete the consumer."""
         if self._writer is not None:
             self._writer.close()
         await forget(self.wire, self._consumer)

@@ -1,11 +1,10 @@
-"""NATS's client: registers in a key-value bucket, and what sets.py, queues.py and logs.py add.
+"""The NATS client: registers in a key-value bucket, combined with the sets, queues and logs of the other modules.
 
-Why it exists  each client is connected to its own server, as applications are; JetStream finds the stream's leader.
-Relies on      own.py for the run's streams; wire.py for what an error proves.
+Like an application, each client connects to its own server, and JetStream routes requests to the stream's leader.
 
-A stream's leader answers reads without asking the others, so after a partition or a pause an old one can answer from the past, as its
-documentation says. With reads=confirmed, a register's value is written back unless the key has changed: a write needs a majority, so
-what it confirms was the latest. Nobody can tell the two messages apart.
+A stream's leader answers reads without consulting its followers, so after a partition or a pause a former leader can return stale data, as
+the documentation says. With reads=confirmed, the value read is written back on the condition that the key has not changed. A write needs a
+majority, so if it succeeds the value was the latest. The extra message has the same value, so no client can observe it.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ CHANGED = (10071, 10164)
 
 
 class NatsClient(Sets, Queues, Logs):
-    """A client of one process, which belongs to one server."""
+    """The client of one process, bound to one server."""
 
     errors: ClassVar[ErrorTable] = ErrorTable((Ended,))
     capability_methods: ClassVar[Mapping[type, Mapping[str, str]]] = {AckQueue: {"dequeue": "receive", "drain": "drain_shared"}}
@@ -36,11 +35,11 @@ class NatsClient(Sets, Queues, Logs):
         await self.wire.open()
 
     async def close(self) -> None:
-        """Drop the connection; the server forgets its readers."""
+        """Close the connection. The server deletes its idle consumers."""
         await self.wire.close()
 
     async def read(self, key: str, ext: Ext = None) -> Any:
-        """A register's value; None if it was never written."""
+        """Return a register's value, or None if it was never written."""
         if self.access.options["reads"] == "any":
             return await self._from_any(key)
         value, number = await self.latest("values", token(key))
@@ -53,7 +52,7 @@ class NatsClient(Sets, Queues, Logs):
         await self.store("values", (token(key),), value)
 
     async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool:
-        """Compare and set, by the number of the key's last message; None as old value means that the key does not exist."""
+        """Compare and set, using the sequence number of the key's last message. An old value of None means that the key must not exist."""
         while True:
             value, number = await self.latest("values", token(key))
             if value != old:
@@ -62,7 +61,7 @@ class NatsClient(Sets, Queues, Logs):
                 return True
 
     async def _replace(self, key: str, value: Any, number: int) -> bool:
-        """Write a key if its last message still has this number."""
+        """Write a key if its last message still has this sequence number, and return whether it did."""
         try:
             await self.store("values", (token(key),), value, number)
         except Refused as error:
@@ -72,7 +71,7 @@ class NatsClient(Sets, Queues, Logs):
         return True
 
     async def _from_any(self, key: str) -> Any:
-        """A key's value at any server that has the bucket."""
+        """Return a key's value from any server that has a replica of the bucket."""
         came = await self.wire.ask(f"$JS.API.DIRECT.GET.{await self.stream('values')}.{self.subject('values', token(key))}")
         status = (came.headers or {}).get("Status")
         if status not in (None, "404"):

@@ -1,7 +1,7 @@
-"""Logs and watched keys: messages that clients read in the order in which the stream has them.
+"""Logs and watched keys on JetStream: clients read messages in stream order.
 
-Why it exists  this is what a stream is; a message's number is its offset and its revision.
-Relies on      reader.py. A reader may be behind, so an empty poll is compared with what the stream's leader has.
+A message's sequence number serves as its offset and as its revision. A reader may lag behind, so an empty poll is checked against the
+stream's leader.
 """
 
 from __future__ import annotations
@@ -20,42 +20,42 @@ from splitbrain.targets.nats.reader import Reader
 from splitbrain.targets.nats.streams import token
 from splitbrain.targets.nats.wire import Ended
 
-WAIT_S = 0.05  # for a message of a group's
+WAIT_S = 0.05
 
 
 class Logs(OwnStreams):
-    """Capabilities Log and WatchedKeys."""
+    """A mixin with the capabilities Log and WatchedKeys."""
 
     def __init__(self, access: Access) -> None:
         super().__init__(access)
-        self._positions: dict[str, int] = {}  # topic -> number of the last message that was polled
+        self._positions: dict[str, int] = {}  # topic -> sequence number of the last message polled
         self._readers: dict[str, Reader] = {}
-        self._group = ""  # whose messages are polled instead
+        self._group = ""  # the consumer group, if this client has subscribed to one
         self._taken = 0  # how many messages all polls have consumed
 
     async def send(self, topic: str, value: Any, ext: Ext = None) -> int:
-        """Store a message; its number is the offset."""
+        """Append a message, and return its sequence number as the offset."""
         return await self.store("messages", (token(topic),), value)
 
     async def assign(self, topics: Sequence[str], ext: Ext = None) -> None:
-        """Read these topics from now on, each from where this client was."""
+        """Read these topics from now on, each from this client's current position."""
         for topic in self._readers.keys() - set(topics):
             await self._readers.pop(topic).aclose()
         self._positions, self._group = {topic: self._positions.get(topic, 0) for topic in topics}, ""
 
     async def subscribe(self, topics: Sequence[str], ext: Ext = None) -> None:
-        """Share the messages of these topics with a group: each goes to one of its clients."""
+        """Join a consumer group for these topics: each message goes to one client of the group."""
         await self.assign(topics)
         self._group = (ext or {})["group"]
 
     async def seek(self, topic: str, offset: int, ext: Ext = None) -> None:
-        """Go on at this offset."""
+        """Continue reading a topic at this offset."""
         if topic in self._readers:
             await self._readers.pop(topic).aclose()
         self._positions[topic] = max(0, offset - 1)
 
     async def poll(self, ext: Ext = None) -> dict[str, list[list[Any]]]:
-        """What has come since the last poll. If nothing has, the stream's leader says whether there is more."""
+        """Return the messages since the last poll. If none has arrived, ask the stream's leader whether there are more."""
         before = self._taken
         try:
             return await self._poll()
@@ -74,7 +74,7 @@ class Logs(OwnStreams):
         return {topic: pairs for topic, pairs in found.items() if pairs}
 
     async def _read(self, topic: str, until: int) -> list[list[Any]]:
-        """[offset, value] of what is here, and of everything up to a message."""
+        """Return [offset, value] for the messages that have arrived, waiting for all up to sequence number `until`."""
         if topic not in self._readers:
             where = await self.stream("messages"), self.subject("messages", token(topic))
             self._readers[topic] = await Reader(self.wire, *where, self._positions[topic] + 1).open()
@@ -87,7 +87,7 @@ class Logs(OwnStreams):
         return found
 
     async def _share(self, topic: str) -> list[list[Any]]:
-        """A message of the group's, if there is one. If its acknowledgement is lost, it comes again."""
+        """Take and acknowledge one of the group's messages, if there is one. If the acknowledgement is lost, it is redelivered."""
         message = await self.take(await self.consumer("messages", topic, self._group), WAIT_S)
         if message is None:
             return []
@@ -96,15 +96,15 @@ class Logs(OwnStreams):
         return [[message.metadata.sequence.stream, json.loads(message.data)]]
 
     async def put(self, key: str, value: Any, ext: Ext = None) -> Any:
-        """Write a watched key; its revision is the message's number."""
+        """Write a watched key. Its revision is the message's sequence number."""
         return Result(None, {"revision": await self.store("changes", (token(key),), {"value": value})})
 
     async def delete(self, key: str, ext: Ext = None) -> Any:
-        """Delete a watched key: a message without a value."""
+        """Delete a watched key by appending a message without a value."""
         return Result(None, {"revision": await self.store("changes", (token(key),), None)})
 
     async def watch(self, prefix: str, from_revision: int, ext: Ext = None) -> AsyncIterator[Any]:
-        """All changes of keys with this prefix, after a revision."""
+        """Yield all changes to keys with this prefix after a revision."""
         changes = Reader(self.wire, await self.stream("changes"), self.subject("changes", "*"), from_revision + 1)
         async with contextlib.aclosing(await changes.open()) as reader:
             while True:

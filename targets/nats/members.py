@@ -1,9 +1,10 @@
-"""JetStream's membership: which servers its leader counts, and how one leaves and joins.
+"""Membership changes in JetStream: listing the servers of its meta group, and removing and adding one.
 
-Why it exists  the fault `membership` uses node names. JetStream refuses a server that was removed for five minutes or for ever, so a
-               node joins under a new name: n1, n1+1, n1+2.
-Relies on      the system account, which start.py makes with `admin=true`; only JetStream's leader knows the members, so a node's view is
-               that of the leader that it reaches. A new server joins by itself, and gets the replicas that streams lack.
+The fault `membership` uses node names. JetStream refuses a removed server for five minutes or forever, so a node rejoins under a new server
+name: n1, n1+1, n1+2. A new server joins automatically, and is given the replicas that streams lack.
+
+This needs the system account, which `admin=true` creates. Only JetStream's leader knows the members, so a node's view is that of the leader
+that it can reach.
 """
 
 from __future__ import annotations
@@ -21,10 +22,10 @@ from splitbrain.targets.nats.wire import Wire
 
 
 class NatsMembers:
-    """harness.target.Membership for NATS."""
+    """The `Membership` of NATS."""
 
     async def view(self, access: Access) -> Sequence[str] | None:
-        """Nodes with a server that the leader counts."""
+        """Return the nodes whose server the leader lists as a member."""
         async with _as_admin(access) as asked:
             counted = set(map(node_of, await _servers(asked)))
         return [node.name for node in access.site.nodes if node.name in counted]
@@ -34,10 +35,10 @@ class NatsMembers:
         await self._remove(access, node)
 
     async def join(self, access: Access, node: Node, runs: Target) -> Target:
-        """A copy of what the node ran, with the next name. An earlier server of the node that is still counted is removed first."""
+        """Return a copy of the node's target that uses the next server name. A previous server of the node is removed first."""
         await self._remove(access, node)
         joining = copy.copy(runs)
-        joining.joined += 1  # type: ignore[attr-defined]  # it is a Nats
+        joining.joined += 1  # type: ignore[attr-defined]  # `runs` is always a Nats
         return joining
 
     async def _remove(self, access: Access, node: Node) -> None:
@@ -57,8 +58,8 @@ async def _as_admin(access: Access) -> AsyncIterator[Wire]:
         yield asked
 
 
-async def _servers(asked: Wire) -> list[str]:
-    """The members' names."""
-    said = json.loads((await asked.ask("$SYS.REQ.SERVER.PING.JSZ", b'{"leader_only": true}')).data)
+async def _servers(connection: Wire) -> list[str]:
+    """Return the server names of all members."""
+    said = json.loads((await connection.ask("$SYS.REQ.SERVER.PING.JSZ", b'{"leader_only": true}')).data)
     group = said["data"]["meta_cluster"]
     return [group["leader"], *(each["name"] for each in group.get("replicas") or [])]

@@ -1,7 +1,6 @@
-"""What all of a client's capabilities share: the connection, the run's streams, and storing and finding messages there.
+"""The base of all capabilities of the NATS client: its connection, and storing and finding messages in the run's streams.
 
-Why it exists  a stream is made by the first client that needs it, and looked for again after an answer that says it is not there.
-Relies on      streams.py for names; wire.py for what an error proves.
+A stream is created by the first client that needs it, and is looked up again after an error that says that it is missing.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from splitbrain.targets.nats.places import PORT
 from splitbrain.targets.nats.wire import MISSING, SECOND, Refused, Wire
 
 NO_MESSAGE = 10037
-ACK_WAIT_S = 2.0  # a message that was not acknowledged comes again after so long
+ACK_WAIT_S = 2.0  # an unacknowledged message is redelivered after this long
 
 
 class OwnStreams:
@@ -26,15 +25,15 @@ class OwnStreams:
     def __init__(self, access: Access) -> None:
         self.access, self.run = access, access.site.run_id
         self.wire = Wire(access.endpoint(access.node.port("client", PORT)), access.options, access.timeout_s)
-        self.session: dict[str, Any] = access.session if access.session is not None else {}  # of all clients of a thread
-        self._there: set[str] = set()  # kinds of streams, and consumers
+        self.session: dict[str, Any] = access.session if access.session is not None else {}  # shared by all clients of a thread
+        self._there: set[str] = set()  # kinds of streams, and names of consumers
 
     def subject(self, kind: str, *tokens: str) -> str:
-        """Where messages go."""
+        """Return the subject with these tokens in the run's stream of this kind."""
         return streams.subject(self.run, kind, *tokens)
 
     async def stream(self, kind: str) -> str:
-        """The name of a stream, which is there."""
+        """Create the run's stream of this kind if necessary, and return its name."""
         if kind not in self._there:
             try:
                 await streams.make(self.wire, self.access.site, kind)
@@ -44,7 +43,7 @@ class OwnStreams:
         return streams.stream(self.run, kind)
 
     async def store(self, kind: str, tokens: tuple[str, ...], value: Any, last: int | None = None) -> int:
-        """Store a message; returns its number. last: the number that the subject's last message must have."""
+        """Append a message, and return its sequence number. If `last` is given, the subject's last message must have that number."""
         await self.stream(kind)
         try:
             return await self.wire.publish(self.subject(kind, *tokens), value, last)
@@ -54,7 +53,11 @@ class OwnStreams:
             raise
 
     async def consumer(self, kind: str, name: str, called: str, most: int = 0) -> str:
-        """A consumer of the messages below a name that clients share, as STREAM.CONSUMER. most: how many may be unacknowledged."""
+        """Create a durable consumer that clients share, if necessary, and return it as STREAM.CONSUMER.
+
+        It consumes the queue or topic `name`. `called` distinguishes its consumers, and `most` limits unacknowledged messages (0: no limit
+        set).
+        """
         stream, called = await self.stream(kind), f"{streams.token(name)}-{streams.token(called)}"
         if called not in self._there:
             config = {
@@ -73,7 +76,7 @@ class OwnStreams:
         return f"{stream}.{called}"
 
     async def take(self, consumer: str, wait_s: float) -> Any:
-        """The next message of a consumer, to be acknowledged; None if none comes. Definite without an answer: it comes again."""
+        """Return a consumer's next message, still to be acknowledged, or None. A timeout is Definite, since the message is redelivered."""
         try:
             return await self.wire.next(consumer, wait_s)
         except Indefinite as error:
@@ -83,7 +86,7 @@ class OwnStreams:
             raise
 
     async def latest(self, kind: str, *tokens: str) -> tuple[Any, int]:
-        """The value and the number of a subject's last message, as the stream's leader has it; None and 0 if there is none."""
+        """Return the value and sequence number of a subject's last message on the stream's leader, or (None, 0) if there is none."""
         stream, subject = await self.stream(kind), self.subject(kind, *tokens)
         try:
             message = (await self.wire.api(f"STREAM.MSG.GET.{stream}", {"last_by_subj": subject}))["message"]

@@ -1,12 +1,12 @@
-"""Queues on a work-queue stream: a message is removed when a consumer has acknowledged it.
+"""Queues on a work-queue stream, from which a message is removed once a consumer has acknowledged it.
 
-Why it exists  JetStream delivers at least once: a message that was delivered and not acknowledged comes again. `dequeue` does both;
-               `receive` leaves the acknowledgement to the caller.
-Relies on      one consumer for each queue, which all clients share. The one of `dequeue` hands out one message at a time, so that what
-               comes again is not overtaken.
+JetStream delivers at least once: a message that is not acknowledged is redelivered. `dequeue` receives and acknowledges, while `receive`
+leaves the acknowledgement to the caller. All clients share one consumer for each queue. The consumer for `dequeue` hands out one message at
+a time, so that a redelivered message is not overtaken.
 
-That nothing comes proves little, since the server that leads the consumer may be behind. So whoever finds nothing puts a mark into the
-queue: when that has come out, so has everything before it. The queue is empty only if nothing has come in behind it meanwhile.
+Receiving nothing does not show that a queue is empty, since the server that leads the consumer may lag behind. So a client that finds
+nothing enqueues a marker. Once the marker has been acknowledged, so has everything before it, and the queue is empty if nothing was
+enqueued behind it in the meantime.
 """
 
 from __future__ import annotations
@@ -23,22 +23,22 @@ from splitbrain.targets.nats.own import OwnStreams
 from splitbrain.targets.nats.streams import token
 from splitbrain.targets.nats.wire import Ended
 
-WAIT_S = 0.1  # for the next message
-PATIENCE = 0.7  # of an operation's time; the rest is for the acknowledgement
+WAIT_S = 0.1
+PATIENCE = 0.7  # of an operation's timeout; the rest is for the acknowledgement
 MARK = {"mark": True}
 ONE_AT_A_TIME: Mapping[str, Any] = {"called": "single", "most": 1}
 SHARED: Mapping[str, Any] = {"called": "shared"}
 
 
 class Queues(OwnStreams):
-    """Capabilities Queue and AckQueue."""
+    """A mixin with the capabilities Queue and AckQueue."""
 
     async def enqueue(self, name: str, value: Any, ext: Ext = None) -> None:
         """Put a value into a queue."""
         await self.store("tasks", (token(name),), value)
 
     async def dequeue(self, name: str, ext: Ext = None) -> Any:
-        """Take the next value, and acknowledge it; None if there is none."""
+        """Take and acknowledge the next value. Return None if the queue is empty."""
         until, mark = time.monotonic() + PATIENCE * self.wire.timeout_s, 0
         while True:
             begun = time.monotonic()
@@ -54,7 +54,7 @@ class Queues(OwnStreams):
                 return None
 
     async def receive(self, name: str, ext: Ext = None) -> Any:
-        """The next value, which comes again unless it is acknowledged; None if there is none now."""
+        """Return the next value, which is redelivered unless it is acknowledged; None if none is available now."""
         until = time.monotonic() + PATIENCE * self.wire.timeout_s
         while (message := await self._next(name, SHARED, until)) is not None:
             value = json.loads(message.data)
@@ -64,21 +64,21 @@ class Queues(OwnStreams):
         return None
 
     async def ack(self, name: str, delivery: Any, ext: Ext = None) -> None:
-        """Acknowledge a delivery, and wait until the server has noted it."""
+        """Acknowledge a delivery, and wait for the server's confirmation."""
         await self.wire.ask(delivery)
 
     async def drain(self, name: str, ext: Ext = None) -> list[Any]:
-        """Take all that is left."""
+        """Remove and return all remaining values."""
         return await self._drain(name, ONE_AT_A_TIME)
 
     async def drain_shared(self, name: str, ext: Ext = None) -> list[Any]:
-        """Take all that is left after `receive`, also what others did not acknowledge."""
+        """Remove and return all values left after `receive`, including those that other clients did not acknowledge."""
         return await self._drain(name, SHARED)
 
     async def _drain(self, name: str, consumer: Mapping[str, Any]) -> list[Any]:
-        """Until a mark of now has come out, and nothing before it is in anybody's hands."""
+        """Enqueue a marker, and take values until everything up to the marker has been acknowledged by some client."""
         until = time.monotonic() + PATIENCE * self.wire.timeout_s
-        taken: list[Any] = self.session.setdefault(f"taken from {name}", [])  # and not returned yet
+        taken: list[Any] = self.session.setdefault(f"taken from {name}", [])  # acknowledged, but not returned yet
         try:
             mark = await self._mark(name)
             while await self._settled(name, consumer) < mark:
@@ -96,14 +96,17 @@ class Queues(OwnStreams):
         return found
 
     async def _next(self, name: str, consumer: Mapping[str, Any], until: float) -> Any:
-        """The next message; None if none comes now. Definite if there is no answer: what is not acknowledged comes again."""
+        """Return the next message, or None if none arrives now. A timeout is Definite, since unacknowledged messages are redelivered."""
         if time.monotonic() > until:
             raise Definite("nothing was delivered in time")
         return await self.take(await self.consumer("tasks", name, **consumer), WAIT_S)
 
     async def _acknowledge(self, message: Any, begun: float) -> Any:
-        """Take a message that was asked for at `begun`; returns its value. Indefinite if somebody else may have it, too: the server notes
-        all acknowledgements."""
+        """Acknowledge a message, and return its value.
+
+        Raise Indefinite if it took so long that the message may have been redelivered to another client: the server confirms every
+        acknowledgement, even a late one.
+        """
         value = json.loads(message.data)
         try:
             await self.wire.ask(message.reply)
@@ -116,21 +119,21 @@ class Queues(OwnStreams):
         return value
 
     async def _mark(self, name: str) -> int:
-        """Put a mark into the queue; returns its number."""
+        """Enqueue a marker, and return its sequence number."""
         try:
             return await self.store("tasks", (token(name),), MARK)
-        except Indefinite as error:  # one more mark does nothing
+        except Indefinite as error:  # an extra marker is harmless
             raise Definite(str(error)) from error
 
     async def _ends_at(self, name: str, settled: int) -> bool:
-        """Whether the stream's leader has no message of the queue behind this number, up to which all were taken."""
+        """Return whether the stream's leader has no message of this queue after the given sequence number."""
         try:
             return (await self.latest("tasks", token(name)))[1] <= settled
         except Indefinite as error:
             raise Definite(str(error)) from error
 
     async def _settled(self, name: str, consumer: Mapping[str, Any]) -> int:
-        """Up to which number everything was acknowledged."""
+        """Return the sequence number up to which all messages have been acknowledged."""
         where = await self.consumer("tasks", name, **consumer)
         try:
             said = await self.wire.api(f"CONSUMER.INFO.{where}")

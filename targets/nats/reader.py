@@ -1,8 +1,8 @@
-"""Reads the messages of a stream in order, from any of them on, and goes on as new ones come.
+"""Reads a stream's messages in order, from any position, and keeps reading as new ones arrive.
 
-Why it exists  sets, logs and watches are all this, and asking for each message would be slow.
-Relies on      the consumer's own count in each delivery: a message that was lost on its way to us leaves a gap. A follower may serve
-               the consumer, so a reader can be behind; who must know everything stores a last message and reads until that.
+Sets, logs and watches all need this, and requesting each message separately would be slow. Each delivery carries the consumer's delivery
+count, so a message lost in transit shows as a gap. A follower may host the consumer, so a reader can lag behind. A caller that needs
+everything appends a marker message and reads up to it.
 """
 
 from __future__ import annotations
@@ -16,20 +16,20 @@ import msgspec
 from splitbrain.harness.errors import Definite, Indefinite
 from splitbrain.targets.nats.wire import SECOND, Wire
 
-SHORT = 9  # parts of a delivery's reply subject; if it names domain and account, there are more
-IDLE_S = 10.0  # after so long without us the server forgets the consumer
+SHORT = 9  # tokens in a delivery's reply subject; there are more if it includes domain and account
+IDLE_S = 10.0  # the server deletes a consumer that has had no subscriber for this long
 
 
 class Message(NamedTuple):
-    """One of a stream: its number there, the last tokens of its subject, and its value."""
+    """A message of a stream: its sequence number, subject and value."""
 
     number: int
     subject: str
     value: Any
 
 
-async def consume(wire: Wire, stream: str, subject: str, start: int, inbox: str) -> tuple[str, str]:
-    """Have a stream's messages delivered from one of them on: the consumer as STREAM.CONSUMER, and the server that reads for it."""
+async def consume(connection: Wire, stream: str, subject: str, start: int, inbox: str) -> tuple[str, str]:
+    """Have messages from `start` on delivered to an inbox. Return the consumer as STREAM.CONSUMER, and the server that hosts it."""
     config = {
         "deliver_subject": inbox,
         "deliver_policy": "by_start_sequence",
@@ -40,20 +40,20 @@ async def consume(wire: Wire, stream: str, subject: str, start: int, inbox: str)
         "mem_storage": True,
         "inactive_threshold": round(IDLE_S * SECOND),
     }
-    made = await wire.api(f"CONSUMER.CREATE.{stream}", {"stream_name": stream, "config": config})
+    made = await connection.api(f"CONSUMER.CREATE.{stream}", {"stream_name": stream, "config": config})
     return f"{stream}.{made['name']}", str(made.get("cluster", {}).get("leader", ""))
 
 
-async def forget(wire: Wire, consumer: str) -> None:
-    """End a consumer; if the server does not answer, it forgets it later."""
+async def forget(connection: Wire, consumer: str) -> None:
+    """Delete a consumer. If the server does not answer, it deletes the idle consumer later."""
     if consumer:
         with contextlib.suppress(OSError, Definite, Indefinite):
-            await wire.api(f"CONSUMER.DELETE.{consumer}")
+            await connection.api(f"CONSUMER.DELETE.{consumer}")
 
 
 def numbers(reply: str) -> tuple[int, int]:
-    """What a delivery's reply subject says: the message's number in the stream, and how many were delivered until then."""
-    said = reply.split(".")  # the library's `metadata` takes as long as all the rest
+    """Return the stream sequence number and the consumer's delivery count from a delivery's reply subject."""
+    said = reply.split(".")  # the library's `metadata` would take as long as everything else together
     number, count = said[5:7] if len(said) == SHORT else said[7:9]
     return int(number), int(count)
 
@@ -61,33 +61,33 @@ def numbers(reply: str) -> tuple[int, int]:
 class Reader:
     """An ordered consumer."""
 
-    def __init__(self, wire: Wire, stream: str, subject: str, start: int = 1) -> None:
-        self.wire, self.stream, self.subject, self.start = wire, stream, subject, max(1, start)
+    def __init__(self, connection: Wire, stream: str, subject: str, start: int = 1) -> None:
+        self.wire, self.stream, self.subject, self.start = connection, stream, subject, max(1, start)
         self._came: asyncio.Queue[Any] = asyncio.Queue()
         self._subscribed: Any = None
-        self._consumer = self.server = ""  # server: where it reads
+        self._consumer = self.server = ""  # server: the one that hosts the consumer
         self._count = 0
 
     async def open(self) -> Reader:
-        """Begin."""
+        """Subscribe to a new inbox and create the consumer."""
         inbox = self.wire.inbox()
         self._subscribed = await self.wire.subscribe(inbox, self._came.put)
         self._consumer, self.server = await consume(self.wire, self.stream, self.subject, self.start, inbox)
         return self
 
     async def aclose(self) -> None:
-        """End it; if the server does not answer, it forgets the consumer later."""
+        """Unsubscribe and delete the consumer."""
         with contextlib.suppress(OSError, Definite, Indefinite):
             await self.wire.unsubscribe(self._subscribed)
         await forget(self.wire, self._consumer)
 
     @property
     def waiting(self) -> bool:
-        """Whether the next message has come already."""
+        """True if the next message has already arrived."""
         return not self._came.empty()
 
     async def next(self) -> Message:
-        """The next message, as soon as it is there."""
+        """Wait for the next message and return it. Raise Definite if a delivery was lost."""
         came = await self._came.get()
         number, count = numbers(came.reply)
         self._count += 1

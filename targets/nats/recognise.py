@@ -1,7 +1,7 @@
-"""Recognises a NATS server in a container by its running program, with its port and who may log in.
+"""Detects a NATS server in a container from its process, with its ports and login.
 
-Why it exists  images can have any name; the program has one.
-Relies on      the options that the server was started with, else variables of its container, which configuration files usually refer to.
+An image can have any name, but the program's name is fixed. The login comes from the server's flags, else from the container's environment
+variables, to which configuration files usually refer.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 
 from splitbrain.harness.systems.facts import Container, Instance, option_of
+from splitbrain.targets.database import first_env
 from splitbrain.targets.nats.places import PORT
 
 PROGRAM = "nats-server"
@@ -18,7 +19,7 @@ TOKENS = ("NATS_TOKEN", "NATS_AUTH_TOKEN")
 
 
 def recognise(container: Container) -> Instance | None:
-    """The NATS server there, or None."""
+    """Return the NATS server that runs in the container, or None."""
     argv = container.process(PROGRAM)
     if argv is None:
         return None
@@ -27,12 +28,8 @@ def recognise(container: Container) -> Instance | None:
     port = next((text for text in (option_of(words, "-p", "--port", "-port"),) if text.isdigit()), str(usual))
     routes = re.search(r":(\d+)$", option_of(words, "--cluster", "-cluster", "--cluster_listen", "-cluster_listen"))
     options = {
-        "user": option_of(words, "--user", "-user") or _first(container, USERS),
-        "password": option_of(words, "--pass", "-pass") or _first(container, PASSWORDS),
-        "token": option_of(words, "--auth", "-auth") or _first(container, TOKENS),
+        "user": option_of(words, "--user", "-user") or first_env(container.env, USERS),
+        "password": option_of(words, "--pass", "-pass") or first_env(container.env, PASSWORDS),
+        "token": option_of(words, "--auth", "-auth") or first_env(container.env, TOKENS),
     }
     return Instance("NATS", ports={"client": int(port), **({"routes": int(routes[1])} if routes else {})}, options=options)
-
-
-def _first(container: Container, names: tuple[str, ...]) -> str:
-    return next((container.env[name] for name in names if container.env.get(name)), "")

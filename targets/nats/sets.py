@@ -1,9 +1,10 @@
-"""Sets and ids: each element is a message, and a message's number is an id.
+"""Sets and unique ids on JetStream: each element is a message, and a message's sequence number is an id.
 
-Why it exists  a set is read from what the client's own server has, so that final reads on every node find a replica that lacks something.
-Relies on      a last message that is stored when a read begins: whoever has read up to it has everything that was acknowledged before.
+A set is read from the replica on the client's own server, so that final reads on every node expose a replica that lacks something. A read
+first appends a marker message; a reader that has reached it has everything that was acknowledged before.
 
-A large set takes longer than one operation may. The next one goes on where it ended, if it follows at once and reads at the same server.
+Reading a large set can take longer than one operation may. The next read resumes where that one stopped, if it follows immediately and
+reads from the same server.
 """
 
 from __future__ import annotations
@@ -18,13 +19,13 @@ from splitbrain.targets.nats.own import OwnStreams
 from splitbrain.targets.nats.places import greeted
 from splitbrain.targets.nats.streams import token
 
-LAST = "last"  # the last token of a message that only says how far to read
-TRIES = 8  # to get a reader at the client's own server
+LAST = "last"  # the last subject token of a marker, which only says how far to read
+TRIES = 8  # to get a consumer on the client's own server
 AT_ONCE_S = 1.0
 
 
 class _Begun(NamedTuple):
-    """A read that was not finished: at which server, until which message, what it found, when it ended."""
+    """An unfinished read: its server, the last sequence number read, the elements found, and when it stopped."""
 
     server: str
     number: int
@@ -33,14 +34,14 @@ class _Begun(NamedTuple):
 
 
 class Sets(OwnStreams):
-    """Capabilities Set and UniqueIds."""
+    """A mixin with the capabilities Set and UniqueIds."""
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
-        """Store an element."""
+        """Add an element by appending a message."""
         await self.store("messages", (token(name), "element"), element)
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
-        """All elements."""
+        """Return all elements of a set."""
         last, key = await self.store("messages", (token(name), LAST), None), f"read of {name}"
         begun: _Begun | None = self.session.pop(key, None)
         if begun is not None and time.monotonic() - begun.ended > AT_ONCE_S:
@@ -61,7 +62,7 @@ class Sets(OwnStreams):
         return found
 
     async def _near(self, name: str, start: int) -> Bulk:
-        """A reader of what the client's own server has. JetStream places readers at random, so some are tried; at last, any will do."""
+        """Open a reader on the client's own server. JetStream places consumers at random, so retry a few times, then accept any."""
         own, tries = (await greeted(self.access))["server_name"], TRIES
         while True:
             reader = await Bulk(self.wire).open(await self.stream("messages"), self.subject("messages", token(name), "*"), start)
@@ -71,5 +72,5 @@ class Sets(OwnStreams):
             await reader.aclose()
 
     async def next_id(self, ext: Ext = None) -> int:
-        """The number that a stream gives to a message."""
+        """Append a message, and return its sequence number."""
         return await self.store("messages", ("ids",), None)

@@ -1,7 +1,7 @@
-"""Starts a node's server, with a configuration file.
+"""Starts a node's NATS server with a configuration file.
 
-Why it exists  a cluster needs names, routes and a folder for JetStream; `sync_interval` exists only there.
-Relies on      `advertise`: servers tell each other where the others are, and must not lead them around a relay.
+The file sets the server's name, its routes and JetStream's folder; `sync_interval` can only be set there. It also sets `advertise`, because
+servers tell each other their addresses and must not bypass a relay.
 """
 
 from __future__ import annotations
@@ -30,17 +30,17 @@ SYNCS = ("default", "always")
 
 
 def admin(site: Site) -> dict[str, str]:
-    """The login of the system account. It is no secret: other clients of these servers need none."""
+    """Return the login of the system account. It is not a secret: other clients of these servers need no login at all."""
     return {"user": "admin", "password": f"admin of {site.run_id}"}
 
 
 def node_of(server_name: str) -> str:
-    """The node of a server that was started here."""
+    """Return the name of the node on which the run started this server."""
     return server_name.partition("+")[0]
 
 
 def service(node: Node, site: Site, options: Mapping[str, Any], joined: int = 0) -> Service:
-    """The server and its configuration, which is JSON: NATS's own format allows that. joined: how often the node has joined again."""
+    """Return the server's command and configuration, as JSON, which NATS accepts. `joined` counts how often the node has rejoined."""
     if options["sync"] == "always" and options["version"] == DEBIAN:
         seen = f"nats-server {DEBIAN} has no setting for when it syncs"
         raise UsageError(seen, way_out=f"-o version={list(RECIPES)[-1]}, or without -o sync=always")

@@ -1,12 +1,12 @@
-"""A run's own streams: their names and settings, and how they are made and found again.
+"""A run's streams: their names and settings, and how they are created, listed and deleted.
 
-Why it exists  an attached system belongs to somebody: the run's id in the name says what is ours.
-Relies on      each client making the stream that it needs if it is not there, as applications do at their start.
+An attached system has an owner, so every stream of a run has the run's id in its name. Each client creates a stream that it needs if it is
+missing, as applications do at startup. There are four kinds:
 
-values    a key-value bucket: the last message of each key
+values    a key-value bucket, which keeps the last message of each key
 messages  sets and logs
-changes   of watched keys, all of them
-tasks     a work queue: a message is removed when it is acknowledged
+changes   all changes to watched keys
+tasks     a work queue, from which a message is removed when it is acknowledged
 """
 
 from __future__ import annotations
@@ -16,9 +16,10 @@ from typing import Any
 from urllib.parse import quote
 
 from splitbrain.harness.target import Site
+from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.nats.wire import Refused, Wire
 
-OURS = "splitbrain-"  # in the name of every stream that is made
+OURS = "splitbrain-"  # in the name of every stream that a run creates
 MOST_REPLICAS = 5
 NO_STREAM = 10059
 KINDS: Mapping[str, Mapping[str, Any]] = {
@@ -30,22 +31,22 @@ KINDS: Mapping[str, Mapping[str, Any]] = {
 
 
 def token(name: str) -> str:
-    """Any name as one token of a subject."""
+    """Escape a name so that it is a single token of a subject."""
     return quote(name, safe="").replace(".", "%2E") or "%"
 
 
 def stream(run: str, kind: str) -> str:
-    """The stream's name; a bucket's begins with KV_."""
+    """Return the name of a run's stream of this kind. A bucket's name begins with KV_."""
     return f"KV_{OURS}{run}" if kind == "values" else f"{OURS}{run}-{kind}"
 
 
 def subject(run: str, kind: str, *tokens: str) -> str:
-    """Where its messages go."""
+    """Return the subject with these tokens in a run's stream of this kind."""
     return ".".join((f"$KV.{OURS}{run}" if kind == "values" else f"{OURS}{run}.{kind}", *tokens))
 
 
 def meets_ours(theirs: str) -> bool:
-    """Whether somebody's subject, which may have wildcards, has messages in common with those of runs: then no stream can be made."""
+    """Return whether an existing subject, which may have wildcards, overlaps those of runs; then their streams cannot be created."""
     return any(_meets(theirs.split("."), subject("1", kind, ">").split(".")) for kind in KINDS)
 
 
@@ -59,22 +60,21 @@ def _meets(one: Sequence[str], other: Sequence[str]) -> bool:
 
 
 def run_of(name: str) -> str | None:
-    """The run that a stream belongs to; None if it is somebody else's."""
+    """Return the id of the run that a stream belongs to, or None if it belongs to no run."""
     bare = name.removeprefix("KV_")
     return bare.removeprefix(OURS).partition("-")[0] if bare.startswith(OURS) else None
 
 
 def replicas(site: Site, options: Mapping[str, Any]) -> int:
-    """On how many servers a stream is kept."""
-    servers = sum(node.instance is None or node.instance.serves for node in site.nodes)
-    return min(int(options["replicas"]), servers, MOST_REPLICAS)
+    """Return the number of servers that keep each stream."""
+    return min(int(options["replicas"]), len(serving_nodes(site)), MOST_REPLICAS)
 
 
-async def make(wire: Wire, site: Site, kind: str) -> None:
-    """Make the stream, unless it is there."""
+async def make(connection: Wire, site: Site, kind: str) -> None:
+    """Create the run's stream of this kind unless it exists."""
     name = stream(site.run_id, kind)
     try:
-        await wire.api(f"STREAM.INFO.{name}")
+        await connection.api(f"STREAM.INFO.{name}")
     except Refused as error:
         if error.code != NO_STREAM:
             raise
@@ -82,24 +82,24 @@ async def make(wire: Wire, site: Site, kind: str) -> None:
             "name": name,
             "subjects": [subject(site.run_id, kind, ">")],
             "storage": "file",
-            "num_replicas": replicas(site, wire.options),
+            "num_replicas": replicas(site, connection.options),
         }
-        await wire.api(f"STREAM.CREATE.{name}", {**config, **KINDS[kind]})
+        await connection.api(f"STREAM.CREATE.{name}", {**config, **KINDS[kind]})
 
 
-async def everything(wire: Wire) -> list[dict[str, Any]]:
-    """All streams of the account, ours and others'."""
+async def everything(connection: Wire) -> list[dict[str, Any]]:
+    """Return the descriptions of all streams in the account."""
     found: list[dict[str, Any]] = []
     while True:
-        page = await wire.api("STREAM.LIST", {"offset": len(found)})
+        page = await connection.api("STREAM.LIST", {"offset": len(found)})
         found += page["streams"] or []
         if not page["streams"] or len(found) >= page["total"]:
             return found
 
 
-async def remove(wire: Wire, run: str) -> int:
-    """Delete a run's streams; returns how many had messages."""
-    ours = [each for each in await everything(wire) if run_of(each["config"]["name"]) == run]
+async def remove(connection: Wire, run: str) -> int:
+    """Delete a run's streams, and return how many had messages."""
+    ours = [each for each in await everything(connection) if run_of(each["config"]["name"]) == run]
     for each in ours:
-        await wire.api(f"STREAM.DELETE.{each['config']['name']}")
+        await connection.api(f"STREAM.DELETE.{each['config']['name']}")
     return sum(each["state"]["messages"] > 0 for each in ours)

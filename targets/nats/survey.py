@@ -1,7 +1,7 @@
-"""Asks a running NATS before a run: its servers, existing streams, and the faults that could damage them.
+"""The preflight check of a running NATS: its servers, existing streams, and the faults that could damage them.
 
-Why it exists  a run in a user's project must not damage existing data, and must not begin if the system is already broken.
-Relies on      greetings, and requests to JetStream's API that change nothing.
+A run in a user's project must not damage existing data, and must not begin if the system is already broken. Only INFO messages and
+JetStream API requests that change nothing are used.
 """
 
 from __future__ import annotations
@@ -16,25 +16,26 @@ from splitbrain.harness.errors import Definite, Indefinite, SetupError, UsageErr
 from splitbrain.harness.systems.facts import Survey
 from splitbrain.harness.target import Access, Node, Site
 from splitbrain.harness.words import counted
+from splitbrain.targets.database import display_name, serving_nodes
 from splitbrain.targets.nats import streams
-from splitbrain.targets.nats.places import PORT, greeted, servers, wire
+from splitbrain.targets.nats.places import PORT, greeted, wire
 from splitbrain.targets.nats.wire import Refused
 from splitbrain.targets.refusals import UNTOUCHED, AccessError, explain_silence
 from splitbrain.targets.tls import CERTIFICATE_HINT, diagnose_tls, uses_tls
 
 ASK_S = 3.0
-DOWN_KINDS = ("kill", "restart", "stop", "memory", "power")  # these restart a server, which then only has the data on its disk
+DOWN_KINDS = ("kill", "restart", "stop", "memory", "power")  # after these a server has only the data on its disk
 MIB = 1 << 20
 RESERVE_SHARE, MAX_RESERVE, WARN_BELOW = 0.25, 32 * MIB, 256 * MIB
-NAMELESS = 10056  # what a request to make a stream gets whose name is not the subject's: it was read, and nothing was made
+NAMELESS = 10056  # the error code for a create request whose name differs from its subject's; nothing is created
 
 
 async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
-    """Ask all servers. UsageError for a wrong login, several systems or no JetStream, SetupError for a node that does not answer."""
-    nodes = servers(site)
+    """Query all servers. Raise UsageError for a refused login, several systems or no JetStream; SetupError if a node does not answer."""
+    nodes = serving_nodes(site)
     said = dict(zip([node.name for node in nodes], await asyncio.gather(*(_greeting(node, site, options) for node in nodes)), strict=True))
     _one_system(nodes, said)
-    _check_tls(nodes[0].label or nodes[0].name, said[nodes[0].name], options)
+    _check_tls(display_name(nodes[0]), said[nodes[0].name], options)
     existing, account = await _streams(nodes[0], site, options)
     found = [each for each in existing if streams.run_of(each["config"]["name"]) is None]
     if wide := [each["config"]["name"] for each in found if any(map(streams.meets_ours, each["config"].get("subjects") or ()))]:
@@ -54,7 +55,7 @@ async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
 
 
 def _check_tls(called: str, greeting: Mapping[str, Any], options: Mapping[str, Any]) -> None:
-    """AccessError if the options do not fit what the server's greeting says about TLS."""
+    """Raise AccessError if the TLS options do not fit what the server's INFO message requires."""
     if greeting.get("tls_required") and greeting.get("tls_verify") and not options.get("cert"):
         raise AccessError(f"{called} wants a client certificate", UNTOUCHED, CERTIFICATE_HINT)
     if greeting.get("tls_required") and not uses_tls(options):
@@ -64,7 +65,7 @@ def _check_tls(called: str, greeting: Mapping[str, Any], options: Mapping[str, A
 
 
 def _add_limits(found: Survey, account: Mapping[str, Any], replicas: int) -> Survey:
-    """The survey with what the account's limits mean for a run. An account has one set of limits, or one for each replica count."""
+    """Return the survey with the consequences of the account's limits added. An account has one set, or one per replica count."""
     tier = (account.get("tiers") or {}).get(f"R{replicas}", account)
     limits = tier.get("limits", {})
     way_out = "raise the account's limit, or log in to another account: -o user=NAME -o password=env:NAME"
@@ -86,13 +87,13 @@ def _add_limits(found: Survey, account: Mapping[str, Any], replicas: int) -> Sur
 
 
 def _skip_greeting(connection: socket.socket) -> None:
-    """A server greets in plain text before the TLS handshake."""
+    """Skip the INFO line that a server sends in plain text before the TLS handshake."""
     with connection.makefile("rb", buffering=0) as lines:
         lines.readline()
 
 
 async def _greeting(node: Node, site: Site, options: Mapping[str, Any]) -> dict[str, Any]:
-    access, called = Access(node, site, options, stretch(ASK_S)), node.label or node.name
+    access, called = Access(node, site, options, stretch(ASK_S)), display_name(node)
     try:
         return await greeted(access)
     except (OSError, ValueError, Definite) as error:
@@ -104,8 +105,8 @@ async def _greeting(node: Node, site: Site, options: Mapping[str, Any]) -> dict[
 
 
 def _one_system(nodes: list[Node], said: Mapping[str, Mapping[str, Any]]) -> None:
-    """UsageError if they are several, or have no JetStream."""
-    names = [node.label or node.name for node in nodes]
+    """Raise UsageError if the servers belong to different clusters, or lack JetStream."""
+    names = [display_name(node) for node in nodes]
     if len({each.get("cluster") or each["server_id"] for each in said.values()}) > 1:
         seen = f"{', '.join(names)} belong to different clusters, or to none"
         raise UsageError(seen, "nothing was touched", "test one: --service")
@@ -115,11 +116,12 @@ def _one_system(nodes: list[Node], said: Mapping[str, Mapping[str, Any]]) -> Non
 
 
 async def _streams(node: Node, site: Site, options: Mapping[str, Any]) -> tuple[list[dict[str, Any]], dict[str, Any]]:
-    """All streams, and the account's usage and limits; UsageError if this user may not log in, or may make none."""
-    called, port = node.label or node.name, node.port("client", PORT)
+    """Return all streams, and the account's usage and limits. Raise AccessError if this user may not log in or create streams."""
+    called, port = display_name(node), node.port("client", PORT)
     try:
         async with wire(Access(node, site, options, stretch(ASK_S))) as asked:
             try:
+                # This request is invalid on purpose: it tests the permission to create streams without creating one.
                 await asked.api("STREAM.CREATE.splitbrain-check", {"name": "another"})
             except Refused as error:
                 if error.code != NAMELESS:
@@ -141,7 +143,7 @@ async def _streams(node: Node, site: Site, options: Mapping[str, Any]) -> tuple[
 
 
 def _losing(full: list[dict[str, Any]]) -> dict[str, str]:
-    """Kind of fault -> how it could damage existing messages."""
+    """Return kind of fault -> the damage that it could do to existing messages."""
     memory = [each["config"]["name"] for each in full if each["config"]["storage"] == "memory"]
     found = dict.fromkeys(DOWN_KINDS, f"{', '.join(memory)} is kept in memory only") if memory else {}
     if full:
@@ -150,9 +152,12 @@ def _losing(full: list[dict[str, Any]]) -> dict[str, str]:
 
 
 def _trouble(found: list[dict[str, Any]], here: Collection[str]) -> str:
-    """Why it is already broken; "" if it works. here: the servers that run; a stream's leader takes ten seconds to miss another one."""
+    """Return why the system is already broken, or "" if it is healthy.
+
+    `running` names the servers that answered. It is needed because a stream's leader takes ten seconds to notice a missing replica.
+    """
     for each in found:
-        if not (group := each.get("cluster")):  # of a single server
+        if not (group := each.get("cluster")):  # a single server
             continue
         name, leader = each["config"]["name"], group.get("leader")
         if not leader:

@@ -1,8 +1,9 @@
-"""One connection to a NATS server, by the library `nats-py` with its reconnects off, and what each of JetStream's errors proves.
+"""A connection to a NATS server through nats-py, and the classification of errors as definite or indefinite.
 
-Why it exists  after a reconnect the library sends what it had buffered, and its `fetch` leaves requests behind that take messages
-               later. So there is one connection, one request, one answer; JetStream's API is requests with JSON.
-Relies on      REFUSED: errors with which the server says that it has stored nothing. Any other error leaves the outcome open.
+Reconnects are off, because after one the library resends what it had buffered. The library's `fetch` is not used, because it leaves pull
+requests behind that take messages later. JetStream's API is called directly, as JSON requests with one reply each.
+
+DEFINITE_ERRORS lists the errors that guarantee that nothing was stored. After any other error the outcome is unknown.
 """
 
 from __future__ import annotations
@@ -15,13 +16,13 @@ import re
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.install import install_hint
+from splitbrain.harness.errors import Definite, Indefinite
+from splitbrain.targets.database import import_library
 from splitbrain.targets.tls import build_context
 
 ERRORS = "https://docs.nats.io/reference/jetstream/errors/"
 REPLIES = "https://docs.nats.io/learn/resilient-clients/request-reply-resilience"
-REFUSED: Mapping[int, tuple[str, str]] = {  # error code -> (what the server has not done, and its documentation)
+REFUSED: Mapping[int, tuple[str, str]] = {  # error code -> (why the request had no effect, the source)
     503: ("no stream listens on the subject, so nobody got the message", REPLIES),
     10008: ("there is no leader that could decide about streams", ERRORS),
     10014: ("the consumer does not exist", ERRORS),
@@ -42,11 +43,11 @@ SECOND, MARGIN_S, CLOSE_S = 1_000_000_000, 0.3, 1.0
 
 
 class Ended(ConnectionError):
-    """Nothing was sent, because the connection had ended. It is not Definite, with which a client would go on."""
+    """Nothing was sent because the connection is closed. It is not a Definite, because after one of those the client would be reused."""
 
 
 class Refused(Definite):
-    """An error of the table. code: JetStream's, or 503 if nobody listens."""
+    """An error listed in DEFINITE_ERRORS. `code` is JetStream's error code, or 503 if there are no responders."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
@@ -54,22 +55,18 @@ class Refused(Definite):
 
 
 def library() -> Any:
-    """The library `nats`. UsageError with the command that installs it."""
-    try:
-        return importlib.import_module("nats")
-    except ImportError as error:
-        way_out = install_hint("nats-py", "nats")
-        raise UsageError("the target nats needs the Python library nats-py, which is not installed here", way_out=way_out) from error
+    """Return the client library nats-py. Raise UsageError if it is not installed."""
+    return import_library("nats", library_name="nats-py", requirement="nats-py", target="nats")
 
 
 def told(error: Mapping[str, Any]) -> Refused | Indefinite:
-    """What an error in an answer proves about its request."""
+    """Return Refused if the error in a response guarantees that the request had no effect, else Indefinite."""
     code, text = int(error.get("err_code", 0)), f"{error.get('description')} ({error.get('err_code')})"
     return Refused(code, text) if code in REFUSED else Indefinite(text)
 
 
 async def greeting(address: tuple[str, int], limit_s: float) -> dict[str, Any]:
-    """What a server says of itself to everybody who connects: its name, version and cluster, and whether it has JetStream."""
+    """Return the INFO message that a server sends to every new connection: name, version, cluster, and whether it has JetStream."""
     async with asyncio.timeout(limit_s):
         reader, writer = await asyncio.open_connection(*address)
         try:
@@ -83,7 +80,7 @@ async def greeting(address: tuple[str, int], limit_s: float) -> dict[str, Any]:
 
 
 class Wire:
-    """A connection. `ask` and what is built on it raise Definite or Ended if nothing happened, Indefinite if that is unknown."""
+    """A connection. Requests raise Definite or ConnectionClosed if they had no effect, and Indefinite if that is unknown."""
 
     def __init__(self, address: tuple[str, int], options: Mapping[str, Any], timeout_s: float) -> None:
         self._library = library()
@@ -91,8 +88,8 @@ class Wire:
         self.address, self.options, self.timeout_s = address, options, timeout_s
         self._connection: Any = None
         self._ended: asyncio.Event = asyncio.Event()
-        self._said = ""  # the connection's first error
-        self._denials: dict[str, asyncio.Future[str]] = {}  # subject of a request -> that it was not permitted
+        self._said = ""
+        self._denials: dict[str, asyncio.Future[str]] = {}  # subject of a pending request -> its permission error
 
     async def open(self) -> Wire:
         """Connect and log in."""
@@ -101,7 +98,7 @@ class Wire:
         options: dict[str, Any] = {
             "servers": [f"nats://[{host}]:{port}" if ":" in host else f"nats://{host}:{port}"],
             "allow_reconnect": False,
-            "max_reconnect_attempts": 1,  # 0 would be without end
+            "max_reconnect_attempts": 1,  # 0 would mean unlimited
             "reconnect_time_wait": 0,
             "connect_timeout": self.timeout_s,
             "error_cb": self._hear,
@@ -123,7 +120,7 @@ class Wire:
         return self
 
     async def _hear(self, error: Exception) -> None:
-        """An error that the library gives to no request: of the connection, or that one was not permitted."""
+        """Handle an error that the library does not attribute to a request: a connection error, or a permission violation."""
         text = _said(error)
         self._said = self._said or text
         waiting = self._denials.get(found[1].lower()) if (found := DENIED.search(text)) else None
@@ -134,11 +131,11 @@ class Wire:
         self._ended.set()
 
     async def ask(self, subject: str, payload: bytes = b"", headers: Mapping[str, str] | None = None) -> Any:
-        """A request and its answer."""
+        """Send a request and return the reply."""
         return await self._answer(subject, lambda: self._connection.request(subject, payload, timeout=self.timeout_s, headers=headers))
 
     async def next(self, consumer: str, wait_s: float) -> Any:
-        """The next message of a pull consumer, STREAM.CONSUMER; None if none comes within wait_s."""
+        """Return the next message of a pull consumer (STREAM.CONSUMER), or None if none arrives within wait_s."""
         came, inbox = asyncio.get_running_loop().create_future(), str(self._connection.new_inbox())
         subject, request = f"$JS.API.CONSUMER.MSG.NEXT.{consumer}", {"batch": 1, "expires": round(wait_s * SECOND)}
 
@@ -150,7 +147,7 @@ class Wire:
             await self._connection.publish(subject, json.dumps(request).encode(), reply=inbox)
             return await asyncio.wait_for(came, wait_s + MARGIN_S)
 
-        taking = await self.subscribe(inbox, take)  # `request` would not take a message that has the stream's subject
+        taking = await self.subscribe(inbox, take)  # the library's `request` would ignore a message with the stream's subject
         try:
             message = await self._answer(subject, exchange)
         finally:
@@ -161,7 +158,7 @@ class Wire:
         return None if status else message
 
     async def _answer(self, subject: str, exchange: Callable[[], Awaitable[Any]]) -> Any:
-        """What an exchange with the server gives, or proves."""
+        """Run an exchange until it completes, is denied, or the connection closes. Return its reply, or raise the classified error."""
         if self._ended.is_set():
             raise Ended(ENDED)
         denied = self._denials.setdefault(subject.lower(), asyncio.get_running_loop().create_future())
@@ -185,16 +182,16 @@ class Wire:
             self._denials.pop(subject.lower(), None)
 
     async def api(self, verb: str, request: Mapping[str, Any] | None = None) -> dict[str, Any]:
-        """A request to JetStream's API."""
+        """Call JetStream's API and return the decoded response."""
         return _answer(await self.ask(f"$JS.API.{verb}", json.dumps(request).encode() if request is not None else b""))
 
     async def publish(self, subject: str, value: Any, last: int | None = None) -> int:
-        """Store a message as JSON; returns its number in the stream. last: the number that the subject's last message must have."""
+        """Store a value as JSON, and return its sequence number. If `last` is given, the subject's last message must have that number."""
         headers = None if last is None else {"Nats-Expected-Last-Subject-Sequence": str(last)}
         return int(_answer(await self.ask(subject, json.dumps(value).encode(), headers))["seq"])
 
     async def subscribe(self, subject: str, take: Callable[[Any], Awaitable[None]]) -> Any:
-        """Hand over all messages that come to a subject."""
+        """Pass every message on a subject to the callback, and return the subscription."""
         try:
             return await self._connection.subscribe(subject, cb=take)
         except self._errors.ConnectionClosedError as error:
@@ -206,11 +203,11 @@ class Wire:
             await subscription.unsubscribe()
 
     def inbox(self) -> str:
-        """A subject that nobody else uses."""
+        """Return a new unique subject for replies."""
         return str(self._connection.new_inbox())
 
     async def close(self) -> None:
-        """Close it, without waiting long for a server that does not answer."""
+        """Close the connection, without waiting long for a server that does not answer."""
         if self._connection is not None:
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._connection.close(), CLOSE_S)

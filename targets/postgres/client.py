@@ -1,11 +1,8 @@
-"""PostgreSQL's client: what it writes in its own way of the statements that all SQL databases share.
+"""The client for PostgreSQL: the statements and session setup in which it differs from other SQL databases.
 
-Why it exists  see sql_client.py.
-Relies on      wire.py for what an error proves; a single statement being atomic.
-
-Consumers of a queue take turns, by an advisory lock, and take their snapshot only when they have it. Row locks are not enough: a statement
-that waits for them finds nothing if others take every row of its snapshot, although newer rows exist. With SKIP LOCKED, a row that a
-consumer gives back, because its server was killed, would come out after later ones.
+Consumers of a queue take turns through an advisory lock, and take their snapshot only once they hold it. Row locks are not enough: a
+statement that waits for them finds nothing if others take every row of its snapshot, although newer rows exist. With SKIP LOCKED, a row
+that a consumer gives back, because its server was killed, would come out after later ones.
 """
 
 from __future__ import annotations
@@ -29,7 +26,7 @@ ACQUIRE = """insert into locks as l values (%s, 1, true)
 on conflict (name) do update set token = l.token + 1, held = true where not l.held returning token"""
 
 
-CLIENTS = itertools.count()  # with commit=mixed every other one does not wait for its commits
+CLIENTS = itertools.count()  # with commit=mixed, every second client commits asynchronously
 
 
 class PostgresClient(SqlClient):
@@ -47,9 +44,9 @@ on conflict (name) do update set value = (t.value::bigint + excluded.value::bigi
         self._hurries = access is not None and access.options.get("commit") == "mixed" and next(CLIENTS) % 2 == 1
 
     async def connect(self, access: Access) -> Wire:
-        """Logged in, with limits."""
+        """Open a connection, and set its timeouts and commit mode."""
         wire = await wire_to(access).open()
-        limit = round(800 * access.timeout_s)  # ms; the server gives up before the client does, so that more outcomes are known
+        limit = round(800 * access.timeout_s)  # the server gives up before the client does, so that more outcomes are known
         await wire.ask(
             "select set_config('statement_timeout', %s, false), set_config('idle_in_transaction_session_timeout', %s, false),"
             " case when current_setting('is_superuser') = 'on' then set_config('deadlock_timeout', '10ms', false) end,"
@@ -58,44 +55,44 @@ on conflict (name) do update set value = (t.value::bigint + excluded.value::bigi
         )
         return wire
 
-    async def is_replica(self, wire: Connection) -> bool:
-        """A standby is in recovery for as long as it is one."""
-        return bool((await wire.ask("select pg_is_in_recovery()"))[0][0])
+    async def is_replica(self, connection: Connection) -> bool:
+        """Return whether the server is a standby, that is, in recovery."""
+        return bool((await connection.ask("select pg_is_in_recovery()"))[0][0])
 
     async def leading(self) -> Sequence[Node]:
-        """Nodes that are not in recovery."""
+        """Return the nodes that are not in recovery."""
         return await believers(self.access.site, self.access.options)
 
-    async def enter(self, wire: Connection, makes: bool) -> None:
+    async def enter(self, connection: Connection, makes: bool) -> None:
         """Select the run's tables and the isolation level."""
         name = schema(self.access.site.run_id)
-        self.table_prefix = await select_schema(wire, name)
+        self.table_prefix = await select_schema(connection, name)
         if makes:
-            await make(wire, name, self.table_prefix)
+            await make(connection, name, self.table_prefix)
         level = self.access.options["isolation"].replace("-", " ")
         if level == "serializable" and not makes and self.follows:  # a standby has repeatable read at most
             level = "repeatable read"
-        await wire.ask(f"set default_transaction_isolation = '{level}'")  # also for single statements
+        await connection.ask(f"set default_transaction_isolation = '{level}'")  # also for single statements
 
     async def begin(self, whom: str) -> None:
-        """The session has the isolation level."""
+        """Begin a transaction at the session's isolation level."""
         await self.ask(whom, "begin")
 
     async def changes(self, statement: str, *values: Any) -> bool:
-        """False if there was no such row."""
+        """Execute an UPDATE or DELETE, and return whether it matched a row."""
         return bool(await self.ask_write(f"{statement} returning 1", *values))
 
     async def insert_new(self, statement: str, *values: Any) -> bool:
-        """False if there is a row with that key."""
+        """Execute an INSERT, and return False if the key already exists."""
         return bool(await self.ask_write(f"{statement} on conflict do nothing returning 1", *values))
 
     async def take(self, name: str, order: str) -> Any:
-        """Take the first value of a queue out, in that order."""
+        """Remove and return a queue's first value in the given SQL order, or None if it is empty."""
         rows = await self._consume(TAKE.format(order), name)
         return json.loads(rows[0][0]) if rows else None
 
     async def drain(self, name: str, ext: Ext = None) -> list[Any]:
-        """Take all that is left."""
+        """Remove and return all remaining values of a queue."""
         return [json.loads(value) for (value,) in await self._consume(TAKE_ALL, name)]
 
     async def _consume(self, statement: str, name: str) -> Rows:
@@ -109,14 +106,14 @@ on conflict (name) do update set value = (t.value::bigint + excluded.value::bigi
         return list(await self.at_once(body))
 
     async def take_lock(self, name: str) -> int | None:
-        """Mark the lock's row, unless it is marked."""
+        """Mark the lock's row as held, and return the new fencing token. Return None if it is already held."""
         rows = await self.ask_write(ACQUIRE, name)
         return rows[0][0] if rows else None
 
     async def increment(self, name: str, ext: Ext = None) -> int:
-        """One more; what it became."""
+        """Add one to a counter, and return the new value."""
         return int((await self.ask_write(self.ADD_TO, name, "1"))[0][0])
 
     async def next_id(self, ext: Ext = None) -> int:
-        """The next number of a sequence."""
+        """Return the next number of a sequence."""
         return int((await self.ask_write(f"select nextval('{self.table_prefix}ids')"))[0][0])

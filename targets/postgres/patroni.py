@@ -1,7 +1,7 @@
-"""What Patroni says of itself: after how long it promotes a standby, and whether the old primary can follow then.
+"""Reads Patroni's settings: how long it takes to promote a standby, and whether the old primary can rejoin afterwards.
 
-Why it exists  it keeps its settings in its own store; every member tells them to anybody who asks.
-Relies on      GET /config of its REST API, which needs no login. https://patroni.readthedocs.io/en/latest/rest_api.html
+Patroni keeps its settings in its own coordination service, but every member serves them at GET /config without a login:
+https://patroni.readthedocs.io/en/latest/rest_api.html
 """
 
 from __future__ import annotations
@@ -14,25 +14,25 @@ from typing import Any
 from splitbrain.harness.target import Node, Site
 
 ASK_S = 3.0
-TTL_S = 30.0  # its default
+TTL_S = 30.0
 PROMOTION_S = 3.0  # after the leader's key has expired
 
 
 async def failover_s(node: Node, site: Site) -> float:
-    """How long a primary that is cut off stays the leader, and the promotion of another one."""
+    """Return the failover time: how long a partitioned primary keeps the leader key, plus the promotion of a standby."""
     settings = await asyncio.to_thread(_get, site.endpoint(node, node.port("patroni", 0)), "/config")
     return float(settings.get("ttl") or TTL_S) + PROMOTION_S
 
 
 async def rewinds(node: Node, site: Site) -> bool:
-    """Whether an old primary can follow after a failover, though its data went another way. Without that somebody must rebuild it."""
+    """Return whether an old primary whose timeline has diverged rejoins automatically. Otherwise it must be rebuilt by hand."""
     settings = await asyncio.to_thread(_get, site.endpoint(node, node.port("patroni", 0)), "/config")
     told = settings.get("postgresql") or {}
     return bool(told.get("use_pg_rewind") or told.get("remove_data_directory_on_diverged_timelines"))
 
 
 def _get(address: tuple[str, int], path: str) -> dict[str, Any]:
-    """Its answer; {} if there is none."""
+    """Return the JSON object at this path, or {} if the request fails."""
     connection = http.client.HTTPConnection(*address, timeout=ASK_S)
     try:
         connection.request("GET", path)

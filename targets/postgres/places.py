@@ -1,57 +1,41 @@
-"""Who is who among the nodes: which is the primary and which follow it.
+"""Connects to nodes and finds the primary, by pg_is_in_recovery().
 
-Why it exists  clients, readiness, faults and the survey before a run ask the same question: pg_is_in_recovery().
-Relies on      a node of an attached cluster saying what it is (Node.instance); nodes that we make are all servers.
+Clients, readiness checks, faults and the preflight check share these queries.
 """
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import Mapping
+from contextlib import AbstractAsyncContextManager
 from typing import Any
 
-from splitbrain.harness.errors import Definite, Indefinite
 from splitbrain.harness.target import Access, Node, Site
+from splitbrain.targets.database import filter_servers, opening
 from splitbrain.targets.postgres.wire import PORT, Wire
 
-ASK_S = 1.0  # a paused or cut-off node is not waited for
-
-
-def servers(site: Site) -> list[Node]:
-    """Nodes with a PostgreSQL."""
-    return [node for node in site.nodes if node.instance is None or node.instance.serves]
+ASK_S = 1.0  # short, because paused or partitioned nodes do not answer
 
 
 def wire_to(access: Access) -> Wire:
-    """A connection to the node, not yet open."""
+    """Return an unopened connection to the node."""
     return Wire(access.endpoint(access.node.port("client", PORT)), access.options, access.timeout_s)
 
 
-@contextlib.asynccontextmanager
-async def wire(access: Access) -> AsyncIterator[Wire]:
-    """A connection for some questions."""
-    made = wire_to(access)
-    try:
-        yield await made.open()
-    finally:
-        await made.close()
+def wire(access: Access) -> AbstractAsyncContextManager[Wire]:
+    """Return a context manager with an open connection to the node."""
+    return opening(wire_to(access))
 
 
 async def ask(access: Access, statement: str, *values: Any) -> list[tuple[Any, ...]]:
-    """One question."""
+    """Execute one statement on a new connection, and return its rows."""
     async with wire(access) as asked:
         return await asked.ask(statement, *values)
 
 
 async def believers(site: Site, options: Mapping[str, Any]) -> list[Node]:
-    """Nodes that take writes, all asked at once."""
+    """Return the nodes that accept writes: those that are not in recovery."""
 
-    async def leads(node: Node) -> bool:
-        with contextlib.suppress(OSError, Definite, Indefinite):
-            return not (await ask(Access(node, site, options, ASK_S), "select pg_is_in_recovery()"))[0][0]
-        return False
+    async def is_primary(access: Access) -> bool:
+        return not (await ask(access, "select pg_is_in_recovery()"))[0][0]
 
-    nodes = servers(site)
-    said = await asyncio.gather(*(leads(node) for node in nodes))
-    return [node for node, is_one in zip(nodes, said, strict=True) if is_one]
+    return await filter_servers(site, options, ASK_S, is_primary)

@@ -1,6 +1,6 @@
-"""What PostgreSQL promises, by its manual.
+"""The consistency models that PostgreSQL promises, according to its manual.
 
-Why it exists  a run is judged by the isolation level of its sessions, and by where it reads.
+The model depends on the isolation level of the run's sessions, and on where they read.
 """
 
 from __future__ import annotations

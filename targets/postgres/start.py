@@ -1,12 +1,11 @@
-"""How a node starts its PostgreSQL: n1 makes the database, the others copy it and follow its log.
+"""Starts PostgreSQL on a node: n1 initialises the database, and the others copy it and become its standbys.
 
-Why it exists  the server refuses to run as root, which is who runs a node's service: in a container there is a user postgres, and elsewhere
-               a user namespace in which root goes by another number.
-Relies on      Debian's place for the programs, /usr/lib/postgresql; a copy being moved to its place when it is whole, so that a start which
-               was interrupted begins anew.
+A node's service runs as root, which the server refuses. The script therefore uses a user namespace in which root has another uid or, where
+that is not possible (in a container), the user postgres. The programs are expected in Debian's /usr/lib/postgresql. A new data folder is
+moved into place only when it is complete, so an interrupted start begins again.
 
-After a promotion the old primary "must be recreated" as a standby (postgresql.org/docs/current/warm-standby-failover.html): so a server
-that was the primary first asks the others whether one of them is it now.
+After a promotion the old primary "must be recreated" as a standby (postgresql.org/docs/current/warm-standby-failover.html). So a server
+that was the primary first checks whether another one has been promoted.
 """
 
 from __future__ import annotations
@@ -56,7 +55,7 @@ exec $as "$bin/postgres" -D "$data/db" "$@"
 
 
 def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
-    """The shell that makes the data folder, if there is none, and becomes the server."""
+    """Return the shell command that initialises the data folder if necessary, and then executes the server."""
     first = site.nodes[0]
     settings = {
         "listen_addresses": site.listen(node),
@@ -69,7 +68,7 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
         "fsync": "on" if options["fsync"] else "off",
         "synchronous_commit": "on" if options["commit"] == "mixed" else options["commit"],
         "synchronous_standby_names": "*" if options["replication"] == "synchronous" and len(site.nodes) > 1 else "",
-        "wal_keep_size": "512MB",  # a standby that was cut off still finds what it lacks
+        "wal_keep_size": "512MB",  # so that a partitioned standby can still catch up
         "wal_sender_timeout": "5s",
         "wal_receiver_timeout": "5s",
         "wal_retrieve_retry_interval": "500ms",

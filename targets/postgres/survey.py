@@ -1,7 +1,7 @@
-"""What a running PostgreSQL says of itself before a run: roles, what others keep there, which faults may cost them that.
+"""The preflight check of a running PostgreSQL: roles, existing data, and the faults that could destroy it.
 
-Why it exists  a run in somebody's project must not lose what is not its own, and must not begin where something is broken already.
-Relies on      settings and statistics, which anybody who may log in can read.
+A run in a user's project must not lose existing data, and must not begin if the system is already broken. Only settings and statistics that
+every user can read are used.
 """
 
 from __future__ import annotations
@@ -13,16 +13,17 @@ from typing import Any, NamedTuple
 from splitbrain.harness.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.systems.facts import Survey
 from splitbrain.harness.target import Access, Node, Site
+from splitbrain.targets.database import display_name, display_names, serving_nodes
 from splitbrain.targets.postgres import patroni
-from splitbrain.targets.postgres.places import ask, servers
+from splitbrain.targets.postgres.places import ask
 from splitbrain.targets.postgres.tables import MAY_CREATE_SCHEMA, MAY_CREATE_TABLES
 from splitbrain.targets.refusals import AccessError
 from splitbrain.targets.sql_client import OURS
 from splitbrain.targets.sql_tls import explain_tls_error
 
 ASK_S = 3.0
-WRITES_S = 1.5  # statistics are a second behind
-ENDS = ("kill", "restart", "stop", "memory")  # faults that end a server
+WRITES_S = 1.5  # statistics lag by a second
+ENDS = ("kill", "restart", "stop", "memory")  # faults that stop a server
 STATE = f"""select pg_is_in_recovery(), current_setting('server_version'), current_setting('fsync') = 'on',
 current_setting('full_page_writes') = 'on', current_setting('synchronous_commit') <> 'off',
 (select system_identifier from pg_control_system()), exists (select from pg_stat_wal_receiver where pid is not null),
@@ -38,7 +39,16 @@ DATABASES = "select datname from pg_database where not datistemplate and datname
 
 
 class Said(NamedTuple):
-    """A server's answer to STATE."""
+    """The state and settings of one server: the columns of STATE_SQL.
+
+    follows      it is in recovery, that is, a standby
+    syncs        fsync is on
+    whole_pages  full_page_writes is on
+    waits        synchronous_commit is not off
+    system       the system identifier, which a primary shares with its standbys
+    receives     it has a WAL receiver
+    may_write    the user may create the run's schema or tables
+    """
 
     follows: bool
     version: str
@@ -51,22 +61,22 @@ class Said(NamedTuple):
 
 
 async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
-    """Ask all servers. UsageError for a wrong password or several systems, SetupError for a node that does not answer."""
-    nodes = servers(site)
+    """Query all servers. Raise UsageError for a refused login or several systems, and SetupError if a node does not answer."""
+    nodes = serving_nodes(site)
     answers = await asyncio.gather(*(_asked(node, site, options) for node in nodes))
     said = {node.name: answer for node, answer in zip(nodes, answers, strict=True)}
     primaries = [node for node in nodes if not said[node.name].follows]
     if len({said[node.name].system for node in primaries}) > 1:
-        seen = f"{_called(primaries)} are primaries of their own, which know nothing of each other"
+        seen = f"{display_names(primaries)} are primaries of their own, which know nothing of each other"
         raise UsageError(seen, "nothing was touched", "test one: --service")
     if primaries and not said[primaries[0].name].may_write:
         way_out = "export PGPASSWORD=…; add -o user=NAME -o password=env:PGPASSWORD of somebody who may, or -o database=NAME"
-        raise AccessError(f"{_called(primaries[:1])} lets this user create no schema and no table", "nothing was touched", way_out)
+        raise AccessError(f"{display_names(primaries[:1])} lets this user create no schema and no table", "nothing was touched", way_out)
     holds = await _holds(primaries[0], site, options) if primaries else ""
     promotes = next((node.instance.role for node in nodes if node.instance is not None and node.instance.role), "")
-    managed = promotes == "patroni"  # it says when it promotes
+    managed = promotes == "patroni"  # only Patroni's settings are read
     if managed and await patroni.rewinds(nodes[0], site) and not (holds and await _others_write(primaries[0], site, options)):
-        promotes = ""  # nobody loses anything by that, and the old primary comes back by itself
+        promotes = ""  # a failover is harmless: nobody loses writes, and the old primary rejoins automatically
     losing = _losing([said[node.name] for node in primaries], promotes) if holds or (managed and promotes) else {}
     return Survey(
         roles={name: "replica" if each.follows else "primary" for name, each in said.items()},
@@ -82,14 +92,14 @@ async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
 
 
 async def _asked(node: Node, site: Site, options: Mapping[str, Any]) -> Said:
-    called = node.label or node.name
+    called = display_name(node)
     try:
         return Said(*(await ask(Access(node, site, options, ASK_S), STATE))[0])
     except (Definite, Indefinite, OSError) as error:
         if refusal := explain_tls_error(called, error, options):
             raise refusal from error
         text = str(error).rpartition("FATAL: ")[2].strip()
-        alone = "; if these are several systems, test one: --service" if len(servers(site)) > 1 else ""
+        alone = "; if these are several systems, test one: --service" if len(serving_nodes(site)) > 1 else ""
         if any(word in text for word in ("password", "authentication", "role ", "pg_hba.conf")):
             seen = f"{called} wants a password, and none was found" if "no password" in text else f"{called} refuses the login: {text}"
             way_out = f"export PGPASSWORD=…; add -o user=NAME -o password=env:PGPASSWORD{alone}"
@@ -100,7 +110,7 @@ async def _asked(node: Node, site: Site, options: Mapping[str, Any]) -> Said:
 
 
 async def _holds(node: Node, site: Site, options: Mapping[str, Any]) -> str:
-    """Tables of others with their rows, as the statistics count them, and other databases."""
+    """Describe the tables that do not belong to a run, with their estimated row count, and the other databases."""
     access = Access(node, site, options, ASK_S)
     tables, rows = (await ask(access, TABLES))[0]
     others = [name for (name,) in await ask(access, DATABASES)]
@@ -111,7 +121,7 @@ async def _holds(node: Node, site: Site, options: Mapping[str, Any]) -> str:
 
 
 async def _others_write(node: Node, site: Site, options: Mapping[str, Any]) -> bool:
-    """True if rows change, in any database, though no run writes; or if anybody is connected: he may write a minute later."""
+    """Return whether rows are changing in any database, or another client is connected and so might write later."""
     access = Access(node, site, options, ASK_S)
     before = await ask(access, CHANGES)
     await asyncio.sleep(WRITES_S)
@@ -119,7 +129,7 @@ async def _others_write(node: Node, site: Site, options: Mapping[str, Any]) -> b
 
 
 def _losing(primaries: Sequence[Said], promotes: str) -> dict[str, str]:
-    """Kind of fault -> what others could lose by it."""
+    """Return kind of fault -> the damage that it could do to existing data."""
     found: dict[str, str] = {}
     if promotes:
         words = f"{promotes} then promotes a standby, and what the old primary has not passed on is gone"
@@ -132,15 +142,11 @@ def _losing(primaries: Sequence[Said], promotes: str) -> dict[str, str]:
 
 
 def _trouble(nodes: Sequence[Node], said: Mapping[str, Said], primaries: Sequence[Node]) -> str:
-    """Why it is broken already; "" if it is whole."""
+    """Return why the system is already broken, or "" if it is healthy."""
     if not primaries:
         return "no node is the primary"
     if len(primaries) > 1:
-        return f"{_called(primaries)} are both the primary of one system"
+        return f"{display_names(primaries)} are both the primary of one system"
     if alone := [node for node in nodes if said[node.name].follows and not said[node.name].receives]:
-        return f"{_called(alone)} does not receive what the primary writes"
+        return f"{display_names(alone)} does not receive what the primary writes"
     return ""
-
-
-def _called(nodes: Sequence[Node]) -> str:
-    return ", ".join(node.label or node.name for node in nodes)

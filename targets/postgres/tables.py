@@ -1,8 +1,8 @@
-"""The tables of a run: made before its load, and dropped with all that is in them.
+"""Creates a run's tables before the load, and drops them afterwards.
 
-Why it exists  an attached database belongs to somebody: one name says what is ours. It is the name of a schema of the run's own or, if the
-               user may not create one, the prefix of each table in the user's current schema.
-Relies on      an advisory lock, since two clients that make the same schema at once would each refuse the other.
+An attached database has an owner, so everything that a run creates carries the run's name: as the name of a separate schema or, if the user
+may not create one, as the prefix of each table in the current schema. Creation takes an advisory lock, since two clients that create the
+same schema at once would conflict.
 """
 
 from __future__ import annotations
@@ -27,32 +27,32 @@ MAY_CREATE_TABLES = "coalesce(has_schema_privilege(current_schema(), 'CREATE'), 
 THERE = "select to_regclass(%s) is not null"
 
 
-async def select_schema(wire: Connection, name: str) -> str:
-    """Make the run's schema the connection's only one, if the user may create it; returns the prefix of the run's tables."""
-    if await wire.ask(f"select set_config('search_path', %s, false) where {MAY_CREATE_SCHEMA}", name):
+async def select_schema(connection: Connection, name: str) -> str:
+    """Set the search path to the run's schema, if the user may create one. Return the prefix of the run's tables ("" if so)."""
+    if await connection.ask(f"select set_config('search_path', %s, false) where {MAY_CREATE_SCHEMA}", name):
         return ""
     return f"{name}_"
 
 
-async def make(wire: Connection, name: str, prefix: str = "") -> None:
-    """Make the tables and, if they have no prefix, their schema, unless they are there."""
+async def make(connection: Connection, name: str, prefix: str = "") -> None:
+    """Create the tables unless they exist, and also their schema if they have no prefix."""
     start = prefix or f"{name}."
-    if (await wire.ask(THERE, f"{start}ids"))[0][0]:
+    if (await connection.ask(THERE, f"{start}ids"))[0][0]:
         return
-    await wire.ask("select pg_advisory_lock(%s)", LOCK)
+    await connection.ask("select pg_advisory_lock(%s)", LOCK)
     try:
-        if not (await wire.ask(THERE, f"{start}ids"))[0][0]:
-            await wire.ask(("" if prefix else f"create schema {name};") + TABLES.format(start))  # one message is one transaction
+        if not (await connection.ask(THERE, f"{start}ids"))[0][0]:
+            await connection.ask(("" if prefix else f"create schema {name};") + TABLES.format(start))  # one message is one transaction
     finally:
-        await wire.ask("select pg_advisory_unlock(%s)", LOCK)
+        await connection.ask("select pg_advisory_unlock(%s)", LOCK)
 
 
-async def drop(wire: Connection, name: str) -> int:
-    """Drop them: how many tables had something in them."""
+async def drop(connection: Connection, name: str) -> int:
+    """Drop the run's tables, and return how many were not empty."""
     filled = 0
     for start in (f"{name}.", f"{name}_"):
-        if (await wire.ask(THERE, f"{start}ids"))[0][0]:
-            filled += len([table for table in NAMES if await wire.ask(f"select 1 from {start}{table} limit 1")])
+        if (await connection.ask(THERE, f"{start}ids"))[0][0]:
+            filled += len([table for table in NAMES if await connection.ask(f"select 1 from {start}{table} limit 1")])
             prefixed = f"drop table {', '.join(start + table for table in NAMES)}; drop sequence {start}ids"
-            await wire.ask(f"drop schema {name} cascade" if start.endswith(".") else prefixed)
+            await connection.ask(f"drop schema {name} cascade" if start.endswith(".") else prefixed)
     return filled

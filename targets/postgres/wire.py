@@ -1,30 +1,29 @@
-"""One connection to a PostgreSQL server, by the library psycopg, and what each of PostgreSQL's errors proves.
+"""A connection to a PostgreSQL server through psycopg, and the classification of errors as definite or indefinite.
 
-Why it exists  a lost connection proves nothing about a write, and only some errors that the server answers prove that it is undone.
-Relies on      a transaction being rolled back by any error in it. Nothing is repeated, and no lost connection is opened anew.
+After a lost connection the outcome of a write is unknown, and only some server errors guarantee that it was undone. Any error inside a
+transaction rolls it back. There are no retries and no reconnects.
 
-A COMMIT that waits for a standby and is interrupted answers with success and a warning: the write is there, and may be lost by a failover.
-So that warning counts as an unknown outcome. A cancellation or a lack of resources can also be reported after the commit has taken effect,
-so these errors are certain only inside a transaction block: a single statement commits by itself.
+A COMMIT that is interrupted while it waits for a standby reports success with a warning: the write exists, but a failover may lose it. So
+that warning counts as an unknown outcome. A cancellation or a lack of resources can also be reported after the commit has taken effect, so
+these errors are definite only inside a transaction block: a single statement commits by itself.
 """
 
 from __future__ import annotations
 
 import asyncio
-import importlib
 import os
 import socket
 from collections.abc import Awaitable, Mapping, Sequence
 from typing import Any, TypeVar
 
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.install import install_hint
+from splitbrain.harness.errors import Definite, Indefinite
+from splitbrain.targets.database import import_library
 from splitbrain.targets.tls import read_files, uses_tls
 
 T = TypeVar("T")
 DOCS = "https://www.postgresql.org/docs/current"
 CODES = f"{DOCS}/errcodes-appendix.html"
-REFUSED: Mapping[str, tuple[str, str]] = {  # SQLSTATE, or its class -> (what the server has not done, where that is written)
+REFUSED: Mapping[str, tuple[str, str]] = {  # SQLSTATE or its class -> (why the statement had no effect, the source)
     "0A": ("the feature is not there", CODES),
     "22": ("a value is refused", CODES),
     "23": ("a constraint refuses the row", CODES),
@@ -42,24 +41,20 @@ REFUSED: Mapping[str, tuple[str, str]] = {  # SQLSTATE, or its class -> (what th
     "57014": ("the statement is cancelled", f"{DOCS}/runtime-config-client.html#GUC-STATEMENT-TIMEOUT"),
     "57P03": ("the server starts or ends, and takes no connection", CODES),
 }
-"""Not here on purpose: 08 (the connection is lost), 40003 (completion unknown), 57P01 and 57P02 (the server ends, perhaps after the
+"""Deliberately missing: 08 (the connection is lost), 40003 (completion unknown), 57P01 and 57P02 (the server ends, perhaps after the
 commit), 58 and XX (errors of the system and of the server itself)."""
 ROLLED_BACK = ("40001", "40002", "40P01", "23")  # the only answers to COMMIT that the manual describes as a rollback
-BEFORE_COMMIT = ("0A", "22", "25", "28", "3D", "3F", "42", "55P03", *ROLLED_BACK)  # of a single statement: raised before it commits
+BEFORE_COMMIT = ("0A", "22", "25", "28", "3D", "3F", "42", "55P03", *ROLLED_BACK)  # raised before a single statement commits
 PORT = 5432
 
 
 def library() -> Any:
-    """The library psycopg. UsageError with the command that installs it."""
-    try:
-        return importlib.import_module("psycopg")
-    except ImportError as error:
-        way_out = install_hint("psycopg[binary]", "postgres")
-        raise UsageError("the target postgres needs the Python library psycopg, which is not installed here", way_out=way_out) from error
+    """Return the client library psycopg. Raise UsageError if it is not installed."""
+    return import_library("psycopg", library_name="psycopg", requirement="psycopg[binary]", target="postgres")
 
 
 class Wire:
-    """A connection. `ask` raises Definite for what certainly did not happen, Indefinite for what nobody knows."""
+    """A connection. `ask` raises Definite if the statement certainly had no effect, and Indefinite if that is unknown."""
 
     def __init__(self, address: tuple[str, int], options: Mapping[str, Any], timeout_s: float) -> None:
         self.address, self.options, self.timeout_s = address, options, timeout_s
@@ -99,7 +94,7 @@ class Wire:
         return self
 
     async def ask(self, statement: str, *values: Any) -> list[tuple[Any, ...]]:
-        """One statement: its rows."""
+        """Execute a statement and return its rows."""
         if self.broken:
             raise Definite("not sent: the connection had ended")
         self._warned = ""
@@ -120,7 +115,10 @@ class Wire:
         return (await cursor.fetchall() if cursor.description else []), str(cursor.statusmessage)
 
     async def _within(self, doing: Awaitable[T]) -> T:
-        """psycopg has no limit for an answer, and ends a cancelled wait politely, which may take seconds: here the socket is shut."""
+        """Await a statement, and shut the socket down on timeout or cancellation.
+
+        psycopg has no timeout for a response, and its graceful cancellation may take seconds.
+        """
         self._asking = task = asyncio.ensure_future(doing)
         try:
             done, _ = await asyncio.wait({task}, timeout=self.timeout_s)
@@ -141,7 +139,7 @@ class Wire:
             with socket.socket(fileno=os.dup(self._connection.fileno())) as own:
                 try:
                     own.shutdown(socket.SHUT_RDWR)
-                except OSError:  # the other side was faster
+                except OSError:  # the server has already closed it
                     pass
 
     def _notice(self, said: Any) -> None:
@@ -149,7 +147,7 @@ class Wire:
             self._warned = str(said.message_primary)
 
     async def close(self) -> None:
-        """Drop it at once, but not under a statement that still waits: uvloop aborts the process if a socket that it watches is closed."""
+        """Close the connection. A pending statement is aborted first: uvloop aborts the process if a socket that it watches is closed."""
         self.broken = True
         if self._asking is not None and not self._asking.done():
             self._shut()
@@ -166,7 +164,7 @@ def _tls_parameters(options: Mapping[str, Any]) -> dict[str, str]:
 
 
 def told(error: Exception, certain: tuple[str, ...] = tuple(REFUSED)) -> Definite | Indefinite:
-    """What an error proves of the statement that it ended. certain: the codes and classes that rule out an effect of this statement."""
+    """Return Definite if the error's SQLSTATE starts with one of `certain`, which rules out an effect of the statement; else Indefinite."""
     code, text = str(getattr(error, "sqlstate", None) or ""), " ".join(str(error).split())
     severity = getattr(getattr(error, "diag", None), "severity_nonlocalized", None)
     if code.startswith(certain) and severity not in ("FATAL", "PANIC"):  # these end the process at any point, also after the commit record

@@ -1,9 +1,9 @@
 """Any system whose client is a program of yours, in any language: it reads requests on stdin and writes answers on stdout, as JSON lines.
 
-Runs       nothing: the system runs already (--compose, --containers, --label, --ssh-hosts)
+Runs       nothing: the system is already running (--compose, --containers, --label, --ssh-hosts)
 Ready      the program has connected to the node
 Primary    not known
-Options    client, port; the program sees the environment of `splitbrain run`
+Options    client, port; the program inherits the environment of `splitbrain run`
 Log        what the program writes to stderr is quoted in errors
 """
 
@@ -19,11 +19,11 @@ from splitbrain.harness.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.target import Access, Target
 from splitbrain.targets.program.client import ProgramClient, client_for
 
-TRY_S = 4.0  # less than a run waits for an answer of `ready`
+TRY_S = 4.0  # shorter than the run's timeout for a call of `ready`
 
 
 class Program(Target):
-    """A running system, used by a client program."""
+    """The target for a running system that is accessed through a client program."""
 
     name: ClassVar[str] = "program"
     title: ClassVar[str] = "a running system, by a client program in any language: --client FILE"
@@ -48,7 +48,7 @@ class Program(Target):
         self._client: type[ProgramClient] | None = None
 
     def client_class(self) -> type:
-        """The class with the methods that the program names; it is asked once."""
+        """Return a class with the methods of the capabilities that the program declares. The program is asked only once."""
         if self._client is None:
             if not self.opt["client"]:
                 raise UsageError("the client program is missing", way_out="--client ./client; docs/any-language.md says what it must do")
@@ -58,13 +58,13 @@ class Program(Target):
         return self._client
 
     async def ready(self, access: Access) -> str | None:
-        """None when the program could connect."""
+        """Return None if the program can connect to the node, else the reason."""
         client = self.client_class()(access)
         try:
             await asyncio.wait_for(client.open(), TRY_S)
         except TimeoutError:
             return f"{client.program} has not answered `open`{client.said()}"
-        except Exception as error:  # whatever the program says
+        except Exception as error:  # any error that the program reports
             return str(error) or type(error).__name__
         finally:
             await client.close()

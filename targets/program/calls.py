@@ -1,7 +1,7 @@
-"""What `splitbrain client-check` asks a client program for each capability, and what a right answer is.
+"""The calls that `splitbrain client-check` makes for each capability, with their expected answers.
 
-Why it exists  a capability that is not tried would count as right.
-Relies on      names that nothing else uses: {name}, and {other} for a second one. The system's data begins empty under them.
+Every capability needs an entry, because one that is not tried would pass. The placeholders {name} and {other} are replaced by two fresh
+names, under which the system has no data yet.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ OFFER_S = 3600.0
 
 
 class Around(NamedTuple):
-    """The two fresh names, and the answer before."""
+    """The values of the placeholders {name} and {other}, and the previous call's answer (`last`)."""
 
     name: str
     other: str
@@ -22,7 +22,7 @@ class Around(NamedTuple):
 
 
 class Right(NamedTuple):
-    """A right answer: what it is, in words, and whether this is one. late: it may take a few calls."""
+    """An expected answer: its description (`words`) and its predicate (`holds`). If `late`, the call may be repeated until it holds."""
 
     words: str
     holds: Callable[[Any, Around], bool]
@@ -30,7 +30,10 @@ class Right(NamedTuple):
 
 
 class Call(NamedTuple):
-    """method, arguments, the right answer. token: the last argument is what the answer before had as this `ext`."""
+    """A call to make: a method, its arguments (`given`), and the expected value or an Expectation (`right`).
+
+    If `token` is set, the previous answer's `ext` field of that name is passed as the last argument.
+    """
 
     method: str
     given: list[Any]
@@ -58,7 +61,7 @@ WRITES = (
 
 
 def balances(first: int, second: int) -> Right:
-    """Accounts that were never used may be left out."""
+    """Expect these balances for the two accounts. An account that was never used may be omitted."""
 
     def hold(answer: Any, around: Around) -> bool:
         return [answer.get(around.name, 0), answer.get(around.other, 0)] == [first, second]
@@ -67,7 +70,7 @@ def balances(first: int, second: int) -> Right:
 
 
 def polled(answer: Any, around: Around) -> bool:
-    """The topic with one pair of an offset and 5."""
+    """Return whether a poll returned exactly one record for the topic, with the value 5."""
     return [value for _, value in answer.get(around.name, [])] == [5]
 
 

@@ -1,8 +1,8 @@
-"""Speaks with a client program: a request a line on its stdin, an answer a line on its stdout.
+"""Talks to a client program: one request per line on its stdin, and one answer per line on its stdout.
 
-Why it exists  most distributed systems, and their client libraries, are not written in Python.
-Relies on      one program for each client, with one request at a time; docs/any-language.md describes the lines. An answer `fail` proves
-               that nothing happened. Everything else that is no `ok` leaves it open: a program that ends, hangs, or writes something else.
+Most distributed systems and their client libraries are not written in Python. Each client runs its own copy of the program, with one
+request at a time; docs/any-language.md describes the protocol. The answer `fail` guarantees that nothing happened. After anything else but
+`ok` the outcome is unknown, including a program that exits, hangs or writes something else.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ PAGE = "docs/any-language.md"
 
 
 class _Opening:
-    """A program that starts and connects. Its operation may not wait for that, and then the next one for this node takes it."""
+    """A program that is starting and connecting. If its operation times out first, the next client of the same node takes it over."""
 
     def __init__(self, program: str, about: Mapping[str, Any]) -> None:
         self.process: Process | None = None
         self.task = asyncio.ensure_future(self._open(program, about))
-        self.task.add_done_callback(lambda task: task.cancelled() or task.exception())  # nobody may ever ask
+        self.task.add_done_callback(lambda task: task.cancelled() or task.exception())  # retrieve the exception, since nobody may await it
 
     async def _open(self, program: str, about: Mapping[str, Any]) -> Process:
         self.process = await Process.start(program)
@@ -49,9 +49,9 @@ class _Opening:
 
 
 class ProgramClient:
-    """One running program. Subclasses have the methods of the capabilities that it names (client_for).
+    """A client that is backed by one running program. `build_client_class` creates subclasses with the capability methods.
 
-    starting: by node, those whose operation did not wait for them.
+    starting: node -> programs that are still starting after their operation gave up waiting.
     """
 
     errors: ClassVar[ErrorTable] = ErrorTable(())
@@ -78,16 +78,16 @@ class ProgramClient:
         return {"node": self.access.node.name, "host": host, "port": port, "nodes": nodes, "timeout_s": self.access.timeout_s}
 
     def said(self) -> str:
-        """What the program that starts for this node wrote last to stderr, for the end of a message."""
+        """Return the last stderr output of a program that is starting for this node, as a suffix for an error message."""
         return next((each.process.said for each in self.starting.get(self.access.node.name, []) if each.process is not None), "")
 
     async def close(self) -> None:
-        """End the program."""
+        """Stop the program."""
         if self.process is not None:
             await self.process.end()
 
     async def ask(self, do: str, fields: Mapping[str, Any]) -> Any:
-        """One request. Definite, Indefinite as the program answers."""
+        """Send a request and return the answer's value. Raise Definite or Indefinite if the program reports a failure."""
         assert self.process is not None
         self.number += 1
         return await _ask(self.program, self.process, self.number, do, fields)
@@ -104,7 +104,7 @@ async def _ask(program: str, process: Process, number: int, do: str, fields: Map
 
 
 def read_answer(line: bytes, number: int, program: str) -> Any:
-    """The value of an answer, or what it says of the failure."""
+    """Return the value of an answer line. Raise Definite for `fail`, and Indefinite for `info` or a malformed answer."""
     try:
         answer = msgspec.json.decode(line, type=dict[str, Any])
     except msgspec.MsgspecError as error:
@@ -120,7 +120,7 @@ def read_answer(line: bytes, number: int, program: str) -> Any:
 
 
 def client_for(program: str) -> type[ProgramClient]:
-    """The class for a program, with the methods of the capabilities that it names. UsageError with what it said instead."""
+    """Return a client class with the methods of the capabilities that the program declares. Raise UsageError if it declares none."""
     capabilities = described(program)
     body: dict[str, Any] = {"program": program, "starting": {}, "capability_methods": {}}
     for name in capabilities:
@@ -128,13 +128,14 @@ def client_for(program: str) -> type[ProgramClient]:
         renamed = {method: f"{name}_{method}" for method in methods(capability)}  # two capabilities may have methods of one name
         body |= {own: _method(name, method, getattr(capability, method)) for method, own in renamed.items()}
         body["capability_methods"][capability] = renamed
-        for base in capability.__mro__[1:-2]:  # what it extends
+        for base in capability.__mro__[1:-2]:  # the capabilities that it extends
             if base in CAPABILITIES.values():
                 body["capability_methods"].setdefault(base, {method: renamed[method] for method in methods(base)})
     return type("ProgramClient", (ProgramClient,), body)
 
 
 def _method(capability: str, method: str, signature: Any) -> Callable[..., Any]:
+    """Return a method that sends its arguments to the program, under the parameter names of the capability's method."""
     names = [name for name in inspect.signature(signature).parameters if name not in ("self", "ext")]
 
     async def call(self: ProgramClient, *given: Any, ext: Any = None, **named: Any) -> Any:
@@ -147,7 +148,7 @@ def _method(capability: str, method: str, signature: Any) -> Callable[..., Any]:
 
 
 def described(program: str) -> list[str]:
-    """The capabilities that a program names when it is asked to describe itself."""
+    """Send `describe` to the program, and return the capabilities that it declares. Raise UsageError for any other answer."""
     way_out = f"{PAGE} describes the lines. What it answers: echo '{DESCRIBE}' | {program}"
     try:
         line, said = first_answer(program, DESCRIBE.encode(), DESCRIBE_S)

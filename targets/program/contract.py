@@ -1,8 +1,8 @@
-"""Holds a client program to its contract, against a real node: `splitbrain client-check`.
+"""`splitbrain client-check`: tests a client program against the protocol, using a real node.
 
-Why it exists  an `ok` that was none, or a `fail` that took effect, makes a verdict wrong; mistakes in the lines are found here first.
-Relies on      a running system at one address, where it writes under names that begin with `splitbrain-check-`. What needs a bad network is
-               tried on loopback: a port where nobody listens, and a relay to the node whose answers are lost.
+A false `ok`, or a `fail` that took effect, makes a verdict wrong, so protocol mistakes should be found before a run. The check needs a
+running system at one address, where it writes under names that begin with `splitbrain-check-`. Network failures are simulated on loopback,
+with a port where nothing listens and with a relay that drops the node's responses.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from splitbrain.targets.program.lossy import Lossy
 
 TIMEOUT_S, START_S = 5.0, 30.0  # a program in Java may be compiled at its start
 AGAIN_S = 0.2
-Step = tuple[str, str]  # what was tried, what is wrong with it or ""
+Step = tuple[str, str]  # (what was tried, the problem or "")
 
 
 async def contract(program: str, address: str) -> AsyncIterator[Step]:
-    """Each step, one after the other."""
+    """Run the checks in order, and yield the result of each."""
     cls = client_for(program)
     names = [each.__name__ for each in cls.capability_methods]  # type: ignore[attr-defined]
     yield f"it describes itself: {', '.join(sorted(names))}", ""
@@ -55,7 +55,7 @@ def _client(cls: type[ProgramClient], address: str) -> ProgramClient:
 
 
 async def _outcome(call: Any, limit_s: float) -> str:
-    """`ok`, or `fail: why`, `info: why`, as a run would take it."""
+    """Await a call, and return its outcome as a run would record it: `ok`, `fail: reason` or `info: reason`; or a timeout message."""
     try:
         await asyncio.wait_for(call, limit_s)
     except TimeoutError:
@@ -68,6 +68,7 @@ async def _outcome(call: Any, limit_s: float) -> str:
 
 
 async def _refused(cls: type[ProgramClient]) -> str:
+    """Check that `open` is a `fail` on a port where nothing listens. Return the problem, or ""."""
     with socket.socket() as silent:  # bound, but nobody listens
         silent.bind(("127.0.0.1", 0))
         client = _client(cls, f"127.0.0.1:{silent.getsockname()[1]}")
@@ -77,7 +78,7 @@ async def _refused(cls: type[ProgramClient]) -> str:
 
 
 async def tried(client: ProgramClient, capability: str) -> AsyncIterator[Step]:
-    """Each call of a capability."""
+    """Make each call of a capability, and yield its result."""
     of = client_of(client, CAPABILITIES[capability])
     name = f"splitbrain-check-{secrets.token_hex(4)}"
     around, ext = Around(name, f"{name}-2", None), dict[str, Any]()
@@ -90,7 +91,7 @@ async def tried(client: ProgramClient, capability: str) -> AsyncIterator[Step]:
 
 
 async def _answers(method: Any, given: list[Any], call: Call, around: Around) -> tuple[str, Any]:
-    """(what is wrong with an answer, the answer)."""
+    """Make one call, and return (the problem with its answer or "", the answer)."""
     right = call.right if isinstance(call.right, Right) else None
     wanted = None if right else _filled(call.right, around)
     deadline = time.monotonic() + TIMEOUT_S
@@ -114,12 +115,12 @@ def _is_right(value: Any, right: Right | None, wanted: Any, around: Around) -> b
         return type(value) is type(wanted) and bool(value == wanted)
     try:
         return right.holds(value, around)
-    except (AttributeError, IndexError, KeyError, TypeError, ValueError):  # of another form
+    except (AttributeError, IndexError, KeyError, TypeError, ValueError):  # the answer has the wrong shape
         return False
 
 
 async def _lost(cls: type[ProgramClient], address: str, names: list[str]) -> AsyncIterator[Step]:
-    """A write that reaches the node, and whose answer is lost: nobody may say that it certainly did not happen."""
+    """Check that a write which reaches the node, but whose response is lost, is reported neither as `ok` nor as `fail`."""
     step = "a write whose answer is lost is an info"
     found = next(((name, call) for name in names for call in CALLS[name] if call.method in WRITES), None)
     if found is None:

@@ -1,7 +1,7 @@
-"""A relay on loopback to one node, whose answers can be lost: requests go on to the node, and then the connection breaks.
+"""A loopback relay to one node that can drop responses: a request still reaches the node, and then the connection breaks.
 
-Why it exists  a client that takes a lost connection for a failure reports writes as failed that happened.
-Relies on      one address; clients that ask the node for other addresses go around it.
+It exposes clients that treat a lost connection as a definite failure. Only one address is relayed, so clients that learn other addresses
+from the node bypass it.
 """
 
 from __future__ import annotations
@@ -9,11 +9,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
-LATER_S = 0.2  # so that a request in several parts is complete
+LATER_S = 0.2  # between forwarding a request and breaking the connection, so that all its parts arrive
 
 
 class Lossy:
-    """Listens on `port` while it is open. `lost`: whether a request came whose answer was lost."""
+    """A relay that listens on `port` inside `async with`. `lost` is True once it has forwarded a request and dropped the response."""
 
     def __init__(self, host: str, port: int) -> None:
         self.node, self.port = (host, port), 0
@@ -32,7 +32,7 @@ class Lossy:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def lose(self) -> None:
-        """From now on no answer arrives, and nobody can connect."""
+        """Drop all responses from now on, and refuse new connections."""
         self._losing = True
         self._server.close()
 

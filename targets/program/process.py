@@ -1,7 +1,8 @@
-"""One client program that runs: a line to its stdin, a line from its stdout, and its end with everything that it started.
+"""The process of a client program: exchanging lines with it, and stopping it together with everything that it started.
 
-Why it exists  a program may hang, flood us, or be a script whose children go on after it; none may outlive the run, or a killed harness.
-Relies on      a process group for each program. A watcher in it kills the group when a pipe closes that only we hold.
+A program may hang, flood its output, or be a script whose children keep running. None of that may outlive the run, even if the harness is
+killed. So each program gets its own process group, with a watchdog shell that kills the group when a pipe held only by the harness (the
+lifeline) closes.
 """
 
 from __future__ import annotations
@@ -17,14 +18,14 @@ from typing import IO
 
 from splitbrain.harness.words import printable
 
-LONGEST, SAID = 1 << 26, 300  # bytes of an answer; characters of a program's own words in a message
+LONGEST, SAID = 1 << 26, 300  # for an answer line; for program output that is quoted in a message
 FIRST_LINE = 1 << 16
 END_S, LAST_WORDS_S = 0.5, 0.3
 WATCHED = '{ read -r _ <"/dev/fd/$0"; kill -9 0; } </dev/null >/dev/null 2>&1 & exec "$@"'
 
 
 class Process:
-    """A program, started. `said` is what it wrote last to stderr."""
+    """A running client program."""
 
     def __init__(self, process: asyncio.subprocess.Process, lifeline: int) -> None:
         self.process, self._lifeline, self._stderr = process, lifeline, b""
@@ -32,7 +33,7 @@ class Process:
 
     @classmethod
     async def start(cls, program: str) -> Process:
-        """Start it."""
+        """Start the program in a new process group, with its watchdog."""
         pipe = subprocess.PIPE
         ours, watched = os.pipe()[::-1]
         try:
@@ -49,23 +50,23 @@ class Process:
 
     @property
     def said(self) -> str:
-        """For the end of a message."""
+        """Its last stderr output, as a suffix for an error message."""
         return quoted(self._stderr)
 
     async def answer(self, request: bytes) -> bytes:
-        """Its next line after this request; b"" if it has ended. ValueError: the line is longer than LONGEST."""
+        """Send a request, and return the next output line, or b"" if it has exited. Raise ValueError if the line is too long."""
         assert self.process.stdin is not None and self.process.stdout is not None
         line = b""
         with contextlib.suppress(OSError):
             self.process.stdin.write(request + b"\n")
             await self.process.stdin.drain()
             line = await self.process.stdout.readline()
-        if not line:  # its last words may still be on their way
+        if not line:  # it has exited, but its last stderr output may still be in the pipe
             await asyncio.wait({self._listening}, timeout=END_S)
         return line
 
     async def end(self) -> bool:
-        """Close its stdin, wait half a second, and kill what is left. True if it ended by itself."""
+        """Close its stdin, wait half a second, and kill what is left. Return whether it exited by itself."""
         assert self.process.stdin is not None
         self.process.stdin.close()
         await asyncio.wait({asyncio.ensure_future(self.process.wait())}, timeout=END_S)
@@ -74,9 +75,9 @@ class Process:
         return by_itself
 
     async def kill(self) -> None:
-        """End it and all that it started, at once."""
+        """Kill it and everything that it started."""
         if self._lifeline >= 0:
-            kill_group(self.process.pid)  # the watcher is in it, so the number is nobody else's yet
+            kill_group(self.process.pid)  # the watchdog is still in the group, so its id cannot have been reused
             os.close(self._lifeline)
             self._lifeline = -1
         await self.process.wait()
@@ -89,19 +90,22 @@ class Process:
 
 
 def quoted(stderr: bytes) -> str:
-    """What a program said on stderr, its last lines, as the end of a message."""
+    """Return the end of a program's stderr as a suffix for an error message, or "" if it is empty."""
     text = " ".join(printable(line.strip()) for line in stderr.decode(errors="replace").splitlines() if line.strip())
     return f"; it said last: {text[-SAID:]}" if text else ""
 
 
 def kill_group(leader: int) -> None:
-    """SIGKILL for a process and all that it started."""
+    """Send SIGKILL to a process group."""
     with contextlib.suppress(ProcessLookupError):
         os.killpg(leader, signal.SIGKILL)
 
 
 def first_answer(program: str, request: bytes, limit_s: float) -> tuple[bytes, str]:
-    """Start a program for one request: (its first line, what it said on stderr); (b"", ..) if there was none in time. OSError: no start."""
+    """Run a program for one request. Return its first line (b"" if none came in time) and its formatted stderr.
+
+    Raise OSError if it cannot be started.
+    """
     pipe = subprocess.PIPE
     with subprocess.Popen([program], stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True) as process:
         assert process.stdin is not None and process.stdout is not None and process.stderr is not None
@@ -116,7 +120,7 @@ def first_answer(program: str, request: bytes, limit_s: float) -> tuple[bytes, s
 
 
 def _read(stdout: IO[bytes], stderr: IO[bytes], limit_s: float) -> tuple[bytes, bytes]:
-    """The first line of stdout, and the end of what came on stderr until shortly after."""
+    """Return the first line of stdout, and the end of what was written to stderr until shortly after it."""
     out, err, deadline = b"", b"", time.monotonic() + limit_s
     with selectors.DefaultSelector() as ready:
         for stream in (stdout, stderr):

@@ -1,8 +1,7 @@
-"""RabbitMQ's client: queues with publisher confirms and consumer acknowledgements.
+"""The RabbitMQ client: queues with publisher confirms and consumer acknowledgements.
 
-Why it exists  applications publish to the node that they are connected to, and RabbitMQ finds the queue: so does this.
-Relies on      wire.py for what an error proves. A message that was delivered without an acknowledgement is in its queue again when the
-               channel has closed.
+Like an application, a client publishes to the node that it is connected to, and RabbitMQ routes the message to the queue. A message that
+was delivered but not acknowledged is requeued when its channel closes.
 """
 
 from __future__ import annotations
@@ -26,7 +25,13 @@ KINDS: Mapping[str, str] = {"quorum": "quorum", "classic": "classic", "mirrored"
 
 
 class Queues:
-    """What all clients of a run know of its queues: which there are, who reads a whole one, and how many elements that gave back."""
+    """State that all clients of a run share.
+
+    known            the queues that have been created
+    declare_lock     held while a queue is being created
+    read_locks       queue -> the lock that a client holds while it reads the whole queue
+    requeued_counts  queue -> the number of elements that the last whole read gave back
+    """
 
     def __init__(self) -> None:
         self.known: dict[str, None] = {}  # in order of first use
@@ -36,27 +41,27 @@ class Queues:
 
 
 class Publisher:
-    """A client of one process, which belongs to one node."""
+    """The base of both clients: a connection to one node, which declares queues and publishes to them."""
 
     errors: ClassVar[ErrorTable] = ErrorTable((ConnectionRefusedError,))
 
     def __init__(self, access: Access, queues: Queues | None = None) -> None:
         self.access, self.queues = access, queues or Queues()
         self._wire: Wire = wire_to(access)
-        self._declared: set[str] = set()  # on this connection, as applications do it
+        self._declared: set[str] = set()  # queues declared on this connection, as applications do after connecting
 
     async def open(self) -> None:
-        """Connect. Definite without a run (`splitbrain diff`): queues cannot be read without changing them."""
+        """Connect. Raise Definite outside a run (`splitbrain diff`), because queues cannot be read without changing them."""
         if not self.access.site.run_id:
             raise Definite("RabbitMQ's nodes cannot be compared: reading a queue changes it")
         await self._wire.open()
 
     async def close(self) -> None:
-        """Drop the connection."""
+        """Close the connection."""
         await self._wire.close()
 
     async def _to(self, name: str) -> tuple[Wire, str]:
-        """The connection, and the queue, which exists."""
+        """Reconnect and declare the queue if necessary. Return the connection and the queue's full name."""
         if self._wire.broken:
             self._wire, self._declared = wire_to(self.access), set()
             await self._wire.open()
@@ -66,11 +71,12 @@ class Publisher:
         return self._wire, queue
 
     async def _make(self, queue: str) -> None:
-        """Note its name before it exists, so that it is removed after any kind of end."""
+        """Declare a queue. Its name is put on the run's list first, so that it can be cleaned up however the run ends."""
         wire, kind = self._wire, KINDS[self.access.options["queue"]]
         try:
             if queue not in self.queues.known:
-                async with asyncio.timeout(self.access.timeout_s / 2), self.queues.making:  # it refuses messages while it is being made
+                # a queue refuses messages while it is being created
+                async with asyncio.timeout(self.access.timeout_s / 2), self.queues.making:
                     if queue not in self.queues.known:
                         names = names_of(f"{self.access.site.run_id}-")
                         await wire.declare(names, "quorum")
@@ -88,16 +94,16 @@ class Publisher:
 
 
 class RabbitClient(Publisher):
-    """Capabilities Queue, AckQueue and Set."""
+    """The client for queues, with the capabilities Queue, AckQueue and Set."""
 
     capability_methods: ClassVar[Mapping[type, Mapping[str, str]]] = {AckQueue: {"dequeue": "receive"}}
 
     def __init__(self, access: Access, queues: Queues | None = None) -> None:
         super().__init__(access, queues)
-        self._contents: Contents | None = None  # of a queue that this client is reading whole
+        self._contents: Contents | None = None  # set while this client is reading a whole queue
 
     async def close(self) -> None:
-        """Drop the connection; what it had not acknowledged is delivered again."""
+        """Close the connection. Unacknowledged messages are redelivered."""
         self._let_go()
         await super().close()
 
@@ -106,12 +112,12 @@ class RabbitClient(Publisher):
         await self._publish(name, value)
 
     async def dequeue(self, name: str, ext: Ext = None) -> Any:
-        """Take the first message, acknowledged automatically; None if there is none."""
+        """Take the first message with automatic acknowledgement. Return None if there is none."""
         wire, queue = await self._to(name)
         return _value(await wire.take(queue))
 
     async def receive(self, name: str, ext: Ext = None) -> Any:
-        """The first message, still to be acknowledged; None if there is none."""
+        """Return the first message, which must still be acknowledged, or None if there is none."""
         wire, queue = await self._to(name)
         message = await wire.get(queue)
         return None if message is None else Result(_value(message), {"delivery": message.tag})
@@ -121,7 +127,7 @@ class RabbitClient(Publisher):
         await self._wire.ack(delivery)
 
     async def drain(self, name: str, ext: Ext = None) -> list[Any]:
-        """Take all that is left. If there is too much for one call, the next one goes on."""
+        """Remove and return all remaining values. If there are too many for one call, the next call continues."""
         contents = await self._whole(name)
         found = [json.loads(body) for body in contents.elements()]
         try:
@@ -132,11 +138,11 @@ class RabbitClient(Publisher):
         return found
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
-        """A set is a queue that nobody takes from."""
+        """Add an element to a set, which is a queue that is never consumed."""
         await self.enqueue(name, element)
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
-        """Everything that a consumer at this node would get. It is given back."""
+        """Return everything that a consumer on this node would receive, and requeue it."""
         contents = await self._whole(name)
         found = [json.loads(body) for body in contents.elements()]
         try:
@@ -147,7 +153,7 @@ class RabbitClient(Publisher):
         return found
 
     async def _whole(self, name: str) -> Contents:
-        """All that the queue holds. Definite if there is more than one call can get."""
+        """Receive everything that the queue holds. Raise Definite if that takes longer than one call may."""
         _, queue = await self._to(name)
         until = time.monotonic() + 0.75 * self.access.timeout_s
         if self._contents is None:
@@ -166,7 +172,7 @@ class RabbitClient(Publisher):
         return contents
 
     async def _or_let_go(self, doing: Awaitable[T]) -> T:
-        """Until something is acknowledged, everything is given back after any error."""
+        """Await a step of a whole read. Any error requeues everything and is definite, since nothing has been acknowledged yet."""
         try:
             return await doing
         except Indefinite as error:
@@ -177,6 +183,7 @@ class RabbitClient(Publisher):
             raise
 
     def _let_go(self) -> None:
+        """End the whole read, if there is one: requeue what is unacknowledged, and release the queue's read lock."""
         if self._contents is not None:
             self._contents.close()
             self.queues.reading[self._contents.queue].release()

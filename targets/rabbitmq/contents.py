@@ -1,8 +1,8 @@
-"""Collects everything that a queue holds, to take it or only to look at it.
+"""Receives everything that a queue holds, either to remove it or only to read it.
 
-Why it exists  RabbitMQ shows nobody a queue without handing out its messages, so whoever wants to see all must get all.
-Relies on      queues being first in, first out: what comes before a message that is sent now was there before. Only one client of the run
-               does this at a time (`Queues.reading`): others would find the queue empty while this one may still give everything back.
+RabbitMQ cannot show a queue without delivering its messages. So the reader publishes an end marker and consumes until it arrives: queues
+are FIFO, so everything that was there before has then been delivered. Only one client of the run does this at a time (`Queues.reading`),
+because others would find the queue empty while this one may still requeue everything.
 """
 
 from __future__ import annotations
@@ -18,22 +18,22 @@ from splitbrain.targets.rabbitmq.wire import Message
 
 END = b"end of what was there: "
 LOOK_EVERY_S = 0.01
-STILL_S = 0.3  # after the end, what another client has just given back may still come
-BACK_S = 0.5  # how long a queue may take until it has again what was given back
+STILL_S = 0.3  # messages that another client has just requeued may still arrive after the marker
+BACK_S = 0.5  # how long requeued messages may take to reappear in the queue
 
 
 class Contents:
-    """A consumer with a connection of its own, because everything is given back when that closes."""
+    """A consumer of one whole queue. It has its own connection, because closing that requeues everything."""
 
     def __init__(self, access: Access, queue: str) -> None:
         self.queue, self.found = queue, list[Message]()
         self._wire = wire_to(access)
         self._end = END + secrets.token_hex(8).encode()
-        self._before = -1  # how many had come at the last look
-        self._ended_s = 0.0  # when the end came; 0: not yet
+        self._before = -1  # the number of messages at the last call of `has_grown`
+        self._ended_s = 0.0  # 0: not yet
 
     async def open(self, held: int) -> None:
-        """Begin. held: how many elements there should be, since somebody has given them back."""
+        """Start consuming, after briefly waiting for the `held` elements that the previous reader requeued."""
         await self._wire.open()
         until = time.monotonic() + BACK_S
         while await self._wire.count(self.queue) < held and time.monotonic() < until:
@@ -47,7 +47,7 @@ class Contents:
             self._ended_s = time.monotonic()
 
     async def whole(self, until: float) -> bool:
-        """Wait until everything has come: True; or the time is up."""
+        """Wait until everything has arrived and return True, or return False at the deadline."""
         while time.monotonic() < until:
             if self._wire.broken:
                 raise Definite("the connection has ended, and all is given back")
@@ -57,21 +57,21 @@ class Contents:
         return False
 
     def grew(self) -> bool:
-        """Whether more has come since the last call: a server may have forgotten its consumer."""
+        """Return whether more messages have arrived since the last call. If not, the server may have dropped the consumer."""
         self._before, before = len(self.found), self._before
         return self._before > before
 
     def elements(self) -> list[bytes]:
-        """What came, without the ends."""
+        """Return the bodies of the received messages, without end markers."""
         return [message.body for message in self.found if not message.body.startswith(END)]
 
     async def take(self) -> None:
-        """Acknowledge all that came. Indefinite if that is not certain."""
+        """Acknowledge everything received. Raise Indefinite if the outcome is unknown."""
         await self._wire.ack(self.found[-1].tag, and_before=True)
         self.close()
 
     async def give_back(self) -> None:
-        """Return the elements to their places; the ends are removed."""
+        """Requeue the elements, and remove the end markers."""
         try:
             for message in self.found:
                 if message.body.startswith(END):
@@ -82,5 +82,5 @@ class Contents:
             self.close()
 
     def close(self) -> None:
-        """Drop the connection: what was not acknowledged is given back."""
+        """Close the connection, which requeues everything that was not acknowledged."""
         self._wire.drop()

@@ -1,7 +1,7 @@
-"""What a running RabbitMQ's alarms and policies mean for a run.
+"""The consequences of a running RabbitMQ's alarms and policies for a run.
 
-Why it exists  an alarm blocks all publishers, the owner's too; and a policy that drops a run's messages would look like lost writes.
-Relies on      the management plugin's lists of nodes and policies. A user who may not read policies gets no warning about them.
+An alarm blocks all publishers, including the owner's, and a policy that drops a run's messages would look like lost writes. Both come from
+the management plugin's lists of nodes and policies. A user who may not read policies gets no warning about them.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from splitbrain.targets.rabbitmq.places import OURS
 MIB = 1 << 20
 WARN_BELOW = 128 * MIB
 HOUR_MS = 3_600_000
-DROPPING: Mapping[str, int] = {  # key of a policy -> the value below which an ordinary run reaches it; above it, only a warning
+DROPPING: Mapping[str, int] = {  # policy key that drops messages -> the value below which a run is refused; above it, a warning
     "message-ttl": HOUR_MS,
     "expires": HOUR_MS,
     "max-length": 100_000,
@@ -27,7 +27,10 @@ Listed = Sequence[Mapping[str, Any]]
 
 
 def add_limits(found: Survey, members: Listed, policies: Sequence[Listed], options: Mapping[str, Any]) -> Survey:
-    """The survey with alarms, nearly reached watermarks, and policies. policies: the users' and the operator's; one of each applies."""
+    """Return the survey with alarms, nearly reached watermarks and policies added.
+
+    `policies` has two lists, the users' and the operator's; at most one policy from each applies.
+    """
     warnings = [says for member in members for says in _describe_watermarks(member)]
     for member in members:
         if member.get("mem_alarm") or member.get("disk_free_alarm"):
@@ -60,12 +63,12 @@ def _describe_watermarks(member: Mapping[str, Any]) -> list[str]:
 
 
 def _has_numbers(member: Mapping[str, Any], *names: str) -> bool:
-    """A node that is down has none, and one that cannot measure has a text."""
+    """Return whether these fields are numbers. A node that is down omits them, and one that cannot measure them reports text."""
     return all(isinstance(member.get(name), int) for name in names)
 
 
 def _select_policy(policies: Listed, options: Mapping[str, Any]) -> Mapping[str, Any] | None:
-    """The policy with the highest priority among those that match a run's queues."""
+    """Return the policy with the highest priority among those that match a run's queues."""
     kind = {"quorum": "quorum_queues", "stream": "streams"}.get(options["queue"], "classic_queues")
     matching = [
         policy

@@ -1,56 +1,44 @@
-"""Who serves, and what a run's queues are called.
+"""Connects to nodes, and names and deletes a run's queues.
 
-Why it exists  clients, readiness and the survey before a run ask the same nodes. RabbitMQ lists queues only to its management plugin, which
-               may be missing, so a run keeps a list of its own queues: in a queue.
-Relies on      Node.instance in an attached cluster; all nodes that a run creates serve.
+Only the management plugin can list queues, and it may be missing. So a run keeps the list of its queues in a queue of its own.
 """
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager
 
-from splitbrain.harness.target import Access, Node, Site
+from splitbrain.harness.target import Access
+from splitbrain.targets.database import opening
 from splitbrain.targets.rabbitmq.wire import Wire
 
 PORT, MANAGEMENT = 5672, 15672
-OURS = "splitbrain."  # before the name of every queue that a run makes
-JOINED = f"{OURS}joined"  # an exchange of nodes that a run started
+OURS = "splitbrain."  # of every queue that a run creates
+JOINED = f"{OURS}joined"  # n1 declares this exchange, so a node that has it has joined n1's cluster
 
 
 def names_of(prefix: str) -> str:
-    """The queue with the names of a run's other queues; prefix: what they begin with."""
+    """Return the name of the queue that lists a run's other queues. `prefix` is the run's prefix."""
     return f"{OURS}{prefix}.names"
 
 
-def servers(site: Site) -> list[Node]:
-    """Nodes with a RabbitMQ."""
-    return [node for node in site.nodes if node.instance is None or node.instance.serves]
-
-
 def wire_to(access: Access) -> Wire:
-    """A connection to the node, not yet open."""
+    """Return an unopened connection to the node."""
     return Wire(access.endpoint(access.node.port("client", PORT)), access.options, access.timeout_s)
 
 
-@contextlib.asynccontextmanager
-async def wire(access: Access) -> AsyncIterator[Wire]:
-    """A connection for some questions."""
-    made = wire_to(access)
-    try:
-        yield await made.open()
-    finally:
-        await made.close()
+def wire(access: Access) -> AbstractAsyncContextManager[Wire]:
+    """Return a context manager with an open connection to the node."""
+    return opening(wire_to(access))
 
 
-async def remove(wire: Wire, prefix: str) -> int:
-    """Delete a run's queues, by the list that it kept; the list last. Returns how many there were."""
+async def remove(connection: Wire, prefix: str) -> int:
+    """Delete the queues on the run's list, and then the list. Return how many were listed."""
     names, found = names_of(prefix), set()
-    if not await wire.there(names):
+    if not await connection.there(names):
         return 0
-    while (message := await wire.get(names)) is not None:
+    while (message := await connection.get(names)) is not None:
         found.add(message.body.decode())
     for queue in sorted(found):
-        await wire.delete(queue)
-    await wire.delete(names)
+        await connection.delete(queue)
+    await connection.delete(names)
     return len(found)

@@ -1,8 +1,7 @@
-"""How a node starts its RabbitMQ: n1 first, the others join it.
+"""Starts RabbitMQ on a node: n1 starts first, and the others join it.
 
-Why it exists  nodes that start together may each found a cluster of their own, so all wait for the first one when they are new.
-Relies on      Debian's place for the programs, /usr/lib/rabbitmq; a network of its own for each node, since Erlang's port mapper takes the
-               same port everywhere.
+Nodes that start together may each form a cluster of their own, so new nodes wait for the first. The programs are expected in Debian's
+/usr/lib/rabbitmq. Each node needs its own network, since Erlang's port mapper uses the same port everywhere.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from splitbrain.targets.rabbitmq.places import JOINED, OURS, PORT
 RECIPE = Recipe(apt=("rabbitmq-server",))
 QUEUES = ("quorum", "classic", "mirrored", "stream")
 PARTITIONS = ("pause_minority", "autoheal", "ignore")
-TICK_S = 4  # nodes that do not answer for so long are taken for down; RabbitMQ's own default is 60
+TICK_S = 4  # a node that does not answer for this long is considered down; RabbitMQ's default is 60
 PEERS = 25672
 START = """set -e
 data=$1 first=$2 port=$3 server=/usr/lib/rabbitmq/bin/rabbitmq-server
@@ -36,7 +35,7 @@ exec "$server"
 
 
 def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
-    """The shell that becomes the server."""
+    """Return the shell command that executes the server, with its environment and configuration files."""
     first, data, conf = site.nodes[0], site.data(node), site.conf(node)
     if site.listen(node) != site.address(node):
         seen = "RabbitMQ's nodes need a network of their own each, which this machine does not give them"
@@ -69,7 +68,7 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
         "RABBITMQ_ENABLED_PLUGINS_FILE": f"{conf}/enabled_plugins",
         "RABBITMQ_CONF_ENV_FILE": f"{conf}/none",
         "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+sbwt none +sbwtdcpu none +sbwtdio none +S 1:1",
-        "RUNNING_UNDER_SYSTEMD": "true",  # the shell is replaced by the server, whose exit code is then seen
+        "RUNNING_UNDER_SYSTEMD": "true",  # makes the start script exec the server, so that its exit code is visible
         "ERL_CRASH_DUMP": f"{data}/erl_crash.dump",
         "ERL_EPMD_ADDRESS": site.listen(node),
     }
@@ -88,9 +87,9 @@ def _name(node: Node, site: Site) -> str:
 
 
 def _definitions(options: Mapping[str, Any], first: bool) -> dict[str, Any]:
-    """What the server has at its first start: with definitions of its own it makes neither a virtual host nor a user by itself.
+    """Return the definitions that the server loads. Given definitions, it creates no default virtual host or user.
 
-    The first node makes an exchange, which the others have only if they are in its cluster.
+    The first node also declares an exchange, which the others have only if they have joined its cluster.
     """
     exchange = {"name": JOINED, "vhost": "/", "type": "direct", "durable": True, "auto_delete": False, "internal": False, "arguments": {}}
     everything = {"user": "guest", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}

@@ -1,8 +1,8 @@
-"""RabbitMQ's streams as logs and sets: reading takes nothing out, and each node reads from its own replica.
+"""RabbitMQ streams as logs and sets: reading removes nothing, and each node reads from its own replica.
 
-Why it exists  streams are replicated in another way than queues, and confirm a message before it is synced to disk.
-Relies on      AMQP, which needs no plugin. It tells a message's offset only to consumers, and not where a stream ends: so a reader sends a
-               mark, and has everything that was confirmed before when that comes back.
+Streams are replicated differently from queues, and confirm a message before it is synced to disk. They are accessed through AMQP, which
+needs no plugin, but reveals offsets only to consumers and does not say where a stream ends. So a reader publishes a marker: once that
+arrives, it has everything that was confirmed before.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from splitbrain.targets.rabbitmq.places import wire_to
 from splitbrain.targets.rabbitmq.wire import Message
 
 MARK = b"mark "  # no JSON begins like this
-ACK_EVERY = 1000  # messages; the server sends only so many more than were acknowledged
+ACK_EVERY = 1000  # messages; the server limits how many may be unacknowledged
 
 
 class Reader:
-    """A consumer of one stream, on a connection of its own. offset: where it begins."""
+    """A consumer of one stream, with its own connection, that starts at `offset`."""
 
     def __init__(self, access: Access, offset: int = 0) -> None:
         self.wire, self.offset = wire_to(access), offset
@@ -35,14 +35,14 @@ class Reader:
         self._stream = ""
 
     async def begin(self, stream: str) -> None:
-        """Let the server send, unless it does already."""
+        """Start consuming the stream, unless already started."""
         if not self._stream:
             await self.wire.open()
             await self.wire.consume(stream, self._came.put_nowait, self.offset)
             self._stream = stream
 
     async def read(self, least: float) -> list[list[Any]]:
-        """[offset, value] of what has come; it waits for so many, or until it has all that is confirmed by now."""
+        """Return [offset, value] for the messages that have arrived. Wait for `least` of them, or for all that are confirmed by now."""
         mark, found = MARK + uuid.uuid4().hex.encode(), list[list[Any]]()
         if least:
             await self.wire.publish(self._stream, mark)
@@ -58,43 +58,43 @@ class Reader:
         return found
 
     async def aclose(self) -> None:
-        """End it."""
+        """Close the connection."""
         await self.wire.close()
 
 
 class StreamClient(Publisher):
-    """Capabilities Log and Set."""
+    """The client for streams, with the capabilities Log and Set."""
 
     def __init__(self, access: Access, queues: Queues | None = None) -> None:
         super().__init__(access, queues)
         self._readers: dict[str, Reader] = {}
 
     async def close(self) -> None:
-        """Drop all connections."""
+        """Close all connections."""
         await self.assign(())
         await super().close()
 
     async def send(self, topic: str, value: Any, ext: Ext = None) -> None:
-        """Append a message; its offset is not told."""
+        """Append a message. RabbitMQ does not report its offset."""
         await self._publish(topic, value)
 
     async def assign(self, topics: Sequence[str], ext: Ext = None) -> None:
-        """Read these streams from now on, each from where this client was."""
+        """Read these streams from now on, each from this client's current position."""
         for topic in self._readers.keys() - set(topics):
             await self._readers.pop(topic).aclose()
         self._readers = {topic: self._readers.get(topic) or Reader(self.access) for topic in topics}
 
     async def subscribe(self, topics: Sequence[str], ext: Ext = None) -> None:
-        """Always refused."""
+        """Raise Definite: streams have no consumer groups."""
         raise Definite("RabbitMQ's streams have no groups of consumers: leave out -w subscribe=true")
 
     async def seek(self, topic: str, offset: int, ext: Ext = None) -> None:
-        """Go on at this offset."""
+        """Continue reading a stream at this offset."""
         await self._readers[topic].aclose()
         self._readers[topic] = Reader(self.access, offset)
 
     async def poll(self, ext: Ext = None) -> dict[str, list[list[Any]]]:
-        """What has come since the last poll; nothing only if there is no more."""
+        """Return the messages since the last poll. The result is empty only if there are no more."""
         if not self._readers:
             raise Definite("not asked: this connection has no topics yet")
         try:
@@ -109,11 +109,11 @@ class StreamClient(Publisher):
         return {topic: pairs for topic, pairs in found.items() if pairs}
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
-        """A set is a stream of its elements."""
+        """Add an element to a set, which is a stream of its elements."""
         await self._publish(name, element)
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
-        """All that this node's replica has."""
+        """Return all elements in this node's replica."""
         _, stream = await self._to(name)
         async with contextlib.aclosing(Reader(self.access)) as reader:
             await reader.begin(stream)

@@ -1,7 +1,7 @@
-"""Queries a running RabbitMQ before a run: its nodes, the queues of others, and the faults that could cost them messages.
+"""The preflight check of a running RabbitMQ: its nodes, existing queues, and the faults that could lose their messages.
 
-Why it exists  a run in a user's project must not lose messages that are not its own, and must not begin if the system is already broken.
-Relies on      the management plugin, which lists queues and settings. Without it nobody knows what is there, so no faults are drawn.
+A run in a user's project must not lose existing messages, and must not begin if the system is already broken. Queues and settings come from
+the management plugin. Without it the existing data is unknown, so no faults are chosen by default.
 """
 
 from __future__ import annotations
@@ -17,14 +17,15 @@ from splitbrain.harness.busy import stretch
 from splitbrain.harness.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.systems.facts import Survey
 from splitbrain.harness.target import Access, Node, Site
+from splitbrain.targets.database import display_name, display_names, serving_nodes
 from splitbrain.targets.rabbitmq.limits import add_limits
-from splitbrain.targets.rabbitmq.places import OURS, PORT, servers, wire
+from splitbrain.targets.rabbitmq.places import OURS, PORT, wire
 from splitbrain.targets.refusals import AccessError, explain_silence
 
 ASK_S = 3.0
-ENDS = ("kill", "restart", "stop", "memory", "power")  # faults after which a node starts again
+ENDS = ("kill", "restart", "stop", "memory", "power")
 CUTS = ("partition", "pause")
-LONGEST = 4  # times T: about as long as a run cuts a node off or pauses it
+LONGEST = 4  # a run partitions or pauses a node for up to about this many times the failover time
 RAFT = ("quorum", "stream")
 NODES = "/api/nodes?columns=name,running,partitions,net_ticktime,mem_alarm,disk_free_alarm,mem_used,mem_limit,disk_free,disk_free_limit"
 POLICIES = ("/api/policies", "/api/operator-policies")
@@ -33,13 +34,13 @@ Asked = list[dict[str, Any]]
 
 
 async def survey(site: Site, options: Mapping[str, Any], failover_s: float) -> Survey:
-    """Ask all nodes. UsageError for a wrong password or several clusters, SetupError for a node that does not answer."""
-    nodes = servers(site)
+    """Query all nodes. Raise UsageError for a refused login or several clusters, and SetupError if a node does not answer."""
+    nodes = serving_nodes(site)
     said = dict(zip([node.name for node in nodes], await asyncio.gather(*(_server(node, site, options) for node in nodes)), strict=True))
     versions = {name: each["version"] for name, each in said.items()}
     clusters, queues = await _managed(nodes, site, options, NODES), await _managed(nodes, site, options, QUEUES)
     if len({frozenset(each["name"] for each in members) for members in clusters}) > 1:
-        seen = f"{_called(nodes)} are clusters of their own, which know nothing of each other"
+        seen = f"{display_names(nodes)} are clusters of their own, which know nothing of each other"
         raise UsageError(seen, "nothing was touched", "test one: --service")
     if not clusters or not queues:
         holds = "queues that only its management plugin could count, which does not answer or refuses this user"
@@ -59,7 +60,8 @@ async def survey(site: Site, options: Mapping[str, Any], failover_s: float) -> S
 
 
 async def _server(node: Node, site: Site, options: Mapping[str, Any]) -> Mapping[str, str]:
-    called = node.label or node.name
+    """Check that the user may log in and declare queues, and return the server's properties."""
+    called = display_name(node)
     try:
         async with wire(Access(node, site, options, stretch(ASK_S))) as asked:
             if not await asked.may_declare(f"{OURS}check"):
@@ -77,14 +79,14 @@ async def _server(node: Node, site: Site, options: Mapping[str, Any]) -> Mapping
 
 
 async def _managed(nodes: Sequence[Node], site: Site, options: Mapping[str, Any], path: str) -> list[Asked]:
-    """The answers of all nodes that have the management plugin."""
+    """Request a path from every node that has the management plugin, and return the successful responses."""
     asked = [site.endpoint(node, port) for node in nodes if (port := node.port("management", 0))]
     answers = await asyncio.gather(*(asyncio.to_thread(_get, address, options, path) for address in asked))
     return [answer for answer in answers if answer is not None]
 
 
 def _get(address: tuple[str, int], options: Mapping[str, Any], path: str) -> Asked | None:
-    """None if nobody answers, or this user may not ask."""
+    """Return the JSON list at this path, or None if the request fails or is refused."""
     login = base64.b64encode(f"{options['user'] or 'guest'}:{options['password'] or 'guest'}".encode()).decode()
     connection = http.client.HTTPConnection(*address, timeout=stretch(ASK_S))
     try:
@@ -105,7 +107,7 @@ def _holds(queues: Asked) -> str:
 
 
 def _losing(queues: Asked, apart: bool, tick_s: float) -> dict[str, str]:
-    """Kind of fault -> what others could lose by it. apart: nodes take each other for down during a cut."""
+    """Return kind of fault -> the damage that it could do. `splits`: a fault lasts long enough for nodes to consider each other down."""
     found: dict[str, str] = {}
     if apart:
         words = (
@@ -121,7 +123,7 @@ def _losing(queues: Asked, apart: bool, tick_s: float) -> dict[str, str]:
 
 
 def _trouble(members: Asked, queues: Asked) -> str:
-    """Why it is already broken; "" if it works."""
+    """Return why the system is already broken, or "" if it is healthy."""
     if down := [each["name"] for each in members if not each.get("running")]:
         return f"{', '.join(down)} is down"
     if apart := [each["name"] for each in members if each.get("partitions")]:
@@ -129,7 +131,3 @@ def _trouble(members: Asked, queues: Asked) -> str:
     if down := [queue["name"] for queue in queues if queue.get("state") in ("down", "crashed")]:
         return f"the queue {down[0]} is down"
     return ""
-
-
-def _called(nodes: Sequence[Node]) -> str:
-    return ", ".join(node.label or node.name for node in nodes)

@@ -1,8 +1,7 @@
-"""One connection to a RabbitMQ node, by the library aiormq, and what each of RabbitMQ's errors proves.
+"""A connection to a RabbitMQ node through aiormq, and the classification of errors as definite or indefinite.
 
-Why it exists  a publisher confirm may never come, and a lost connection proves nothing about a message. Every call has a timeout here, and
-               nothing is sent again.
-Relies on      one call at a time, so an error that closes the channel is about that call.
+A publisher confirm may never arrive, and after a lost connection the fate of a message is unknown. So every call has a timeout, and nothing
+is resent. There is one call at a time, so an error that closes the channel belongs to that call.
 """
 
 from __future__ import annotations
@@ -15,14 +14,14 @@ import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, TypeVar
 
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.install import install_hint
+from splitbrain.harness.errors import Definite, Indefinite
+from splitbrain.targets.database import import_library
 from splitbrain.targets.tls import build_context, uses_tls
 
 T = TypeVar("T")
 DOCS = "https://www.rabbitmq.com/docs"
 ERRORS = f"{DOCS}/channels#error-handling"
-REFUSED: Mapping[str, tuple[str, str]] = {  # the library's exception -> (what the server has not done, and its documentation)
+REFUSED: Mapping[str, tuple[str, str]] = {  # the library's exception -> (why the call had no effect, the source)
     "PublishError": ("the message was returned: no queue has that name", f"{DOCS}/confirms#when-publishes-are-confirmed"),
     "ChannelAccessRefused": ("the user may not do it", ERRORS),
     "ChannelNotFoundEntity": ("there is no such queue, or its node is down", ERRORS),
@@ -32,20 +31,16 @@ REFUSED: Mapping[str, tuple[str, str]] = {  # the library's exception -> (what t
 """Lost connections, timeouts and negative confirms are missing on purpose. After a negative confirm the server "refuses responsibility" for
 a message: a replica may have it all the same."""
 MOST = 65535  # the protocol's limit; without one RabbitMQ stops at 2000 for quorum queues
-MANY_TIMES = 1_000_000  # RabbitMQ 4 drops a message that was given back 20 times, as a whole read of a queue does
+MANY_TIMES = 1_000_000  # by default RabbitMQ 4 drops a message after 20 requeues, and each read of a whole queue requeues
 OFFSET = "x-stream-offset"
-HEARTBEAT_S = 5  # after two of these without a sign of life the server gives a client's messages to others
+HEARTBEAT_S = 5  # after two missed heartbeats the server redelivers a client's messages to others
 
 
 def library() -> Any:
-    """The library aiormq. UsageError with the command that installs it."""
-    try:
-        found = importlib.import_module("aiormq")
-    except ImportError as error:
-        way_out = install_hint("aiormq", "rabbitmq")
-        raise UsageError("the target rabbitmq needs the Python library aiormq, which is not installed here", way_out=way_out) from error
-    logging.getLogger("aiormq").setLevel(logging.CRITICAL)  # it logs every lost connection, which are what a run is about
-    return found
+    """Return the client library aiormq. Raise UsageError if it is not installed."""
+    module = import_library("aiormq", library_name="aiormq", requirement="aiormq", target="rabbitmq")
+    logging.getLogger("aiormq").setLevel(logging.CRITICAL)  # it logs every lost connection, and a run causes many
+    return module
 
 
 class Message:
@@ -62,7 +57,7 @@ class Wire:
 
     def __init__(self, address: tuple[str, int], options: Mapping[str, Any], timeout_s: float) -> None:
         self.address, self.options, self.timeout_s = address, options, timeout_s
-        self.server: Mapping[str, str] = {}  # what it says of itself: version, cluster_name, ..
+        self.server: Mapping[str, str] = {}  # the server's properties: version, cluster_name, ...
         self._road = _Road(build_context(options))
         self._connection: Any = None
         self._channel: Any = None
@@ -92,7 +87,7 @@ class Wire:
         except TimeoutError as error:
             self.drop()
             raise Definite(f"not sent: no connection within {self.timeout_s:g} s") from error
-        except Exception as error:  # the library passes on those of its parts
+        except Exception as error:  # the library lets its dependencies' exceptions through
             self.drop()
             refused = f"no virtual host {options.get('vhost') or '/'} for this user" if "Connection.OpenOk" in said(error) else said(error)
             raise Definite(f"not sent: {refused}") from error
@@ -100,12 +95,12 @@ class Wire:
         return self
 
     async def declare(self, queue: str, kind: str) -> None:
-        """Make a durable queue of this type, unless it is there."""
+        """Declare a durable queue of this type."""
         again = {"x-delivery-limit": MANY_TIMES} if kind == "quorum" else {}
         await self._call(lambda channel: channel.queue_declare(queue, durable=True, arguments={"x-queue-type": kind, **again}))
 
     async def may_declare(self, queue: str) -> bool:
-        """Whether this user may make a queue of that name. It is not made: permissions are checked first, and then an argument is wrong."""
+        """Return whether this user may declare such a queue. None is created: permissions are checked before the invalid argument."""
         try:
             await self._call(lambda channel: channel.queue_declare(queue, durable=True, arguments={"x-expires": -1}))
         except Definite as error:
@@ -113,11 +108,11 @@ class Wire:
         return True
 
     async def count(self, queue: str) -> int:
-        """How many messages are ready there; 0 also if that cannot be told now."""
+        """Return the number of ready messages in a queue; also 0 if the server cannot tell now."""
         return int((await self._call(lambda channel: channel.queue_declare(queue, passive=True))).message_count)
 
     async def there(self, name: str, exchange: bool = False) -> bool:
-        """Whether the queue can be used, or the exchange exists."""
+        """Return whether the queue is available, or the exchange exists."""
         try:
             if exchange:
                 await self._call(lambda channel: channel.exchange_declare(name, passive=True))
@@ -130,7 +125,7 @@ class Wire:
         return True
 
     async def delete(self, queue: str) -> None:
-        """Delete a queue with all that is in it."""
+        """Delete a queue with its messages."""
         await self._call(lambda channel: channel.queue_delete(queue))
 
     async def publish(self, queue: str, body: bytes) -> None:
@@ -139,11 +134,11 @@ class Wire:
         await self._call(lambda channel: channel.basic_publish(body, routing_key=queue, properties=properties, mandatory=True))
 
     async def get(self, queue: str) -> Message | None:
-        """A message that others get again if this channel closes before its `ack`; None: the queue is empty."""
+        """Return the next message, or None if the queue is empty. It is redelivered if this channel closes before its `ack`."""
         return _message(await self._call(lambda channel: channel.basic_get(queue)))
 
     async def take(self, queue: str) -> Message | None:
-        """A message, removed at once. An error leaves open whether one was removed: the server may have lost it on its way here."""
+        """Remove and return the next message, or None. Any error after sending is Indefinite: a removed message may be lost in transit."""
         if self.broken:
             raise Definite("not sent: the connection had ended")
         try:
@@ -152,7 +147,7 @@ class Wire:
             raise Indefinite(str(error)) from error
 
     async def consume(self, queue: str, came: Callable[[Message], None], offset: int | None = None) -> None:
-        """Let the server send all messages, of a stream from an offset on, up to MOST that are not acknowledged."""
+        """Pass all messages to the callback `came`, for a stream from `offset` on, with up to MAX_PREFETCH unacknowledged."""
 
         def pass_on(message: Any) -> None:
             came(Message(message.body, message.delivery.delivery_tag, (message.header.properties.headers or {}).get(OFFSET)))
@@ -164,7 +159,7 @@ class Wire:
         await self._call(begin)
 
     async def ack(self, tag: int, and_before: bool = False) -> None:
-        """Acknowledge a message, or all up to it. The protocol has no answer to that, so an answer to a later question proves it."""
+        """Acknowledge a message, or all up to it. AMQP has no reply to that, so the reply to a following request serves as confirmation."""
 
         async def acknowledge(channel: Any) -> None:
             await channel.basic_ack(tag, multiple=and_before)
@@ -187,18 +182,18 @@ class Wire:
         except asyncio.CancelledError:
             self.drop()
             raise
-        except Exception as error:  # the library passes on whatever ended its reader
+        except Exception as error:  # the library re-raises whatever stopped its reader task
             if type(error).__name__ != "PublishError":
                 self.drop()
             raise told(error) from error
 
     def drop(self) -> None:
-        """End it at once. A polite end would wait for the answer of a node that may be paused."""
+        """Abort the connection. A graceful close would wait for a node that may be paused."""
         self._channel = None
         self._road.end()
 
     async def close(self) -> None:
-        """End it, and the library's tasks."""
+        """Abort the connection, and stop the library's tasks."""
         self.drop()
         if self._connection is not None:
             with contextlib.suppress(Exception):
@@ -206,14 +201,14 @@ class Wire:
 
 
 class _Road:
-    """The library's way to make a connection, which keeps the socket, so that it can be closed without the library."""
+    """A transport factory for aiormq that keeps the socket, so that it can be aborted without the library."""
 
     def __init__(self, context: ssl.SSLContext | None) -> None:
         self._context = context
         self._writer: asyncio.StreamWriter | None = None
 
     async def create(self, url: Any, **_: Any) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """Called by the library."""
+        """Open the socket; called by the library."""
         reader, self._writer = await asyncio.open_connection(url.host, url.port, ssl=self._context)
         return reader, self._writer
 
@@ -231,12 +226,12 @@ def _text(value: Any) -> str:
 
 
 def told(error: BaseException) -> Definite | Indefinite:
-    """What an exception of the library proves about its call."""
+    """Return Definite if the library's exception guarantees that the call had no effect, else Indefinite."""
     return Definite(said(error)) if type(error).__name__ in REFUSED else Indefinite(said(error))
 
 
 def said(error: BaseException) -> str:
-    """Its kind, and the server's words."""
+    """Return the exception's type and the server's message as text."""
     if type(error).__name__ == "DeliveryError":
         return "the server refuses responsibility for the message (basic.nack)"
     return f"{type(error).__name__}: {' '.join(map(str, error.args))}"

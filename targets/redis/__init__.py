@@ -1,10 +1,10 @@
 """Redis and Valkey: a primary with asynchronous replicas, and Sentinels that promote one of them if the primary fails; or a Redis Cluster.
 
-Runs       redis-server on each node; with topology=sentinel (the default) also a Sentinel; with topology=cluster three primaries or more,
-           each with a replica
-Ready      the primary answers, a replica has its link to it, a Sentinel knows all others and all replicas, a cluster serves all slots
-Primary    every node that claims to be it: an isolated primary does so until the partition ends and Sentinels reconfigure it
-Options    program, topology, persistence, reads, wait, min_replicas, down_after; for one that runs already: logins, TLS, evict
+Runs       redis-server on each node; with topology=sentinel (the default) also a Sentinel; with topology=cluster three or more
+           primaries, each with a replica
+Ready      the primary answers, a replica is connected to it, a Sentinel knows all Sentinels and replicas, a cluster serves all slots
+Primary    every node that claims to be: an isolated primary does so until the partition ends and Sentinels reconfigure it
+Options    program, topology, persistence, reads, wait, min_replicas, down_after; logins, TLS, evict (for an attached system)
 Promises   see PROMISES
 Log        stdout
 """
@@ -14,18 +14,16 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.errors import Definite, Indefinite
 from splitbrain.harness.options import Option
 from splitbrain.harness.promise import OBJECTS, TRANSACTIONS, Promise
-from splitbrain.harness.systems.facts import Container, Instance, Survey
-from splitbrain.harness.target import Access, Node, Recipe, Service, Site, Target
+from splitbrain.harness.target import Access, Node, Recipe, Site
 from splitbrain.harness.words import counted
+from splitbrain.targets.database import PASSWORD_OPTION, Database, serving_nodes
 from splitbrain.targets.redis import places, recognise, start, survey
 from splitbrain.targets.redis.client import PAGE, RedisClient
 from splitbrain.targets.redis.slots import ClusterClient, master_of
 from splitbrain.targets.redis.wire import DOCS, library
-from splitbrain.targets.refusals import run_preflight
-from splitbrain.targets.tls import TLS_OPTIONS, build_context
+from splitbrain.targets.tls import TLS_OPTIONS
 
 REPLICATION = f"{DOCS}/operate/oss_and_stack/management/replication/"
 ISOLATION = f"{DOCS}/develop/using-commands/transactions/"
@@ -54,8 +52,8 @@ PROMISES = (
 )
 
 
-class Redis(Target):
-    """Redis on any cluster, and Redis or Valkey that runs already."""
+class Redis(Database):
+    """The target for Redis or Valkey, either started by the run or already running."""
 
     name: ClassVar[str] = "redis"
     title: ClassVar[str] = "Redis or Valkey, with replicas and Sentinels: sets, registers, queues, transactions of lists"
@@ -68,7 +66,7 @@ class Redis(Target):
         "min_replicas": Option(0, "the primary refuses writes with fewer replicas (min-replicas-to-write)"),
         "down_after": Option(1.0, "seconds without an answer after which Sentinels, or a cluster, consider a primary down"),
         "user": Option("", "who logs in"),
-        "password": Option("", "env:NAME, the variable that has the password", secret=True),
+        "password": PASSWORD_OPTION,
         "sentinel_user": Option("", "who logs in at the Sentinels"),
         "sentinel_password": Option("", "env:NAME, the variable that has the Sentinels' password", secret=True),
         "evict": Option(False, "write even if the server is near maxmemory and evicts existing keys"),
@@ -80,38 +78,29 @@ class Redis(Target):
     settle_s: float = 5.0
     promises: ClassVar[Sequence[Promise]] = PROMISES
 
+    load_library = staticmethod(library)
+    detect_instance = staticmethod(recognise.recognise)
+    build_service = staticmethod(start.service)
+    inspect_system = staticmethod(survey.survey)
+    find_primaries = staticmethod(places.believers)
+
     def __init__(self, options: Mapping[str, Any]) -> None:
         super().__init__(options)
-        library()
-        build_context(options)
         self._stats_before: dict[str, Mapping[str, str]] = {}  # node -> its INFO before the run
 
     def recipe(self) -> Recipe:
-        """Debian's packages."""
+        """Return the recipe with Debian's packages."""
         return start.RECIPES[self.opt["program"]]
 
-    def service(self, node: Node, site: Site) -> Service:
-        """A server, and a Sentinel."""
-        return start.service(node, site, self.opt)
-
-    @classmethod
-    def recognise(cls, container: Container) -> Instance | None:
-        """By the running program."""
-        return recognise.recognise(container)
-
-    async def survey(self, site: Site) -> Survey:
-        """Roles, existing data, and the faults that could damage it."""
-        return await survey.survey(site, self.opt)
-
     async def preflight(self, site: Site) -> Sequence[str]:
-        """Refuse a wrong login, and writes that would evict keys. Notes the eviction counters for `figures`."""
-        warnings = await run_preflight(self.survey(site))
-        answers = await places.ask_all(places.servers(site), site, self.opt, "INFO")
+        """Run the preflight check, and record the eviction counters for `figures`."""
+        warnings = await super().preflight(site)
+        answers = await places.ask_all(serving_nodes(site), site, self.opt, "INFO")
         self._stats_before = {node: places.fields(text) for node, text in answers.items()}
         return warnings
 
     async def figures(self, access: Access) -> Mapping[str, Any]:
-        """A warning if the server evicted keys during the run."""
+        """Return a warning if the server evicted keys during the run."""
         if not self.serves(access.node):
             return {}
         now, before = places.fields(await places.ask(access, "INFO")), self._stats_before.get(access.node.name, {})
@@ -125,45 +114,42 @@ class Redis(Target):
         return {"warning": f"evicted {counted(evicted, 'key')} {when} (maxmemory-policy {policy}): eviction can explain missing data"}
 
     def client_class(self) -> type:
-        """All that Redis has: `splitbrain look` lists the workloads."""
+        """Return the client class for a Redis Cluster or for a single primary."""
         return ClusterClient if self.opt.get("topology") == "cluster" else RedisClient
 
-    async def ready(self, access: Access) -> str | None:
-        """None if the node's programs know their roles."""
-        try:
-            if access.node in places.sentinels(access.site, self.opt) and (lacks := await self._sentinel_lacks(access)):
-                return lacks
-            if access.node not in places.servers(access.site):
-                return None
-            if self.opt["topology"] == "cluster" and (lacks := await self._cluster_lacks(access)):
-                return lacks
-            said = await places.ask(access, "ROLE")
-        except (OSError, Definite, Indefinite) as error:
-            return str(error) or type(error).__name__
+    async def check_ready(self, access: Access) -> str | None:
+        """Return None if the node's server and Sentinel have taken up their roles, else the reason."""
+        if access.node in places.sentinels(access.site, self.opt) and (lacks := await self._sentinel_lacks(access)):
+            return lacks
+        if access.node not in serving_nodes(access.site):
+            return None
+        if self.opt["topology"] == "cluster" and (lacks := await self._cluster_lacks(access)):
+            return lacks
+        said = await places.ask(access, "ROLE")
         return None if said[0] == "master" or said[3] == "connected" else f"a replica whose link is {said[3]}"
 
     async def _sentinel_lacks(self, access: Access) -> str:
-        """What a Sentinel does not know yet: it can only promote replicas that it knows."""
+        """Return "" if the Sentinel knows all other Sentinels and replicas, else the reason. It can only promote known replicas."""
         watched = await places.monitored(access.site, self.opt, access.node)
         if watched is None:
             return "its Sentinel watches no primary"
         others = len(places.sentinels(access.site, self.opt)) - 1
-        replicas = len(places.servers(access.site)) - 1
+        replicas = len(serving_nodes(access.site)) - 1
         if int(watched["num-other-sentinels"]) < others or int(watched["num-slaves"]) < replicas:
             return f"its Sentinel knows {watched['num-slaves']} replicas and {watched['num-other-sentinels']} other Sentinels"
         return ""
 
     async def _cluster_lacks(self, access: Access) -> str:
-        """What a cluster's node does not know yet: that all slots have a primary, and that all nodes are there."""
+        """Return "" if the node knows all other nodes and every slot has a primary, else the reason."""
         said = places.fields(await places.ask(access, "CLUSTER", "INFO"))
         if said["cluster_state"] != "ok":
             return f"the cluster's state is {said['cluster_state']}"
         return (
-            "" if int(said["cluster_known_nodes"]) >= len(places.servers(access.site)) else f"it knows {said['cluster_known_nodes']} nodes"
+            "" if int(said["cluster_known_nodes"]) >= len(serving_nodes(access.site)) else f"it knows {said['cluster_known_nodes']} nodes"
         )
 
     async def in_sync(self, access: Access) -> str | None:
-        """None if the node has all of the primary's data."""
+        """Return None if the node has all of its primary's data, else the reason."""
         leading = await places.believers(access.site, self.opt)
         clustered = self.opt["topology"] == "cluster"
         if len(leading) != 1 and self.opt["topology"] != "single" and not clustered:
@@ -172,7 +158,7 @@ class Redis(Target):
             return None
         if clustered:
             leading = [master_of(await places.info(access, "replication"), access)]
-        # the primary's offset first, because the node's own only grows
+        # Read the primary's offset first, because the node's own offset only grows.
         its = await places.info(access._replace(node=leading[0]), "replication")
         own = await places.info(access, "replication")
         if own["role"] == "master" or own["master_link_status"] != "up" or own["master_replid"] != its["master_replid"]:
@@ -180,33 +166,23 @@ class Redis(Target):
         behind = int(its["master_repl_offset"]) - int(own["slave_repl_offset"])
         return f"{behind} bytes behind the primary" if behind > 0 else None
 
-    async def primaries(self, site: Site) -> Sequence[str]:
-        """Nodes that claim it, all queried at once."""
-        return [node.name for node in await places.believers(site, self.opt)]
-
     async def version(self, access: Access) -> str:
-        """The version from INFO."""
+        """Return the version from INFO."""
         said = await places.info(access, "server")
         return said.get("valkey_version") or said["redis_version"]
 
-    async def tidy(self, site: Site, prefix: str) -> int:
-        """Remove the keys of a run at the primary; replicas follow. Definite if there is none: then nothing was removed."""
-        removed, leading = 0, await places.believers(site, self.opt)
-        if not leading:
-            raise Definite("no node is the primary")
-        for node in leading:
-            async with places.wire(Access(node, site, self.opt, 5.0)) as wire:
-                cursor = "0"
-                while True:
-                    cursor, keys = await wire.ask("SCAN", cursor, "MATCH", places.beginning_with(places.OURS + prefix), "COUNT", PAGE)
-                    for some in [[key] for key in keys] if self.opt["topology"] == "cluster" else [keys] if keys else []:
-                        removed += int(await wire.ask("UNLINK", *some))
-                    if str(cursor) == "0":
-                        break
-        return removed
+    async def remove_run(self, access: Access, prefix: str) -> int:
+        """Delete the run's keys on one primary, and return how many there were."""
+        removed, cursor = 0, "0"
+        async with places.wire(access) as connection:
+            while True:
+                cursor, keys = await connection.ask("SCAN", cursor, "MATCH", places.beginning_with(places.OURS + prefix), "COUNT", PAGE)
+                # A cluster refuses a command whose keys are in different slots.
+                for batch in [[key] for key in keys] if self.opt["topology"] == "cluster" else [keys] if keys else []:
+                    removed += int(await connection.ask("UNLINK", *batch))
+                if str(cursor) == "0":
+                    return removed
 
     def holders(self, key: str, nodes: Sequence[Node]) -> Sequence[str] | None:
-        """Every server has everything, unless it is a cluster."""
-        if self.opt["topology"] == "cluster":
-            return None
-        return [node.name for node in nodes if self.serves(node)]
+        """Return all servers, or None for a Redis Cluster, which shards its keys."""
+        return None if self.opt["topology"] == "cluster" else super().holders(key, nodes)

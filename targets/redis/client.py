@@ -1,10 +1,10 @@
-"""Redis's client: sets, registers, queues, lists in transactions and ids, written at the primary as applications do it.
+"""The Redis client: sets, registers, queues, ids, and transactions of lists.
 
-Why it exists  like an application, it asks a Sentinel for the primary, and uses that until an error.
-Relies on      wire.py for what an error proves. A script that fails has changed nothing, except for `transfer` (objects.py).
+Like an application, it asks a Sentinel for the primary and writes there until an error. Reads also go to the primary; with reads=own each
+client reads from its own node, where replicas lag by design. The parameter `whom` chooses between these two connections: "primary" or
+"own". With wait=N a write is acknowledged when N replicas have it (WAIT); until then its outcome is unknown.
 
-Reads go to the primary, too; with reads=own each client reads its own node, where replicas are behind by design. With wait=N a write is
-acknowledged when N replicas have it (WAIT); until then its outcome is unknown.
+A Lua script that fails has changed nothing, except for the one behind `transfer`.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ redis.call('SET', KEYS[1], ARGV[2])
 return 1"""
 FREEING = frozenset({"LPOP", "RPOP", "SREM", "ZPOPMAX", "DEL", "LRANGE"})  # these need no memory, so they cause no eviction
 PAGE = 1000
-LARGE = 100_000  # members; SMEMBERS of millions stops a server for so long that its Sentinels fail over
+LARGE = 100_000  # larger sets are scanned: SMEMBERS of millions blocks a server so long that its Sentinels fail over
 READS: Mapping[str, tuple[Any, ...]] = {  # type of a key -> the command that reads it whole
     "string": ("GET",),
     "list": ("LRANGE", 0, -1),
@@ -44,7 +44,7 @@ READS: Mapping[str, tuple[Any, ...]] = {  # type of a key -> the command that re
 
 
 class RedisClient(Objects):
-    """A client of one process, which belongs to one node."""
+    """The client of one process, bound to one node."""
 
     errors: ClassVar[ErrorTable] = ErrorTable((ConnectionRefusedError,))
     capability_methods: ClassVar[Mapping[type, Mapping[str, str]]] = {Counter: {"add": "increase"}}
@@ -52,26 +52,27 @@ class RedisClient(Objects):
     def __init__(self, access: Access) -> None:
         super().__init__()
         self.access = access
-        self._wires: dict[str, Wire] = {}  # "own" node, "primary"
+        self._wires: dict[str, Wire] = {}  # keyed by "own" and "primary"
         self._guards: dict[str, EvictionGuard] = {}  # one for each connection that has written
 
     async def open(self) -> None:
-        """Connect where the first operation will go: without a run (`splitbrain diff`) to this node, even if there is no primary."""
+        """Connect to the node that will serve reads. Outside a run (`splitbrain diff`) that is the own node, even without a primary."""
         await self._to("primary" if self.access.options["reads"] == "primary" and self.access.site.run_id else "own")
         if "primary" in self._wires:
             with contextlib.suppress(Definite):  # the first write reports it
                 await self._guard_memory("primary")
 
     async def close(self) -> None:
-        """Drop all connections."""
+        """Close all connections."""
         for wire in self._wires.values():
             await wire.close()
 
     async def _to(self, whom: str) -> Wire:
+        """Return the "own" or the "primary" connection, opening it if necessary."""
         if whom not in self._wires:
             access = self.access if whom == "own" else self.access._replace(node=await primary(self.access))
             wire = await Wire(access.endpoint(access.node.port("client", PORT)), access.options, access.timeout_s).open()
-            if whom == "primary" and (role := await _role(wire)) != "master":  # a Sentinel that was cut off names an old one
+            if whom == "primary" and (role := await _role(wire)) != "master":  # a partitioned Sentinel may name a former primary
                 await wire.close()
                 raise Definite(f"not sent: {access.node.name} was named as the primary, but answers: {role}")
             self._wires[whom] = wire
@@ -91,7 +92,7 @@ class RedisClient(Objects):
             await self._wires.pop(whom).close()
 
     async def _guard_memory(self, whom: str) -> None:
-        """Definite if a write there could evict keys, unless the user accepts that."""
+        """Raise Definite if a write on this connection could evict keys, unless the user accepts that."""
         if self.access.options.get("evict"):
             return
         if whom not in self._guards:
@@ -103,7 +104,7 @@ class RedisClient(Objects):
             raise Definite(f"not sent: {error}") from error
 
     async def _writer(self, words: Sequence[Any]) -> str:
-        """Where a command that writes is sent."""
+        """Return the name of the connection for a write command."""
         return "primary"
 
     async def ask_primary(self, *words: Any) -> Any:
@@ -111,11 +112,11 @@ class RedisClient(Objects):
         return await self._ask("primary", *words)
 
     async def ask_read(self, command: str, name: str, *words: Any) -> Any:
-        """A command that changes nothing, on one key: at the primary, unless reads=own."""
+        """Execute a read-only command on one key: on the primary, unless reads=own."""
         return await self._ask("primary" if self.access.options["reads"] == "primary" else "own", command, OURS + name, *words)
 
     async def ask_write(self, command: str, *words: Any) -> Any:
-        """A command that writes; waits for replicas according to `wait`."""
+        """Execute a write command, and wait for as many replicas as the option `wait` says."""
         if command not in FREEING:
             await self._guard_memory(await self._writer((command, *words)))
         answer = await self._ask("primary", command, *words)
@@ -132,7 +133,7 @@ class RedisClient(Objects):
                 raise Indefinite(f"{have} of {wanted} replicas have it")
 
     async def read(self, key: str, ext: Ext = None) -> Any:
-        """A register's value; None if it was never written."""
+        """Return a register's value, or None if it was never written."""
         text = await self.ask_read("GET", key)
         return None if text is None else json.loads(text)
 
@@ -141,7 +142,7 @@ class RedisClient(Objects):
         await self.ask_write("SET", OURS + key, json.dumps(value))
 
     async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool:
-        """Compare and set, in a script; None as old value means that the key does not exist."""
+        """Compare and set in a script. An old value of None means that the key must not exist."""
         wanted = "" if old is None else json.dumps(old)
         return bool(await self.ask_write("EVAL", CAS, 1, OURS + key, wanted, json.dumps(new)))
 
@@ -150,36 +151,37 @@ class RedisClient(Objects):
         await self.ask_write("SADD", OURS + name, json.dumps(element))
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
-        """All elements of a set."""
+        """Return all elements of a set."""
         found = await self._scanned(OURS + name) if await self.ask_read("SCARD", name) > LARGE else None
         found = found or await self.ask_read("SMEMBERS", name)
-        return list(msgspec.json.decode(f"[{','.join(found)}]"))  # a set may have millions: at once, not one by one
+        return list(msgspec.json.decode(f"[{','.join(found)}]"))  # one decode for what may be millions of elements
 
     async def _scanned(self, key: str) -> set[str] | None:
-        """A set's members, page by page; None if it changed meanwhile, since the pages then show no one moment."""
+        """Read a set's members page by page. Return None if it changed meanwhile, since the pages are then not a snapshot."""
         whom, found, cursor = await self._reader(key), set[str](), ""
         await self._ask(whom, "WATCH", key)
         while cursor != "0":
             cursor, page = await self._ask(whom, "SSCAN", key, cursor or "0", "COUNT", 10 * PAGE)
             found.update(page)  # a scan may repeat members
+        # An empty transaction fails exactly if the watched key has changed.
         await self._ask(whom, "MULTI")
         return None if await self._ask(whom, "EXEC") is None else found
 
     async def _reader(self, key: str) -> str:
-        """Where a key is read."""
+        """Return the name of the connection on which a key is read."""
         return "primary" if self.access.options["reads"] == "primary" else "own"
 
     async def enqueue(self, name: str, value: Any, ext: Ext = None) -> None:
-        """Put a value at a list's end."""
+        """Append a value to a list."""
         await self.ask_write("RPUSH", OURS + name, json.dumps(value))
 
     async def dequeue(self, name: str, ext: Ext = None) -> Any:
-        """Take the value at a list's head; None if it is empty."""
+        """Remove and return the head of a list, or None if it is empty."""
         text = await self.ask_write("LPOP", OURS + name)
         return None if text is None else json.loads(text)
 
     async def drain(self, name: str, ext: Ext = None) -> list[Any]:
-        """Take all that is left, at once: after an error, elements already taken would be lost without a trace."""
+        """Remove and return all remaining values atomically. One by one, an error would lose the values already taken."""
         found, _ = await self._at_once([("LRANGE", OURS + name, 0, -1), ("DEL", OURS + name)], True)
         return [json.loads(each) for each in found]
 
@@ -188,15 +190,15 @@ class RedisClient(Objects):
         await self.ask_write("INCRBY", OURS + name, amount)
 
     async def value(self, name: str, ext: Ext = None) -> int:
-        """A counter's value."""
+        """Return a counter's value."""
         return int(await self.ask_read("GET", name) or 0)
 
     async def next_id(self, ext: Ext = None) -> int:
-        """The next number."""
+        """Increment the run's id counter, and return it."""
         return int(await self.ask_write("INCR", f"{OURS}{self.access.site.run_id}-ids"))
 
     async def txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> list[list[Any]]:
-        """Appends to lists and reads of them, at once."""
+        """Run list appends and reads in one MULTI/EXEC."""
         commands = [("LRANGE", OURS + key, 0, -1) if f == "r" else ("RPUSH", OURS + key, json.dumps(value)) for f, key, value in micro_ops]
         answers = await self._at_once(commands, any(f != "r" for f, _, _ in micro_ops))
         return [
@@ -205,7 +207,7 @@ class RedisClient(Objects):
         ]
 
     async def rw_txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> list[list[Any]]:
-        """Writes of registers and reads of them, at once."""
+        """Run register writes and reads in one MULTI/EXEC."""
         commands = [("GET", OURS + key) if f == "r" else ("SET", OURS + key, json.dumps(value)) for f, key, value in micro_ops]
         answers = await self._at_once(commands, any(f != "r" for f, _, _ in micro_ops))
         return [
@@ -214,7 +216,7 @@ class RedisClient(Objects):
         ]
 
     async def transaction(self, body: Callable[[OpenTransaction], Answer[Any]], ext: Ext = None) -> Any:
-        """Read, decide, write: all keys read are watched, and if one changes, nothing is written."""
+        """Run an interactive transaction optimistically: every key read is watched, and if one changes, nothing is written."""
         opened = _Watched(self)
         try:
             made = body(opened)
@@ -222,7 +224,7 @@ class RedisClient(Objects):
         except Indefinite as error:  # nothing was written yet
             raise Definite(str(error)) from error
         except BaseException:
-            await self._drop("primary")  # with its watched keys
+            await self._drop("primary")  # which discards its watched keys
             raise
         if opened.writes:
             await self._at_once([("SET", OURS + key, json.dumps(value)) for key, value in opened.writes.items()], True)
@@ -231,13 +233,13 @@ class RedisClient(Objects):
         return answer
 
     async def _at_once(self, commands: Sequence[tuple[Any, ...]], writes: bool, whom: str = "") -> list[Any]:
-        """Commands between MULTI and EXEC."""
+        """Execute commands between MULTI and EXEC, and return their replies."""
         whom = whom or ("primary" if writes or self.access.options["reads"] == "primary" else "own")
         if writes and not FREEING.issuperset(command[0] for command in commands):
             try:
                 await self._guard_memory(whom)
             except Definite:
-                await self._drop(whom)  # with its watched keys
+                await self._drop(whom)  # which discards its watched keys
                 raise
         try:
             await self._ask(whom, "MULTI")
@@ -255,7 +257,7 @@ class RedisClient(Objects):
         return list(answers)
 
     async def dump(self, prefix: str = "", ext: Ext = None) -> dict[str, Any]:
-        """The data on this node alone: of runs, by the runs' names; without a run (`splitbrain diff`) all keys."""
+        """Return this node's local data: the runs' keys without their prefix or, outside a run (`splitbrain diff`), all keys."""
         ours = OURS if self.access.site.run_id else ""
         found: dict[str, Any] = {}
         cursor = "0"
@@ -278,15 +280,15 @@ class RedisClient(Objects):
         return sorted(value) if kind == "set" else value
 
 
-async def _role(wire: Wire) -> str:
+async def _role(connection: Wire) -> str:
     try:
-        return str((await wire.ask("ROLE"))[0])
+        return str((await connection.ask("ROLE"))[0])
     except (Definite, Indefinite) as error:
         return str(error)
 
 
 class _Watched:
-    """An open transaction: reads happen at once, writes at the commit. It reads its own writes."""
+    """An open transaction that reads immediately and buffers its writes until the commit. It reads its own writes."""
 
     def __init__(self, client: RedisClient) -> None:
         self._client = client
@@ -294,7 +296,7 @@ class _Watched:
         self.writes: dict[str, Any] = {}
 
     async def get(self, key: str) -> Any:
-        """A register's value, watched from before the read on."""
+        """Watch a register, then read and return its value."""
         if key in self.writes:
             return self.writes[key]
         await self._client.ask_primary("WATCH", OURS + key)
@@ -303,9 +305,9 @@ class _Watched:
         return None if text is None else json.loads(text)
 
     async def put(self, key: str, value: Any) -> None:
-        """Write it at the commit."""
+        """Buffer a write until the commit."""
         self.writes[key] = value
 
     async def append(self, key: str, value: Any) -> None:
-        """One more element of a list that a register holds."""
+        """Append an element to the list that a register holds."""
         self.writes[key] = [*(await self.get(key) or ()), value]

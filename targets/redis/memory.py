@@ -1,7 +1,7 @@
-"""A Redis server's memory limit: what a run's writes would do to existing keys, and a guard that stops them before that.
+"""A Redis server's memory limit: what a run's writes would do to existing keys, and a guard that stops writing in time.
 
-Why it exists  at `maxmemory`, a policy such as allkeys-lru makes room for our keys by evicting the owner's, and evicts ours too.
-Relies on      INFO memory. A reserve below the limit covers the writes between two checks, and the buffers of our connections.
+At `maxmemory`, a policy such as allkeys-lru makes room for the run's keys by evicting the owner's, and evicts the run's too. Usage is read
+from INFO memory. A reserve below the limit covers the writes between two checks, and the buffers of the run's connections.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ EVICT_HINT = "raise maxmemory or test a copy; -o evict=true accepts that existin
 
 
 class Memory(NamedTuple):
-    """Bytes that count towards the limit, the limit (0: none), and maxmemory-policy."""
+    """A server's memory state: the bytes that count towards the limit, the limit (0: none), and maxmemory-policy."""
 
     used: int
     limit: int
@@ -29,7 +29,7 @@ class Memory(NamedTuple):
 
     @classmethod
     def from_info(cls, info: Mapping[str, str]) -> Memory:
-        """From the fields of INFO."""
+        """Build it from the fields of INFO."""
         used = int(info.get("used_memory", 0)) - int(info.get("mem_not_counted_for_evict", 0))
         return cls(used, int(info.get("maxmemory", 0)), info.get("maxmemory_policy", "noeviction"))
 
@@ -48,7 +48,7 @@ class Memory(NamedTuple):
 
 
 def assess_memory(memories: Mapping[str, Memory], may_evict: bool) -> tuple[str, tuple[str, ...]]:
-    """(why no run may begin, or ""; warnings). memories: by the name of each primary."""
+    """Return (why no run may begin or "", warnings). `memories` is keyed by the name of each primary."""
     unsafe, warnings = "", []
     for name, memory in memories.items():
         if memory.evicts and memory.nearly_full and not may_evict:
@@ -63,15 +63,15 @@ def assess_memory(memories: Mapping[str, Memory], may_evict: bool) -> tuple[str,
 
 
 class EvictionGuard:
-    """Watches the server of one connection. A server that evicts nothing is asked once."""
+    """Monitors the memory of one connection's server. A server that never evicts is queried only once."""
 
-    def __init__(self, wire: Wire) -> None:
-        self._wire = wire
+    def __init__(self, connection: Wire) -> None:
+        self._wire = connection
         self._memory: Memory | None = None
         self._checked_at, self._writes = 0.0, 0
 
     async def check(self) -> None:
-        """Call before each write that needs memory. Definite if it must not be sent; Indefinite if the connection failed."""
+        """Raise Definite if the next write could evict keys, and Indefinite if the check fails. Call it before each allocating write."""
         self._writes += 1
         due = self._writes >= CHECK_EVERY_WRITES or time.monotonic() - self._checked_at >= CHECK_EVERY_S
         if self._memory is None or (self._memory.evicts and due):
@@ -83,5 +83,5 @@ class EvictionGuard:
     async def _read_memory(self) -> Memory:
         try:
             return Memory.from_info(fields(await self._wire.ask("INFO", "memory")))
-        except Definite as error:  # as for a lost connection: the client must connect again
+        except Definite as error:  # Indefinite makes the client reconnect, as after a lost connection
             raise Indefinite(f"INFO, which says whether a write would evict keys, is refused: {error}") from error

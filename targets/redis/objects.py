@@ -1,7 +1,7 @@
-"""More data types on Redis: stacks, priority queues, locks that expire, accounts, and counters.
+"""More data types on Redis: stacks, priority queues, expiring locks, accounts and counters.
 
-Why it exists  each is a documented use of a few commands, and a failover that loses acknowledged writes breaks each in another way.
-Relies on      `write` and `read` of the client, which go to the primary. Redis does not roll back a script that fails.
+Each is a documented use of a few commands, and a failover that loses acknowledged writes breaks each in another way. Redis does not roll
+back a script that fails.
 """
 
 from __future__ import annotations
@@ -25,25 +25,25 @@ BEFORE_WRITING = ("not sent", "ReadOnlyError", "OutOfMemoryError", "BusyLoadingE
 
 
 class Objects(abc.ABC):
-    """Capabilities ElementSet, Stack, PriorityQueue, Increments, Bank, GuardedLock."""
+    """A mixin with the capabilities ElementSet, Stack, PriorityQueue, Increments, Bank and GuardedLock."""
 
     def __init__(self) -> None:
-        self._tokens: dict[str, str] = {}  # lock -> the token that proves that it is ours
+        self._tokens: dict[str, str] = {}  # lock that this client holds -> the random token stored in it
 
     @abc.abstractmethod
     async def ask_read(self, command: str, name: str, *words: Any) -> Any:
-        """A command that changes nothing, on one key."""
+        """Execute a read-only command on one key."""
 
     @abc.abstractmethod
     async def ask_write(self, command: str, *words: Any) -> Any:
-        """A command that writes."""
+        """Execute a write command."""
 
     async def remove(self, name: str, element: Any, ext: Ext = None) -> bool:
         """Take an element out of a set; False if it was not there."""
         return bool(await self.ask_write("SREM", OURS + name, json.dumps(element)))
 
     async def contains(self, name: str, element: Any, ext: Ext = None) -> bool:
-        """Whether it is in the set."""
+        """Return whether the element is in the set."""
         return bool(await self.ask_read("SISMEMBER", name, json.dumps(element)))
 
     async def push(self, name: str, value: Any, ext: Ext = None) -> None:
@@ -51,7 +51,7 @@ class Objects(abc.ABC):
         await self.ask_write("RPUSH", OURS + name, json.dumps(value))
 
     async def pop(self, name: str, ext: Ext = None) -> Any:
-        """Take the last value; None if there is none."""
+        """Remove and return the newest value, or None if there is none."""
         text = await self.ask_write("RPOP", OURS + name)
         return None if text is None else json.loads(text)
 
@@ -60,20 +60,20 @@ class Objects(abc.ABC):
         await self.ask_write("ZADD", OURS + name, value, value)
 
     async def take_largest(self, name: str, ext: Ext = None) -> int | None:
-        """Take the largest number; None if there is none."""
+        """Remove and return the largest number, or None if there is none."""
         found = await self.ask_write("ZPOPMAX", OURS + name)
         return int(found[0]) if found else None
 
     async def increment(self, name: str, ext: Ext = None) -> int:
-        """Add one; returns the new value."""
+        """Add one to a counter, and return the new value."""
         return int(await self.ask_write("INCR", OURS + name))
 
     async def current(self, name: str, ext: Ext = None) -> int:
-        """The current value."""
+        """Return a counter's value."""
         return int(await self.ask_read("GET", name) or 0)
 
     async def transfer(self, source: str, target: str, amount: int, ext: Ext = None) -> None:
-        """From one account to another, in a script. Other errors than BEFORE_WRITING may come between its two writes."""
+        """Move an amount between accounts in a script. Only ERRORS_BEFORE_WRITING are definite: others may come between its writes."""
         try:
             await self.ask_write("EVAL", TRANSFER, 2, OURS + source, OURS + target, amount)
         except Definite as error:
@@ -82,13 +82,13 @@ class Objects(abc.ABC):
             raise Indefinite(str(error)) from error
 
     async def balances(self, accounts: Sequence[str], ext: Ext = None) -> dict[str, int]:
-        """All at once."""
+        """Return the accounts' balances, read atomically."""
         first, *others = accounts
         found = await self.ask_read("MGET", first, *(OURS + account for account in others))
         return {account: int(value or 0) for account, value in zip(accounts, found, strict=True)}
 
     async def acquire(self, name: str, ext: Ext = None) -> bool:
-        """SET with NX and an expiry, as in Redis's documentation about locks."""
+        """Try to take a lock by SET with NX and an expiry, as Redis's documentation describes."""
         token = secrets.token_hex(8)
         if not await self.ask_write("SET", OURS + name, token, "NX", "PX", LEASE_MS):
             return False
@@ -96,17 +96,17 @@ class Objects(abc.ABC):
         return True
 
     async def holds(self, name: str, ext: Ext = None) -> bool:
-        """Whether it is still ours."""
+        """Return whether this client still holds the lock."""
         return name in self._tokens and await self.ask_read("GET", name) == self._tokens[name]
 
     async def release(self, name: str, ext: Ext = None) -> None:
-        """Release it. After a refusal it is still ours, so the token is kept until then."""
+        """Release a lock. If the command is refused, the lock is still held, so the token is forgotten only after success."""
         if name not in self._tokens or not await self.ask_write("EVAL", RELEASE, 1, OURS + name, self._tokens[name]):
             raise Definite("not released: this client does not have the lock any more")
         del self._tokens[name]
 
     async def use(self, name: str, ext: Ext = None) -> int:
-        """Read the number that it protects, work, write the next one."""
+        """Read the number that the lock protects, pause briefly, write the next one, and return it."""
         if not await self.holds(name):
             raise Definite("the lock is not held any more")
         number = await self.current(f"{name}-guarded") + 1

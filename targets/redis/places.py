@@ -1,7 +1,7 @@
-"""Finds the nodes' roles: which have a Redis, which a Sentinel, and where the primary is.
+"""Connects to nodes and finds their roles: which have a server, which a Sentinel, and which is the primary.
 
-Why it exists  clients, readiness, faults and the survey before a run all need the ROLE of a server, and the primary from a Sentinel.
-Relies on      Node.instance in an attached cluster; nodes that a run creates have both programs.
+Clients, readiness checks, faults and the preflight check share these queries. In an attached cluster `Node.instance` says what a node runs.
+With topology=sentinel, the nodes that a run starts have both programs.
 """
 
 from __future__ import annotations
@@ -9,61 +9,53 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from typing import Any
 
 from splitbrain.harness.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.target import Access, Node, Site
+from splitbrain.targets.database import opening, serving_nodes
 from splitbrain.targets.redis.wire import Wire
 
 PORT, SENTINEL_PORT = 6379, 26379
-OURS = "splitbrain:"  # before every key that is written
+OURS = "splitbrain:"  # of every key that a run writes
 ASK_S = 0.5  # short, because paused or isolated nodes do not answer
 
 
 def beginning_with(prefix: str) -> str:
-    """SCAN's pattern for these keys: in the prefix, `*`, `?` and `[` mean themselves."""
+    """Return the SCAN pattern for keys with this prefix, with glob characters escaped."""
     return re.sub(r"([*?\[\]\\])", r"\\\1", prefix) + "*"
 
 
-def servers(site: Site) -> list[Node]:
-    """Nodes with a Redis."""
-    return [node for node in site.nodes if node.instance is None or node.instance.serves]
-
-
 def sentinels(site: Site, options: Mapping[str, Any]) -> list[Node]:
-    """Nodes with a Sentinel."""
+    """Return the nodes that run a Sentinel."""
     made = options["topology"] == "sentinel"
     return [node for node in site.nodes if (made if node.instance is None else node.instance.role == "sentinel")]
 
 
 def check_cluster(options: Mapping[str, Any]) -> None:
-    """UsageError for what a Redis Cluster cannot do."""
+    """Raise UsageError for options that a Redis Cluster cannot support."""
     if options["reads"] != "primary":
         raise UsageError(
             "a node of a Redis Cluster has only a part of the data, so a client cannot read its own", way_out="-o reads=primary"
         )
 
 
-@contextlib.asynccontextmanager
-async def wire(access: Access, sentinel: bool = False) -> AsyncIterator[Wire]:
-    """A connection for some questions."""
+def wire(access: Access, sentinel: bool = False) -> AbstractAsyncContextManager[Wire]:
+    """Return a context manager with an open connection to the node's server, or to its Sentinel."""
     name, usual = ("sentinel", SENTINEL_PORT) if sentinel else ("client", PORT)
-    made = Wire(access.endpoint(access.node.port(name, usual)), access.options, access.timeout_s, sentinel)
-    try:
-        yield await made.open()
-    finally:
-        await made.close()
+    return opening(Wire(access.endpoint(access.node.port(name, usual)), access.options, access.timeout_s, sentinel))
 
 
 async def ask(access: Access, *words: Any, sentinel: bool = False) -> Any:
-    """One question."""
+    """Execute one command on a new connection, and return the reply."""
     async with wire(access, sentinel) as asked:
         return await asked.ask(*words)
 
 
 async def ask_all(nodes: Sequence[Node], site: Site, options: Mapping[str, Any], *words: Any, sentinel: bool = False) -> dict[str, Any]:
-    """Send a command to several nodes at once: node -> answer, for those that answer."""
+    """Send a command to several nodes concurrently. Return node -> reply for those that answer."""
 
     async def one(node: Node) -> Any:
         with contextlib.suppress(OSError, Definite, Indefinite):
@@ -75,39 +67,42 @@ async def ask_all(nodes: Sequence[Node], site: Site, options: Mapping[str, Any],
 
 
 async def info(access: Access, section: str) -> dict[str, str]:
-    """A section of INFO."""
+    """Return the fields of a section of INFO."""
     return fields(await ask(access, "INFO", section))
 
 
 def fields(text: Any) -> dict[str, str]:
-    """The lines `name:value` of INFO."""
+    """Parse the `name:value` lines of INFO."""
     return dict(line.split(":", 1) for line in str(text).splitlines() if ":" in line)
 
 
 async def believers(site: Site, options: Mapping[str, Any]) -> list[Node]:
-    """Nodes that claim to be the primary."""
-    said = await ask_all(servers(site), site, options, "ROLE")
-    return [node for node in servers(site) if said.get(node.name, [""])[0] == "master"]
+    """Return the nodes that claim to be primary."""
+    said = await ask_all(serving_nodes(site), site, options, "ROLE")
+    return [node for node in serving_nodes(site) if said.get(node.name, [""])[0] == "master"]
 
 
 async def monitored(site: Site, options: Mapping[str, Any], node: Node) -> dict[str, str] | None:
-    """A Sentinel's data about its primary; None if it does not answer, or watches none."""
+    """Return a Sentinel's fields about the primary that it monitors, or None if it does not answer or monitors none."""
     said = (await ask_all([node], site, options, "SENTINEL", "MASTERS", sentinel=True)).get(node.name)
     return dict(zip(said[0][::2], said[0][1::2], strict=False)) if said else None
 
 
 def names(node: Node, site: Site) -> tuple[str, ...]:
-    """The names that a Sentinel may use for it: an address on any network, or a host name."""
+    """Return the names by which Redis may refer to a node: its address on any network, or a host name."""
     return (site.address(node), node.label, node.role, *node.also, *(node.instance.addresses if node.instance else ()))
 
 
 async def primary(access: Access) -> Node:
-    """The node for a client's writes: according to a Sentinel, its own node's first; else the node that claims to be the primary."""
+    """Return the node for a client's writes. Raise Definite if no single primary is found.
+
+    Sentinels are asked first, starting with the client's own node. If they name no known node, it is the node that claims to be primary.
+    """
     site, options = access.site, access.options
     for node in sorted(sentinels(site, options), key=lambda each: each.name != access.node.name):
         if (watched := await monitored(site, options, node)) is not None:
             host = watched["ip"]
-            named = [each for each in servers(site) if host in names(each, site)]
+            named = [each for each in serving_nodes(site) if host in names(each, site)]
             if len(named) == 1:
                 return named[0]
             break

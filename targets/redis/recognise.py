@@ -1,7 +1,7 @@
-"""Recognises a Redis, Valkey or Sentinel in a container by its running program, with its port and password.
+"""Detects Redis, Valkey or a Sentinel in a container from its process, with its port and password.
 
-Why it exists  images can have any name; but there are only four programs, which show their address in the process title.
-Relies on      the title `redis-server *:6379 [sentinel]`, else on the options that it was started with.
+An image can have any name, but there are only four programs. The port comes from the process title (`redis-server *:6379 [sentinel]`), else
+from the command-line options.
 """
 
 from __future__ import annotations
@@ -9,16 +9,17 @@ from __future__ import annotations
 import re
 
 from splitbrain.harness.systems.facts import Container, Instance, option_of
+from splitbrain.targets.database import first_env
 
 PROGRAMS = {"redis-server": "Redis", "redis-sentinel": "Redis", "valkey-server": "Valkey", "valkey-sentinel": "Valkey"}
 TITLE = re.compile(r"\S*:(\d+)")
 PASSWORDS = ("REDIS_PASSWORD", "VALKEY_PASSWORD", "REDIS_MASTER_PASSWORD", "VALKEY_PRIMARY_PASSWORD", "REDISCLI_AUTH")
-USERS = ("REDIS_USERNAME", "VALKEY_USERNAME")  # not REDIS_USER: images name their Unix account so
+USERS = ("REDIS_USERNAME", "VALKEY_USERNAME")  # not REDIS_USER: images use that for their Unix account
 SENTINEL_PASSWORDS = ("REDIS_SENTINEL_PASSWORD", "VALKEY_SENTINEL_PASSWORD")
 
 
 def recognise(container: Container) -> Instance | None:
-    """The Redis instance there, or None."""
+    """Return the server or Sentinel that runs in the container, or None."""
     argv = container.process(*PROGRAMS)
     if argv is None:
         return None
@@ -29,16 +30,12 @@ def recognise(container: Container) -> Instance | None:
     usual = (*container.ports, 26379 if is_sentinel else 6379)[0]
     port = int(next(text for text in (titled, option_of(words, "--port"), str(usual)) if text.isdigit()))
     if is_sentinel:
-        options = {"sentinel_password": option_of(words, "--requirepass") or _first(container, SENTINEL_PASSWORDS)}
+        options = {"sentinel_password": option_of(words, "--requirepass") or first_env(container.env, SENTINEL_PASSWORDS)}
         return Instance(PROGRAMS[program], "sentinel", serves=False, ports={"sentinel": port}, options=options)
-    options = {"password": option_of(words, "--requirepass") or _first(container, PASSWORDS)}
-    if (user := _first(container, USERS)) and options["password"] and not option_of(words, "--requirepass"):
+    options = {"password": option_of(words, "--requirepass") or first_env(container.env, PASSWORDS)}
+    if (user := first_env(container.env, USERS)) and options["password"] and not option_of(words, "--requirepass"):
         options["user"] = user  # requirepass is the default user's password
     if "[cluster]" in argv:
         options["topology"] = "cluster"
     tls = option_of(words, "--tls-port")
     return Instance(PROGRAMS[program], ports={"client": port}, options={**options, **({"tls": True} if tls == str(port) else {})})
-
-
-def _first(container: Container, names: tuple[str, ...]) -> str:
-    return next((container.env[name] for name in names if container.env.get(name)), "")

@@ -1,11 +1,10 @@
-"""Redis Cluster: keys belong to slots, and slots to primaries; a client that sends each command to the primary that has its key.
+"""The client for Redis Cluster, where keys hash to slots and each slot belongs to one primary.
 
-Why it exists  a cluster has several primaries, and refuses commands on keys that another one has.
-Relies on      MOVED being a refusal: the command was not executed, so it may be sent again, to whom the cluster names now. Other errors are
-               those of a single Redis (wire.py), and nothing is sent twice after them.
+Each command is sent to the primary that owns its key. A MOVED error means that the command was not executed, so it is resent once to the
+new owner. Other errors are classified as for a single Redis, and nothing is resent after them.
 
-Transactions over several keys are no part of it, because a cluster has them only within one slot. A set is kept in several keys, so that a
-run tests all primaries.
+Transactions over several keys are not supported, because a cluster allows them only within one slot. A set is spread over several keys, so
+that a run tests all primaries.
 """
 
 from __future__ import annotations
@@ -19,17 +18,18 @@ from typing import Any
 from splitbrain.harness.capabilities import Ext
 from splitbrain.harness.errors import Definite, Indefinite
 from splitbrain.harness.target import Access, Node
+from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.redis.client import RedisClient
-from splitbrain.targets.redis.places import ASK_S, PORT, ask, fields, names, servers
+from splitbrain.targets.redis.places import ASK_S, PORT, ask, fields, names
 from splitbrain.targets.redis.wire import Wire
 
-PARTS = 12  # keys of a set
-Slots = Sequence[tuple[int, int, Node]]  # first slot, last slot, the primary that has them
+PARTS = 12
+Slots = Sequence[tuple[int, int, Node]]  # (first slot, last slot, the primary that owns them)
 
 
 async def slots_of(access: Access) -> Slots:
-    """The primaries' slots: according to the access's own node, or to the first other one that is not cut off."""
-    nodes = sorted(servers(access.site), key=lambda each: each.name != access.node.name)
+    """Return the slot map from the first node whose cluster state is ok, trying the client's own node first."""
+    nodes = sorted(serving_nodes(access.site), key=lambda each: each.name != access.node.name)
     why = ""
     for node in nodes:
         asked = access._replace(node=node, timeout_s=min(ASK_S, access.timeout_s))
@@ -43,7 +43,7 @@ async def slots_of(access: Access) -> Slots:
 
 
 def owner_of(slots: Slots, key: str) -> Node:
-    """The primary that has a key."""
+    """Return the primary that owns a key."""
     slot = importlib.import_module("redis.crc").key_slot(key.encode())
     found = next((node for first, last, node in slots if first <= slot <= last), None)
     if found is None:
@@ -52,15 +52,15 @@ def owner_of(slots: Slots, key: str) -> Node:
 
 
 def _named(host: str | None, asked: Node, access: Access) -> Node:
-    """The node that the cluster calls so; without a name it is the one that was asked."""
-    found = [node for node in servers(access.site) if host in names(node, access.site)] if host else [asked]
+    """Return the node with this host name or address. An empty host means the node that was queried."""
+    found = [node for node in serving_nodes(access.site) if host in names(node, access.site)] if host else [asked]
     if len(found) != 1:
         raise Definite(f"not sent: the cluster names {host}, which is none of the nodes")
     return found[0]
 
 
 class ClusterClient(RedisClient):
-    """A client of one process. It keeps what it knows of the slots until an error."""
+    """The client of one process. It caches the slot map until an error."""
 
     txn = None  # type: ignore[assignment]
     rw_txn = None  # type: ignore[assignment]
@@ -74,16 +74,16 @@ class ClusterClient(RedisClient):
         self._wrote_at = ""  # the node of the last command, where WAIT must go
 
     async def open(self) -> None:
-        """Ask for the slots; without a run (`splitbrain diff`) connect to this node."""
+        """Read the slot map. Outside a run (`splitbrain diff`), connect to the client's own node instead."""
         if self.access.site.run_id:
             self._slots = await slots_of(self.access)
         else:
             await self._to("own")
 
     async def _to(self, whom: str) -> Wire:
-        """whom: "own", or a node's name."""
+        """Return the connection for `whom`, which is "own" or a node's name, opening it if necessary."""
         if whom not in self._wires:
-            node = self.access.node if whom == "own" else next(node for node in servers(self.access.site) if node.name == whom)
+            node = self.access.node if whom == "own" else next(node for node in serving_nodes(self.access.site) if node.name == whom)
             access = self.access._replace(node=node)
             wire = await Wire(access.endpoint(node.port("client", PORT)), access.options, access.timeout_s).open()
             if whom == "own":
@@ -135,19 +135,19 @@ class ClusterClient(RedisClient):
         return await super()._at_once(commands, writes, self._wrote_at)
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
-        """Put an element into its part of a set."""
+        """Add an element to the key that it hashes to."""
         await super().add(_part(name, element), element)
 
     async def remove(self, name: str, element: Any, ext: Ext = None) -> bool:
-        """Take an element out of its part of a set; False if it was not there."""
+        """Remove an element from the key that it hashes to. Return False if it was not there."""
         return await super().remove(_part(name, element), element)
 
     async def contains(self, name: str, element: Any, ext: Ext = None) -> bool:
-        """Whether it is in its part."""
+        """Return whether the element is in the set."""
         return await super().contains(_part(name, element), element)
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
-        """All elements, one part after the other."""
+        """Return all elements, reading the set's keys one after the other."""
         return [element for number in range(PARTS) for element in await super(ClusterClient, self).elements(f"{name}:{number}")]
 
 
@@ -156,5 +156,5 @@ def _part(name: str, element: Any) -> str:
 
 
 def master_of(own: Mapping[str, str], access: Access) -> Node:
-    """The node that a replica follows, by its own INFO."""
+    """Return the primary that a replica follows, given the replica's INFO fields."""
     return _named(own["master_host"], access.node, access)

@@ -1,7 +1,7 @@
-"""Starts a node's Redis and Sentinel: two configuration files, and a shell script that copies them to where they can be rewritten.
+"""Starts a node's Redis server and Sentinel, with a script that copies their configuration files to the data folder.
 
-Why it exists  a failover rewrites both files; a server restarted with its original one would be the primary again.
-Relies on      each Sentinel waiting until the primary has all replicas: if started earlier, it does not know the others for 10 s.
+A failover rewrites both files, and a former primary that restarted with its original file would be primary again. Each Sentinel waits until
+the primary has all its replicas: if it starts earlier, it does not learn about the others for 10 s.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ RECIPES: Mapping[str, Recipe] = {
     "valkey": Recipe(apt=("valkey-server", "valkey-tools"), binaries=("valkey-server", "valkey-cli"), base="debian:trixie-slim"),
 }
 TOPOLOGIES = ("sentinel", "replicas", "single", "cluster")
-LEAST = 6  # nodes of a cluster: three primaries, each with a replica
+LEAST = 6  # three primaries, each with a replica
 PERSISTENCE = ("aof", "aof-always", "snapshots", "none")
 SAVED: Mapping[str, Mapping[str, str]] = {
     "aof": {"appendonly": "yes", "save": '""'},
@@ -46,7 +46,7 @@ exec "$server" "$data/redis.conf"
 
 
 def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
-    """The shell command that starts both."""
+    """Return the shell command and configuration files that start the node's server and, if it has one, its Sentinel."""
     if options["topology"] == "single" and len(site.nodes) > 1:
         raise UsageError("topology=single is one server, which nobody follows", way_out="--nodes 1, or -o topology=replicas")
     if options["topology"] == "cluster" and len(site.nodes) < LEAST:
@@ -67,7 +67,7 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
         "repl-ping-replica-period": 1,
         "replica-announce-ip": site.address(node),
     }
-    places = []  # of a cluster that n1 makes of them
+    places = []  # given only to n1, which creates the Redis Cluster from them
     if options["topology"] == "cluster":
         settings |= {
             "cluster-enabled": "yes",

@@ -1,7 +1,7 @@
-"""Queries a running Redis before a run: roles, T, existing data, and the faults that could damage it.
+"""The preflight check of a running Redis: roles, failover time, existing data, and the faults that could damage it.
 
-Why it exists  a run in a user's project must not damage existing data, and must not begin if the system is already broken.
-Relies on      INFO, ROLE and SENTINEL, which change nothing.
+A run in a user's project must not damage existing data, and must not begin if the system is already broken. The commands used here (INFO,
+ROLE, SENTINEL, ...) change nothing.
 """
 
 from __future__ import annotations
@@ -14,28 +14,29 @@ from splitbrain.harness.busy import stretch
 from splitbrain.harness.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.systems.facts import Survey
 from splitbrain.harness.target import Access, Node, Site
+from splitbrain.targets.database import display_name, display_names, serving_nodes
 from splitbrain.targets.redis.memory import EVICT_HINT, Memory, assess_memory
-from splitbrain.targets.redis.places import OURS, PORT, ask, check_cluster, fields, monitored, sentinels, servers, wire
+from splitbrain.targets.redis.places import OURS, PORT, ask, check_cluster, fields, monitored, sentinels, wire
 from splitbrain.targets.redis.slots import owner_of, slots_of
 from splitbrain.targets.refusals import UNTOUCHED, AccessError, explain_silence
 
 ASK_S, WRITES_S = 3.0, 1.0
 ELECTION_S = 2.0  # after Sentinels agree that the primary is down; measured: 1.3 to 1.8 s
-USUAL_MS = 15_000  # cluster-node-timeout, if nobody has changed it
-DOWN_KINDS = ("kill", "restart", "stop", "memory", "power")  # these restart a server, which then only has the data on its disk
+USUAL_MS = 15_000  # Redis's default for cluster-node-timeout
+DOWN_KINDS = ("kill", "restart", "stop", "memory", "power")  # after these a server has only the data on its disk
 LOGIN_HINT = "export REDIS_PASSWORD=…; add -o user=NAME -o password=env:REDIS_PASSWORD"
 Said = Mapping[str, dict[str, str]]
 
 
 async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
-    """Ask all servers and Sentinels. UsageError for a wrong password or several systems, SetupError for a node that does not answer."""
-    nodes = servers(site)
+    """Query all servers and Sentinels. Raise UsageError for a refused login or several systems; SetupError if a node does not answer."""
+    nodes = serving_nodes(site)
     said = dict(zip([node.name for node in nodes], await asyncio.gather(*(_info(node, site, options) for node in nodes)), strict=True))
     primaries = [node for node in nodes if said[node.name]["role"] == "master"]
     if any(each.get("cluster_enabled") == "1" for each in said.values()):
         return _add_memory(await _of_a_cluster(site, options, said, primaries), said, primaries, options)
     if len(primaries) > 1:
-        names = ", ".join(node.label or node.name for node in primaries)
+        names = display_names(primaries)
         way_out = "test one: --service; if they are one system, wait until its failover has ended"
         raise UsageError(f"{names} are independent primaries", "nothing was touched", way_out)
     watched = {node.name: await monitored(site, options, node) for node in sentinels(site, options)}
@@ -49,7 +50,7 @@ async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
 
 
 def _told(said: Said, keys: int, losing: Mapping[str, str], down_ms: int, trouble: str) -> Survey:
-    """down_ms: after so long without an answer a replica is promoted; 0: never."""
+    """Assemble the survey. `down_ms` is how long a primary may be silent before a replica is promoted; 0 means never."""
     safe = [kind for kind in ("partition", "pause", "kill") if kind not in losing]
     return Survey(
         roles={name: {"master": "primary", "slave": "replica"}[each["role"]] for name, each in said.items()},
@@ -64,12 +65,12 @@ def _told(said: Said, keys: int, losing: Mapping[str, str], down_ms: int, troubl
 
 
 async def _of_a_cluster(site: Site, options: Mapping[str, Any], said: Said, primaries: list[Node]) -> Survey:
-    """A Redis Cluster: several primaries, each with slots of its own, which promote their replicas by themselves."""
+    """Inspect a Redis Cluster, which has several primaries and promotes replicas without Sentinels."""
     check_cluster(options)
-    asked = Access(servers(site)[0], site, options, stretch(ASK_S))
+    asked = Access(serving_nodes(site)[0], site, options, stretch(ASK_S))
     state = fields(await ask(asked, "CLUSTER", "INFO"))
     if int(state["cluster_known_nodes"]) < len(said) or any(each.get("cluster_enabled") != "1" for each in said.values()):
-        called = asked.node.label or asked.node.name
+        called = display_name(asked.node)
         seen = f"{called} knows {state['cluster_known_nodes']} nodes of its Redis Cluster, and there are {len(said)} servers"
         raise UsageError(seen, "nothing was touched", "test one system: --service")
     trouble = _trouble(site, said, primaries, {})
@@ -81,20 +82,20 @@ async def _of_a_cluster(site: Site, options: Mapping[str, Any], said: Said, prim
     losing = _losing(said, primaries, await _others_write(primaries, site, options, said)) if keys else {}
     try:
         down_ms = int((await ask(asked, "CONFIG", "GET", "cluster-node-timeout"))[1])
-    except Definite:  # this user may not ask
+    except Definite:  # this user may not run CONFIG
         down_ms = USUAL_MS
     return _told(said, keys, losing, down_ms, trouble)
 
 
 def _add_memory(found: Survey, said: Said, primaries: list[Node], options: Mapping[str, Any]) -> Survey:
-    """The survey with what the memory limits mean for a run."""
-    memories = {node.label or node.name: Memory.from_info(said[node.name]) for node in primaries}
+    """Return the survey with the consequences of the memory limits added."""
+    memories = {display_name(node): Memory.from_info(said[node.name]) for node in primaries}
     unsafe, warnings = assess_memory(memories, bool(options.get("evict")))
     return found._replace(unsafe=unsafe, warnings=warnings, way_out=EVICT_HINT if unsafe else "")
 
 
 async def _info(node: Node, site: Site, options: Mapping[str, Any]) -> dict[str, str]:
-    access, called = Access(node, site, options, stretch(ASK_S)), node.label or node.name
+    access, called = Access(node, site, options, stretch(ASK_S)), display_name(node)
     try:
         return fields(await ask(access, "INFO"))
     except (Definite, Indefinite, OSError) as error:
@@ -105,7 +106,7 @@ async def _info(node: Node, site: Site, options: Mapping[str, Any]) -> dict[str,
         if any(word in text for word in ("Authentication", "NOAUTH", "WRONGPASS")):
             whose = f" of user {options['user']}" if options.get("user") else ""
             seen = f"{called} refuses the password{whose}" if options["password"] else f"{called} needs a password, and none was found"
-            alone = "; if these are several systems, test one: --service" if len(servers(site)) > 1 else ""
+            alone = "; if these are several systems, test one: --service" if len(serving_nodes(site)) > 1 else ""
             raise AccessError(seen, UNTOUCHED, f"{LOGIN_HINT} (without ACL users: -o user=default){alone}") from error
         if "NoPermission" in text:
             user = options.get("user") or "default"
@@ -115,15 +116,17 @@ async def _info(node: Node, site: Site, options: Mapping[str, Any]) -> dict[str,
 
 
 def _lacks_permission(seen: str, grant: str = "") -> AccessError:
-    """grant: the command that gives this user the missing permission."""
+    """Return the error for a missing permission. `grant` is the command that would give it to this user."""
     otherwise = f", or grant it in redis-cli: {grant}" if grant else ""
     return AccessError(seen, UNTOUCHED, f"{LOGIN_HINT} of a user who may{otherwise}")
 
 
 async def _may_write(node: Node, site: Site, options: Mapping[str, Any]) -> None:
-    """UsageError if this user may not write and clean up, or nobody. Redis decides that when a command of a transaction is queued: none
-    is executed."""
-    called, key = node.label or node.name, f"{OURS}check"
+    """Raise UsageError unless this user can write and clean up.
+
+    Nothing is executed: Redis checks each command when it is queued in a transaction, and the transaction is discarded.
+    """
+    called, key = display_name(node), f"{OURS}check"
     async with wire(Access(node, site, options, stretch(ASK_S))) as asked:
         for command in (("MULTI",), ("SET", key, 1), ("UNLINK", key), ("SCAN", 0), ("ROLE",), ("DISCARD",)):
             try:
@@ -138,7 +141,7 @@ async def _may_write(node: Node, site: Site, options: Mapping[str, Any]) -> None
 
 
 async def _others_write(primaries: list[Node], site: Site, options: Mapping[str, Any], before: Said) -> bool:
-    """True if the data is changing, though no run writes."""
+    """Return whether other clients are changing the data."""
     if not any(_keys(before[node.name]) for node in primaries):
         return False
     await asyncio.sleep(WRITES_S)
@@ -147,7 +150,7 @@ async def _others_write(primaries: list[Node], site: Site, options: Mapping[str,
 
 
 def _losing(said: Said, primaries: list[Node], writing: bool) -> dict[str, str]:
-    """Kind of fault -> how it could damage existing data."""
+    """Return kind of fault -> the damage that it could do to existing data."""
     found: dict[str, str] = {}
     if any(said[node.name].get("aof_enabled") != "1" for node in primaries):
         words = "there is no append-only file: a server that comes back has its last snapshot, if it has one"
@@ -159,8 +162,8 @@ def _losing(said: Said, primaries: list[Node], writing: bool) -> dict[str, str]:
 
 
 def _trouble(site: Site, said: Said, primaries: list[Node], watched: Mapping[str, dict[str, str] | None]) -> str:
-    """Why it is already broken; "" if it works."""
-    called = {node.name: node.label or node.name for node in site.nodes}
+    """Return why the system is already broken, or "" if it is healthy."""
+    called = {node.name: display_name(node) for node in site.nodes}
     if not primaries:
         return "no node is the primary"
     if alone := [called[name] for name, each in said.items() if each["role"] == "slave" and each["master_link_status"] != "up"]:

@@ -1,8 +1,7 @@
-"""One connection to a Redis server, by the library `redis` with its retries off, and what each of Redis's errors proves.
+"""A connection to a Redis server through redis-py, and the classification of errors as definite or indefinite.
 
-Why it exists  by default the library retries a command without an answer, which could execute an RPUSH twice. Here there are no retries and
-               no automatic reconnects.
-Relies on      an error answer meaning that the server refused the command: REFUSED says why, for each kind that a write may meet.
+By default the library retries a command that got no reply, which could execute an RPUSH twice. Here there are no retries and no automatic
+reconnects. An error reply means that the server refused the command; DEFINITE_ERRORS gives the reason for each kind that a write may meet.
 """
 
 from __future__ import annotations
@@ -11,14 +10,14 @@ import importlib
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.install import install_hint
+from splitbrain.harness.errors import Definite, Indefinite
+from splitbrain.targets.database import import_library
 from splitbrain.targets.tls import read_files, uses_tls
 
 DOCS = "https://redis.io/docs/latest"
 REFUSED: Mapping[
     str, tuple[str, str]
-] = {  # the library's exception, else the code -> (what the server has not done, and its documentation)
+] = {  # the library's exception, else Redis's error code -> (why the command had no effect, the source)
     "ReadOnlyError": ("a replica refuses writes", f"{DOCS}/operate/oss_and_stack/management/replication/#read-only-replica"),
     "NOREPLICAS": ("too few replicas: the write is not accepted", f"{DOCS}/operate/oss_and_stack/management/replication/"),
     "BusyLoadingError": ("it still loads its data set", f"{DOCS}/commands/info/"),
@@ -37,12 +36,8 @@ NO_PASSWORD = ("without any password", "no password is set")
 
 
 def library() -> Any:
-    """The library `redis`. UsageError with the command that installs it."""
-    try:
-        return importlib.import_module("redis.asyncio")
-    except ImportError as error:
-        way_out = install_hint("redis", "redis")
-        raise UsageError("the target redis needs the Python library redis, which is not installed here", way_out=way_out) from error
+    """Return the client library redis. Raise UsageError if it is not installed."""
+    return import_library("redis.asyncio", library_name="redis", requirement="redis", target="redis")
 
 
 class Wire:
@@ -70,7 +65,7 @@ class Wire:
         )
 
     async def open(self) -> Wire:
-        """Connect, and log in, unless the server says that it has no password: a variable in its container may name one all the same."""
+        """Connect and log in. If the server has no password, connect without one: its container may define an unused password variable."""
         try:
             try:
                 await self._connection.connect()
@@ -95,7 +90,7 @@ class Wire:
             raise told(error, self.errors.ResponseError) from error
 
     async def close(self) -> None:
-        """Close it at once."""
+        """Close the connection at once."""
         await self._connection.disconnect(nowait=True)
 
 
@@ -106,7 +101,7 @@ def _tls_arguments(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def told(error: Exception, refusal: type[Exception]) -> Definite | Indefinite:
-    """What an exception of the library proves about its command."""
+    """Return Definite if the library's exception means that the server refused the command, else Indefinite."""
     text = _said(error)
     if type(error).__name__ in REFUSED or isinstance(error, refusal):
         return Definite(text)

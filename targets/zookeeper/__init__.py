@@ -1,9 +1,9 @@
-"""ZooKeeper: an ensemble whose leader orders all writes, while each server answers reads by itself.
+"""ZooKeeper: an ensemble whose leader orders all writes, while each server answers reads from its own state.
 
 Runs       a server on each node, with an election after 2 s without the leader
-Ready      a server has a quorum: it begins a session, and catches up with the leader
-Primary    the leader, by the four-letter word `srvr`; a cut-off one says so until it misses its followers
-Options    reads, fsync; login and TLS for one that runs already
+Ready      a server has a quorum: it accepts a session, and catches up with the leader
+Primary    the leader, according to the four-letter command `srvr`; a partitioned leader claims it until its followers time out
+Options    reads, fsync; login and TLS (for an attached ensemble)
 Promises   see PROMISES
 Log        stderr
 """
@@ -11,15 +11,13 @@ Log        stderr
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, ClassVar
+from typing import ClassVar
 
-from splitbrain.harness.errors import Definite, Indefinite
 from splitbrain.harness.options import Option
 from splitbrain.harness.promise import OBJECTS, TRANSACTIONS, Promise
-from splitbrain.harness.systems.facts import Container, Instance, Survey
-from splitbrain.harness.target import Access, Node, Recipe, Service, Site, Target
-from splitbrain.targets.refusals import run_preflight
-from splitbrain.targets.tls import TLS_OPTIONS, build_context
+from splitbrain.harness.target import Access, Recipe, Site
+from splitbrain.targets.database import PASSWORD_OPTION, Database
+from splitbrain.targets.tls import TLS_OPTIONS
 from splitbrain.targets.zookeeper import places, recognise, start, survey
 from splitbrain.targets.zookeeper.client import ZookeeperClient
 from splitbrain.targets.zookeeper.wire import DOCS, library
@@ -53,8 +51,8 @@ PROMISES = (
 )
 
 
-class Zookeeper(Target):
-    """ZooKeeper on any cluster, and one that runs already."""
+class Zookeeper(Database):
+    """The target for ZooKeeper, either started by the run or already running."""
 
     name: ClassVar[str] = "zookeeper"
     title: ClassVar[str] = "ZooKeeper: registers, sets, ids, locks, watches, transactions by multi"
@@ -66,70 +64,45 @@ class Zookeeper(Target):
         ),
         "fsync": Option(True, "false: forceSync=no, a power cut may lose acknowledged writes"),
         "user": Option("", "who logs in (scheme digest)"),
-        "password": Option("", "env:NAME, the variable that has the password", secret=True),
+        "password": PASSWORD_OPTION,
         **TLS_OPTIONS,
     }
     workloads: ClassVar[Sequence[str]] = ("register", "set", "list-append")
     ports: ClassVar[Mapping[str, int]] = {"client": places.PORT}
-    failover_s: ClassVar[float] = 2.5  # a cut-off leader; one that is killed is replaced within 0.5 s
+    failover_s: ClassVar[float] = 2.5  # for a partitioned leader; a killed one is replaced within 0.5 s
     settle_s: float = 2.0
     promises: ClassVar[Sequence[Promise]] = PROMISES
 
-    def __init__(self, options: Mapping[str, Any]) -> None:
-        super().__init__(options)
-        library()
-        build_context(options)
+    client_type = ZookeeperClient
+    load_library = staticmethod(library)
+    detect_instance = staticmethod(recognise.recognise)
+    build_service = staticmethod(start.service)
+    inspect_system = staticmethod(survey.survey)
+    find_primaries = staticmethod(places.leaders)
 
     def recipe(self) -> Recipe:
-        """Debian's package."""
+        """Return the recipe with Debian's packages."""
         return start.RECIPE
 
-    def service(self, node: Node, site: Site) -> Service:
-        """A server."""
-        return start.service(node, site, self.opt)
-
-    @classmethod
-    def recognise(cls, container: Container) -> Instance | None:
-        """By the main class that runs."""
-        return recognise.recognise(container)
-
-    async def survey(self, site: Site) -> Survey:
-        """Who leads, what is there, what could cost others something."""
-        return await survey.survey(site, self.opt)
-
-    async def preflight(self, site: Site) -> Sequence[str]:
-        """Refuse a wrong login or wrong TLS options."""
-        return await run_preflight(self.survey(site))
-
-    def client_class(self) -> type:
-        """All that ZooKeeper has: `splitbrain look` lists the workloads."""
-        return ZookeeperClient
-
-    async def ready(self, access: Access) -> str | None:
-        """None if it begins a session, which takes a quorum, and has caught up with the leader."""
-        return await self.in_sync(access)
-
-    async def in_sync(self, access: Access) -> str | None:
-        """None once it has all that the leader had committed when it was asked."""
-        try:
-            async with places.wire(access) as opened:
-                await opened.ask("sync", "/")
-        except (OSError, Definite, Indefinite) as error:
-            return str(error) or type(error).__name__
+    async def check_ready(self, access: Access) -> str | None:
+        """Open a session, which needs a quorum, and wait until the server has caught up with the leader."""
+        async with places.wire(access) as connection:
+            await connection.ask("sync", "/")
         return None
 
-    async def primaries(self, site: Site) -> Sequence[str]:
-        """Nodes that say that they lead."""
-        return [node.name for node in await places.leaders(site, self.opt)]
+    async def in_sync(self, access: Access) -> str | None:
+        """Return None once the server has everything that the leader had committed when it was asked."""
+        return await self.ready(access)
 
     async def version(self, access: Access) -> str:
-        """What the server says; "" if it may not."""
+        """Return the version that the server reports, or "" if `srvr` is disabled."""
         return (await places.status(access)).version
 
     async def tidy(self, site: Site, prefix: str) -> int:
-        """Delete the run's znodes."""
-        return await places.remove(site, self.opt, places.root(prefix))
+        """Delete the run's znodes through any server."""
+        return await self.tidy_on_any_server(site, prefix, "no node has a server")
 
-    def holders(self, key: str, nodes: Sequence[Node]) -> Sequence[str]:
-        """Every server has everything."""
-        return [node.name for node in nodes if self.serves(node)]
+    async def remove_run(self, access: Access, prefix: str) -> int:
+        """Delete the run's root znode with everything below it, and return how many children it had."""
+        async with places.wire(access) as connection:
+            return await places.delete_run_tree(connection, places.root(prefix))

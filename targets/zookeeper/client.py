@@ -1,11 +1,10 @@
-"""ZooKeeper's client: registers, and transactions that are committed only if nothing that they read has changed.
+"""The ZooKeeper client: registers, and transactions that commit only if nothing that they read has changed.
 
-Why it exists  a register is a znode with a version; a transaction is a multi that checks the versions of all that was read, so it is
-               strictly serializable even if the reads were stale.
-Relies on      wire.py for what an error proves. A process that goes to another server sees nothing older there than what it has seen, as
-               with the libraries that applications use.
+A register is a versioned znode. A transaction is a multi that checks the versions of everything that was read, so it is strictly
+serializable even if the reads were stale. A process that moves to another server never sees older data there than it has already seen, as
+with the libraries that applications use.
 
-With reads=quorum a write precedes each read: when it is acknowledged, the server has all earlier writes. With reads=sync the server only
+With reads=quorum a write precedes each read: once it is acknowledged, the server has all earlier writes. With reads=sync the server only
 catches up with the node that it believes to be the leader, which may have been replaced.
 """
 
@@ -23,12 +22,12 @@ from splitbrain.targets.zookeeper.objects import Objects
 from splitbrain.targets.zookeeper.places import SETTINGS, children, each, named, root, unnamed, walk, wire_to
 from splitbrain.targets.zookeeper.wire import Refused, Wire
 
-TRIES = 3  # for a transaction whose reads were overtaken, which has changed nothing
+TRIES = 3  # a transaction whose reads are outdated has no effect, so a retry is safe
 UNWRITTEN = b"null"
 
 
 class ZookeeperClient(Objects):
-    """A client of one process, at one node."""
+    """The client of one process, bound to one node."""
 
     errors: ClassVar[ErrorTable] = ErrorTable((ConnectionRefusedError,))
     capability_methods: ClassVar[Mapping[type, Mapping[str, str]]] = {LeasedLock: {"acquire": "lease"}}
@@ -38,11 +37,11 @@ class ZookeeperClient(Objects):
         self.access, self.timeout_s = access, access.timeout_s
         self._root = root(access.site.run_id) if access.site.run_id else ""
         self._wire: Wire | None = None
-        self._process = access.session if access.session is not None else {}  # what its process knows, at any node
+        self._process = access.session if access.session is not None else {}  # shared by the process's clients on all nodes
         self._process.setdefault("zxid", 0)
 
     async def open(self) -> None:
-        """Begin a session with this node's server. Without a run (`splitbrain diff`) nothing is written."""
+        """Open a session, and create the run's root znode. Outside a run (`splitbrain diff`) nothing is written."""
         await self._session()
         if self._root and await self.ask("exists", self._root) is None:
             try:
@@ -57,7 +56,7 @@ class ZookeeperClient(Objects):
             await self._wire.close()
 
     async def _session(self) -> Wire:
-        """The session, or a new one after its end."""
+        """Return the current session, or open a new one if it has ended."""
         if self._wire is None or self._wire.ended:
             await self.close()
             self._wire = wire_to(self.access, self._process["zxid"])
@@ -65,11 +64,11 @@ class ZookeeperClient(Objects):
         return self._wire
 
     def path(self, name: str) -> str:
-        """Below the run's znode."""
+        """Return the path of an object below the run's root znode."""
         return f"{self._root}/{named(name)}"
 
     async def ask(self, request: str, *words: Any, **named_words: Any) -> Any:
-        """One request to this node's server."""
+        """Send a request to this node's server, and remember the latest zxid seen."""
         wire = await self._session()
         try:
             return await wire.ask(request, *words, **named_words)
@@ -77,7 +76,7 @@ class ZookeeperClient(Objects):
             self._process["zxid"] = max(wire.seen, self._process["zxid"])
 
     async def at_once(self, requests: Sequence[tuple[Any, ...]]) -> list[Any]:
-        """A multi."""
+        """Execute requests atomically in a multi, and remember the latest zxid seen."""
         wire = await self._session()
         try:
             return await wire.at_once(requests)
@@ -85,7 +84,7 @@ class ZookeeperClient(Objects):
             self._process["zxid"] = max(wire.seen, self._process["zxid"])
 
     async def fresh(self) -> None:
-        """A write to the run's own znode, or a sync, as the option `reads` says."""
+        """Bring the server up to date before a read: by a write to the run's root znode or by a sync, as the option `reads` says."""
         if self.access.options["reads"] == "quorum" and self._root:
             try:
                 await self.ask("set", self._root, b"")
@@ -95,7 +94,7 @@ class ZookeeperClient(Objects):
             await self.ask("sync", self._root)
 
     async def versioned(self, key: str) -> tuple[Any, int]:
-        """A register as this server knows it."""
+        """Return a register's value and version as this server knows them, or (None, -1) if it does not exist."""
         try:
             data, stat = await self.ask("get", self.path(key))
         except Refused as error:
@@ -105,13 +104,14 @@ class ZookeeperClient(Objects):
         return json.loads(data), stat.version
 
     async def read(self, key: str, ext: Ext = None) -> Any:
-        """A register's value; None if it was never written."""
+        """Return a register's value, or None if it was never written."""
         await self.fresh()
         return (await self.versioned(key))[0]
 
     async def write(self, key: str, value: Any, ext: Ext = None) -> None:
-        """Write a register, whatever its version is."""
+        """Write a register regardless of its version."""
         data = json.dumps(value).encode()
+        # Set the znode, or create it if it is missing. If another client creates it in between, start again.
         while True:
             for request, missing in (("set", "NoNodeError"), ("create", "NodeExistsError")):
                 try:
@@ -123,7 +123,7 @@ class ZookeeperClient(Objects):
                     return
 
     async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool:
-        """Write a register if it still has the version that had the old value."""
+        """Compare and set: read the register, and write it only if its version is unchanged."""
         await self.fresh()
         value, version = await self.versioned(key)
         if value != old:
@@ -138,7 +138,7 @@ class ZookeeperClient(Objects):
         return True
 
     async def txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> list[list[Any]]:
-        """Appends to lists, writes of registers, and reads of both."""
+        """Run a transaction of list appends, register writes and reads. Retry it if a version has changed."""
 
         async def body(txn: OpenTransaction) -> list[list[Any]]:
             opened: Any = txn
@@ -163,20 +163,20 @@ class ZookeeperClient(Objects):
     rw_txn = txn
 
     async def transaction(self, body: Callable[[OpenTransaction], Answer[Any]], ext: Ext = None) -> Any:
-        """Read, decide, write: the writes are sent at the commit, together with the versions of all that was read."""
+        """Run an interactive transaction. Its writes are sent at the commit, with the versions of everything that it read."""
         opened = _Open(self)
         try:
             made = body(opened)
             answer = await made if inspect.isawaitable(made) else made
             requests = await opened.requests()
-        except Indefinite as error:  # nothing that counts was written yet
+        except Indefinite as error:  # at most empty placeholder znodes were created
             raise Definite(str(error)) from error
         if requests:
             await self.at_once(requests)
         return answer
 
     async def transfer(self, source: str, target: str, amount: int, ext: Ext = None) -> None:
-        """Read two balances, compute, write both."""
+        """Move an amount between two accounts by reading both balances and writing the new ones."""
 
         async def body(txn: OpenTransaction) -> None:
             opened: Any = txn
@@ -187,11 +187,11 @@ class ZookeeperClient(Objects):
         await self.transaction(body)
 
     async def balances(self, accounts: Sequence[str], ext: Ext = None) -> dict[str, int]:
-        """All of one moment."""
+        """Return the accounts' balances, read in one transaction."""
         return {account: int(value or 0) for _, account, value in await self.txn([["r", account, None] for account in accounts])}
 
     async def dump(self, prefix: str = "", ext: Ext = None) -> dict[str, Any]:
-        """What this server alone holds: of a run its things by their names, without a run (`splitbrain diff`) all znodes by their paths."""
+        """Return this server's local data: the run's objects by name or, outside a run (`splitbrain diff`), all znodes by path."""
         wire = await self._session()
         if self._root:
             paths = {unnamed(child): f"{self._root}/{child}" for child in await children(wire, self._root)}
@@ -202,7 +202,7 @@ class ZookeeperClient(Objects):
         return {name: value for name, value in zip(wanted, held, strict=True) if value is not None}
 
     async def _held_at(self, path: str) -> Any:
-        """A register's text, or the names of the children; None if it has been deleted."""
+        """Return the names of a run object's children if it has any, else the znode's text; None if it has been deleted."""
         try:
             data, stat = await self.ask("get", path)
         except Refused:
@@ -220,7 +220,7 @@ class _Open:
         self._writes: dict[str, Any] = {}
 
     async def get(self, key: str) -> Any:
-        """A register's value. One that is not there is made, without a value: only what is there has a version."""
+        """Return a register's value. A missing register is created empty, because only an existing znode has a version to check."""
         if key in self._writes:
             return self._writes[key]
         while True:
@@ -231,15 +231,15 @@ class _Open:
             await self._client.there(key, UNWRITTEN)
 
     async def put(self, key: str, value: Any) -> None:
-        """Write it at the commit."""
+        """Buffer a write until the commit."""
         self._writes[key] = value
 
     async def append(self, key: str, value: Any) -> None:
-        """One more element of a list."""
+        """Append an element to a list."""
         self._writes[key] = [*(await self.get(key) or ()), value]
 
     async def requests(self) -> list[tuple[Any, ...]]:
-        """The requests of the commit."""
+        """Return the requests of the commit: a version check for each key that was only read, and the writes."""
         for key in self._writes.keys() - self._versions.keys() - self._client.made:
             await self._client.there(key, UNWRITTEN)
         path = self._client.path

@@ -1,12 +1,11 @@
-"""What applications make of znodes: sets, ids, locks, and changes that are watched.
+"""Data types built from znodes: sets, ids, locks and watched keys.
 
-Why it exists  ZooKeeper has none of these itself: they are recipes of its documentation, out of sequential and ephemeral znodes, watches
-               and multi.
-Relies on      the number that a server gives to a sequential znode: each is larger than all before, and without deletions there is no gap.
+ZooKeeper has none of these itself. They follow the recipes in its documentation, using sequential and ephemeral znodes, watches and multi.
+The number of a sequential znode is larger than all before it, and without deletions there are no gaps.
 
-A lock is got by whoever has the lowest znode; all others wait for the one before theirs. For the workload `lock` these are ephemeral: they
-vanish with their owner's session, so that somebody else may get the lock while the owner still believes in it. For `mutex` they stay until
-the lock is released, because a mutex must not be lost.
+A lock belongs to the client with the lowest znode, and each other client waits for the znode before its own. For the workload `lock` these
+znodes are ephemeral: they vanish with their owner's session, so another client may get the lock while the owner still believes that it
+holds it. For `mutex` they stay until the lock is released, because a mutex must not be lost.
 """
 
 from __future__ import annotations
@@ -22,41 +21,41 @@ from splitbrain.harness.errors import Definite, Indefinite
 from splitbrain.targets.zookeeper.places import named, unnamed
 from splitbrain.targets.zookeeper.wire import Refused, call_soon
 
-WAIT_SHARE = 0.5  # of an operation's time, for a lock that somebody else has
-MANY = 32  # changes that a watch is behind: then it reads the summary
+WAIT_SHARE = 0.5  # of an operation's timeout, spent waiting for a lock that another client holds
+MANY = 32  # a watch that is this many changes behind reads the summary instead
 WORK_S = 0.005  # between reading what a lock protects and writing it
-NUMBERED = "n"  # sequential znodes: the server adds ten digits
-CHANGES = "changes"  # the znode whose children are all changes, in their order: each is read when it appears
-SUMMARY = "summary"  # the same once more, as names: one request reads all
+NUMBERED = "n"  # the server appends ten digits
+CHANGES = "changes"  # has one sequential child for each change, with the change as its data
+SUMMARY = "summary"  # has the same changes encoded in its children's names, so that one request reads them all
 
 
 class Held(NamedTuple):
-    """The znode that shows that a lock is ours, and the transaction that made it."""
+    """A lock that this client holds: the path of its znode, and the zxid that created it, which is the fencing token."""
 
     path: str
     token: int
 
 
 class Objects(abc.ABC):
-    """Capabilities RemovableSet, ElementSet, UniqueIds, Lock, GuardedLock, WatchedKeys."""
+    """A mixin with the capabilities RemovableSet, ElementSet, UniqueIds, Lock, GuardedLock and WatchedKeys."""
 
     timeout_s: float
 
     def __init__(self) -> None:
         self._held: dict[str, Held] = {}  # lock -> its znode
-        self.made: set[str] = set()  # things that are certainly there
+        self.made: set[str] = set()  # objects that are known to exist
 
     @abc.abstractmethod
     def path(self, name: str) -> str:
-        """The znode of a thing of the run."""
+        """Return the path of one of the run's objects."""
 
     @abc.abstractmethod
     async def ask(self, request: str, *words: Any, **named_words: Any) -> Any:
-        """One request."""
+        """Send a request and return the response."""
 
     @abc.abstractmethod
     async def at_once(self, requests: Sequence[tuple[Any, ...]]) -> list[Any]:
-        """Requests that change all or nothing."""
+        """Execute requests atomically."""
 
     @abc.abstractmethod
     async def fresh(self) -> None:
@@ -64,10 +63,10 @@ class Objects(abc.ABC):
 
     @abc.abstractmethod
     async def versioned(self, key: str) -> tuple[Any, int]:
-        """A register's value and version; (None, -1) if there is none."""
+        """Return a register's value and version, or (None, -1) if it does not exist."""
 
     async def child(self, name: str, znode: str, **named_words: Any) -> Any:
-        """Create a child of a thing, and the thing itself if it is not there yet."""
+        """Create a child znode of an object, and the object itself if it is missing."""
         while True:
             try:
                 return await self.ask("create", f"{self.path(name)}/{znode}", **named_words)
@@ -77,7 +76,7 @@ class Objects(abc.ABC):
             await self.there(name)
 
     async def there(self, name: str, value: bytes = b"") -> None:
-        """Create a thing, unless somebody was faster."""
+        """Create an object's znode unless it exists."""
         try:
             await self.ask("create", self.path(name), value)
         except Refused as error:
@@ -86,7 +85,7 @@ class Objects(abc.ABC):
         self.made.add(name)
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
-        """Put an element into a set: a child with its name."""
+        """Add an element to a set, as a child znode named after it."""
         try:
             await self.child(name, named(json.dumps(element)))
         except Refused as error:
@@ -104,12 +103,12 @@ class Objects(abc.ABC):
         return True
 
     async def contains(self, name: str, element: Any, ext: Ext = None) -> bool:
-        """Whether it is in the set."""
+        """Return whether the element is in the set."""
         await self.fresh()
         return await self.ask("exists", f"{self.path(name)}/{named(json.dumps(element))}") is not None
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
-        """All elements of a set."""
+        """Return all elements of a set."""
         await self.fresh()
         return [json.loads(unnamed(child)) for child in await self._children(name)]
 
@@ -122,15 +121,15 @@ class Objects(abc.ABC):
             return []
 
     async def next_id(self, ext: Ext = None) -> int:
-        """The number that the server gives to a new sequential znode."""
+        """Create a sequential znode, and return its number."""
         return number(await self.child("ids", NUMBERED, sequence=True))
 
     async def acquire(self, name: str, ext: Ext = None) -> Result:
-        """Get a lock that stays until it is released. Its fencing token is the transaction (zxid) that made the znode."""
+        """Take a lock that is held until it is released. Its fencing token is the zxid that created the znode."""
         return await self._acquire(name, ephemeral=False)
 
     async def lease(self, name: str, ext: Ext = None) -> Result:
-        """Get a lock that ends with the session."""
+        """Take a lock that ends with the session."""
         return await self._acquire(name, ephemeral=True)
 
     async def _acquire(self, name: str, ephemeral: bool) -> Result:
@@ -147,7 +146,7 @@ class Objects(abc.ABC):
         return Result(True, {"token": stat.czxid})
 
     async def _comes_first(self, name: str, path: str) -> bool:
-        """Wait until no znode is before ours. False if that takes too long."""
+        """Wait until no znode precedes ours. Return False if that takes too long."""
         own, end = number(path), asyncio.get_running_loop().time() + WAIT_SHARE * self.timeout_s
         while before := [child for child in await self._children(name) if number(child) < own]:
             changed = asyncio.Event()
@@ -161,7 +160,7 @@ class Objects(abc.ABC):
         return True
 
     async def release(self, name: str, ext: Ext = None) -> None:
-        """Delete our znode. After another refusal it is still there, and still ours."""
+        """Delete our lock znode. If that is refused for any reason but a missing znode, the lock is still held."""
         try:
             if name in self._held:
                 await self.ask("delete", self._held[name].path)
@@ -174,14 +173,14 @@ class Objects(abc.ABC):
         raise Definite("not released: this client does not have the lock any more")
 
     async def holds(self, name: str, ext: Ext = None) -> bool:
-        """Whether our znode is still there, as far as this server knows."""
+        """Return whether our lock znode still exists, as far as this server knows."""
         if name not in self._held:
             return False
         await self.fresh()
         return await self.ask("exists", self._held[name].path) is not None
 
     async def use(self, name: str, ext: Ext = None) -> int:
-        """Read the number that the lock protects, work, and write the next one, unless our znode is gone by then."""
+        """Read the number that the lock protects, pause briefly, and write the next one, unless our lock znode is gone by then."""
         if name not in self._held:
             raise Definite("the lock is not held any more")
         guarded = f"{name}-guarded"
@@ -195,7 +194,7 @@ class Objects(abc.ABC):
         return following
 
     async def put(self, key: str, value: Any, ext: Ext = None) -> Result:
-        """Write a key, and note the change, in one transaction."""
+        """Write a key and log the change, in one multi."""
         data = json.dumps(value).encode()
         while True:
             for request in (("set_data", self.path(key), data), ("create", self.path(key), data)):
@@ -204,11 +203,11 @@ class Objects(abc.ABC):
                     return Result(None, {"revision": revision})
 
     async def delete(self, key: str, ext: Ext = None) -> Result:
-        """Delete a key, and note the change, in one transaction."""
+        """Delete a key and log the change, in one multi."""
         return Result(None, {"revision": await self._changed(("delete", self.path(key)), {"key": key, "kind": "delete"})})
 
     async def _changed(self, request: tuple[Any, ...], event: dict[str, Any]) -> int | None:
-        """The number of the change; None if the key is not there to be changed, or is there already."""
+        """Execute a request and log its event atomically. Return the revision, or None if the key is missing (for create: exists)."""
         text = json.dumps(event)
         for name in {CHANGES, SUMMARY} - self.made:
             await self.there(name)
@@ -223,7 +222,7 @@ class Objects(abc.ABC):
         return number(made) + 1
 
     async def watch(self, prefix: str, from_revision: int, ext: Ext = None) -> AsyncIterator[Any]:
-        """All changes after that one: those that are there, then each when its znode appears."""
+        """Yield all changes to keys with this prefix after a revision: first the logged ones, then each new one as it appears."""
         revision, ahead = from_revision + 1, 1
         while True:
             came = await (self._noted(revision, ahead) if ahead < MANY else self._summary(revision))
@@ -231,6 +230,7 @@ class Objects(abc.ABC):
                 if event["key"].startswith(prefix):
                     yield {"revision": revision, **event}
                 revision += 1
+            # While every requested change exists, the watch is behind, so it doubles the number that it reads at once.
             ahead = 2 * ahead if len(came) == ahead else 1
             appeared = asyncio.Event()
             if not came and await self.ask("exists", self._change(revision), watch=waking(appeared)) is None:
@@ -240,7 +240,7 @@ class Objects(abc.ABC):
         return f"{self.path(CHANGES)}/{NUMBERED}{revision - 1:010}"
 
     async def _noted(self, revision: int, most: int) -> list[Any]:
-        """Changes from this one on, without a gap: a later one may have come while the first was asked for."""
+        """Return up to `limit` changes from this revision on. Stop at the first missing one, even if a later one has just appeared."""
         paths = [self._change(revision + i) for i in range(most)]
         answers = await asyncio.gather(*(self.ask("get", path) for path in paths), return_exceptions=True)
         found = []
@@ -253,17 +253,17 @@ class Objects(abc.ABC):
         return found
 
     async def _summary(self, revision: int) -> list[Any]:
-        """All changes from this one on."""
+        """Return all changes from this revision on, in one request."""
         names = sorted((name for name in await self._children(SUMMARY) if number(name) + 1 >= revision), key=number)
         return [json.loads(unnamed(name[:-10])) for name in names]
 
 
 def number(path: str) -> int:
-    """The number of a sequential znode."""
+    """Return the number of a sequential znode."""
     return int(path[-10:])
 
 
 def waking(event: asyncio.Event) -> Any:
-    """A watch that sets this event. The library calls it in a thread of its own, also when the connection is lost."""
+    """Return a watch callback that sets the event. The library calls it in its own thread, also when the connection is lost."""
     loop = asyncio.get_running_loop()
     return lambda seen: call_soon(loop, event.set)

@@ -1,42 +1,45 @@
-"""Who is who among the nodes, and where in the tree a run keeps what it writes.
+"""Connects to servers, finds the leader, and names, lists and deletes a run's znodes.
 
-Why it exists  clients, readiness, faults and the survey before a run need the same few questions.
-Relies on      the four-letter word `srvr`, which a server answers unless its settings forbid it; then nobody knows who leads.
+Clients, readiness checks, faults and the preflight check share these queries. Roles come from the four-letter command `srvr`. If a server's
+settings disable it, the leader is unknown.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from typing import Any, NamedTuple, TypeVar
 from urllib.parse import quote, unquote
 
-from splitbrain.harness.errors import Definite, Indefinite
 from splitbrain.harness.target import Access, Node, Site
+from splitbrain.targets.database import filter_servers, opening
 from splitbrain.targets.tls import build_context
 from splitbrain.targets.zookeeper.wire import Refused, Wire
 
 T = TypeVar("T")
 R = TypeVar("R")
 PORT = 2181
-OURS = "splitbrain-"  # before the name of every znode that a run makes below the root
-SETTINGS = "/zookeeper/config"  # the members, as each server has them in its own file
-ASK_S = 1.0  # a paused or cut-off node is not waited for
+OURS = "splitbrain-"  # of every top-level znode that a run creates
+SETTINGS = "/zookeeper/config"  # the ensemble's members, as listed in each server's own configuration
+ASK_S = 1.0  # short, because paused or partitioned nodes do not answer
 LEADING = ("leader", "standalone")
-REMOVE_S = 5.0
-ELECTION_S = 0.5  # once the others miss the leader; measured: 0.3 to 0.5 s
-AT_ONCE = 200  # requests that are under way together
+ELECTION_S = 0.5  # after the followers have noticed that the leader is gone; measured: 0.3 to 0.5 s
+AT_ONCE = 200  # requests in flight together, or in one multi
 FORBIDDEN = "is not executed because it is not in the whitelist"
 
 
 def failover_s(tick_ms: int, sync_limit: int) -> float:
-    """How long it takes until a leader that is cut off is replaced."""
+    """Return how long it takes to replace a partitioned leader."""
     return tick_ms * sync_limit / 1000 + ELECTION_S
 
 
 class Status(NamedTuple):
-    """What a server says of itself. mode: leader, follower, observer, standalone; "" if it may not say. serves: it has a quorum."""
+    """A server's answer to `srvr`.
+
+    mode    leader, follower, observer or standalone; "" if `srvr` is disabled
+    serves  it has a quorum
+    """
 
     mode: str = ""
     version: str = ""
@@ -44,42 +47,32 @@ class Status(NamedTuple):
 
 
 def root(prefix: str) -> str:
-    """The znode below which a run keeps all that it writes; prefix: its id, or what its keys begin with."""
+    """Return the znode below which a run keeps its data. `prefix` is the run's id, or the prefix of its keys."""
     return f"/{OURS}{quote(prefix.rstrip('-'), safe='')}"
 
 
 def named(name: str) -> str:
-    """A name as a znode's."""
+    """Escape a name for use as a znode's name."""
     return quote(name, safe="")
 
 
 def unnamed(znode: str) -> str:
-    """And back."""
+    """Reverse `encode_name`."""
     return unquote(znode)
 
 
-def servers(site: Site) -> list[Node]:
-    """Nodes with a server."""
-    return [node for node in site.nodes if node.instance is None or node.instance.serves]
-
-
 def wire_to(access: Access, seen: int = 0) -> Wire:
-    """A session with this node's server, not yet open. seen: the latest transaction that its user knows."""
+    """Return an unopened session with this node's server. `seen` is the latest zxid that the caller has seen."""
     return Wire(access.endpoint(access.node.port("client", PORT)), access.options, access.timeout_s, seen)
 
 
-@contextlib.asynccontextmanager
-async def wire(access: Access) -> AsyncIterator[Wire]:
-    """A session for some questions."""
-    made = wire_to(access)
-    try:
-        yield await made.open()
-    finally:
-        await made.close()
+def wire(access: Access) -> AbstractAsyncContextManager[Wire]:
+    """Return a context manager with an open connection to the node."""
+    return opening(wire_to(access))
 
 
 async def word(access: Access, letters: str) -> str:
-    """The answer to a four-letter word. OSError if there is none."""
+    """Send a four-letter command and return the response. Raise OSError if there is none."""
     try:
         async with asyncio.timeout(access.timeout_s):
             address = access.endpoint(access.node.port("client", PORT))
@@ -94,7 +87,7 @@ async def word(access: Access, letters: str) -> str:
 
 
 async def status(access: Access) -> Status:
-    """What this server is now. OSError if it does not answer."""
+    """Return the server's current status. Raise OSError if it does not answer."""
     text = await word(access, "srvr")
     if not text[:1].isalpha():  # a TLS port sends nothing, or an alert
         raise OSError("it closed the connection without an answer")
@@ -105,86 +98,77 @@ async def status(access: Access) -> Status:
 
 
 async def leaders(site: Site, options: Mapping[str, Any]) -> list[Node]:
-    """Nodes that say that they lead, all asked at once."""
+    """Return the nodes that claim to be leader."""
 
-    async def leads(node: Node) -> bool:
-        with contextlib.suppress(OSError):
-            return (await status(Access(node, site, options, ASK_S))).mode in LEADING
-        return False
+    async def is_primary(access: Access) -> bool:
+        return (await status(access)).mode in LEADING
 
-    nodes = servers(site)
-    said = await asyncio.gather(*(leads(node) for node in nodes))
-    return [node for node, is_one in zip(nodes, said, strict=True) if is_one]
+    return await filter_servers(site, options, ASK_S, is_primary)
 
 
 async def each(ask: Callable[[T], Awaitable[R]], of: Sequence[T]) -> list[R]:
-    """The answers for all of these, some hundred at once."""
+    """Apply an async function to all items, BATCH_SIZE at a time, and return the results."""
     found: list[R] = []
     for start in range(0, len(of), AT_ONCE):
         found += await asyncio.gather(*map(ask, of[start : start + AT_ONCE]))
     return found
 
 
-async def children(opened: Wire, path: str) -> list[str]:
-    """The names of a znode's children; none if it is not there, or nobody may see them."""
-    answer = await _listed(opened, path)
+async def children(connection: Wire, path: str) -> list[str]:
+    """Return the names of a znode's children; [] if it is missing or may not be read."""
+    answer = await _listed(connection, path)
     return list(answer[0]) if answer is not None else []
 
 
-async def _listed(opened: Wire, path: str) -> Any:
+async def _listed(connection: Wire, path: str) -> Any:
     try:
-        return await opened.ask("get_children", path, include_data=True)
+        return await connection.ask("get_children", path, include_data=True)
     except Refused as error:
         if error.kind in ("NoNodeError", "NoAuthError"):
             return None
         raise
 
 
-async def walk(opened: Wire, path: str, most: int = 0) -> dict[str, Any]:
-    """All znodes from here on: path -> stat, parents first; None: nobody may see it. most: enough are found; 0: look at all."""
+async def walk(connection: Wire, path: str, most: int = 0) -> dict[str, Any]:
+    """Return path -> stat for a subtree, parents first. The stat is None for a znode that may not be read.
+
+    The walk stops after the level at which `most` znodes have been found; 0 means no limit.
+    """
     found: dict[str, Any] = {}
     level = [path]
     while level and (not most or len(found) < most):
-        answers = dict(zip(level, await each(lambda parent: _listed(opened, parent), level), strict=True))
+        answers = dict(zip(level, await each(lambda parent: _listed(connection, parent), level), strict=True))
         found |= {parent: answer and answer[1] for parent, answer in answers.items()}
         level = [f"{parent.rstrip('/')}/{child}" for parent, answer in answers.items() if answer for child in answer[0]]
     return found
 
 
-async def remove(site: Site, options: Mapping[str, Any], path: str) -> int:
-    """Delete a run's znode with all that is below, at the first server that answers: how many children it had. If none does, the last error
-    is raised."""
-    failed: Exception = Definite("no node has a server")
-    for node in servers(site):
-        try:
-            async with wire(Access(node, site, options, REMOVE_S)) as opened:
-                await opened.ask("sync", "/")
-                things = [f"{path}/{child}" for child in await children(opened, path)]
-                for thing in things:
-                    await _delete(opened, [f"{thing}/{child}" for child in await children(opened, thing)])
-                await _delete(opened, things)
-                await _delete(opened, [path])
-                return len(things)
-        except (OSError, Definite, Indefinite) as error:
-            failed = error
-    raise failed
+async def delete_run_tree(connection: Wire, path: str) -> int:
+    """Delete a run's root znode with its two levels of descendants, and return how many children it had."""
+    await connection.ask("sync", "/")
+    objects = [f"{path}/{child}" for child in await children(connection, path)]
+    for parent in objects:
+        await _delete(connection, [f"{parent}/{child}" for child in await children(connection, parent)])
+    await _delete(connection, objects)
+    await _delete(connection, [path])
+    return len(objects)
 
 
-async def _delete(opened: Wire, paths: Sequence[str]) -> None:
-    """Some hundred at once; one by one if another one deletes them, too."""
+async def _delete(connection: Wire, paths: Sequence[str]) -> None:
+    """Delete znodes in batches. If some are already gone, because another client deletes them too, delete that batch one by one."""
     for start in range(0, len(paths), AT_ONCE):
         some = paths[start : start + AT_ONCE]
         try:
-            await opened.at_once([("delete", path) for path in some])
+            await connection.at_once([("delete", path) for path in some])
         except Refused as error:
             if error.kind != "NoNodeError":
                 raise
-            await each(lambda path: _gone(opened, path), some)
+            await each(lambda path: _gone(connection, path), some)
 
 
-async def _gone(opened: Wire, path: str) -> None:
+async def _gone(connection: Wire, path: str) -> None:
     try:
-        await opened.ask("delete", path)
+        await connection.ask("delete", path)
     except Refused as error:
         if error.kind != "NoNodeError":
             raise

@@ -1,8 +1,7 @@
-"""A ZooKeeper in somebody's container, told by the main class that its virtual machine runs, and the port for clients.
+"""Detects ZooKeeper in a container from the main class that its JVM runs, with its client port.
 
-Why it exists  the process is called `java`, as that of many other systems.
-Relies on      the main class standing in the command line, whichever script started it. The configuration is a file, so that the port is
-               told by the usual variables and by what is listened on.
+The process is called `java`, like that of many other systems, but the main class is on the command line whichever script started it. The
+configuration is in a file, so the port is inferred from the usual environment variables and from the listening ports.
 """
 
 from __future__ import annotations
@@ -16,13 +15,13 @@ from splitbrain.targets.zookeeper.places import PORT, failover_s
 PACKAGE = "org.apache.zookeeper.server."
 MAINS = tuple(PACKAGE + name for name in ("quorum.QuorumPeerMain", "ZooKeeperServerMain"))
 PORTS = ("ZOOKEEPER_CLIENT_PORT", "ZOO_PORT_NUMBER", "ZOO_CLIENT_PORT")
-OTHERS = (2888, 3888, 8080)  # followers, elections, the administrator's page
-TICKS = (("ZOO_TICK_TIME", "ZOO_SYNC_LIMIT"), ("ZOOKEEPER_TICK_TIME", "ZOOKEEPER_SYNC_LIMIT"))  # of the images that people use
+OTHERS = (2888, 3888, 8080)  # quorum, election, admin server
+TICKS = (("ZOO_TICK_TIME", "ZOO_SYNC_LIMIT"), ("ZOOKEEPER_TICK_TIME", "ZOOKEEPER_SYNC_LIMIT"))  # as the common images name them
 UNSAFE = "-Dzookeeper.forceSync=no"
 
 
 def recognise(container: Container) -> Instance | None:
-    """The server there, or None."""
+    """Return the ZooKeeper server that runs in the container, or None."""
     argv = next((each for each in container.processes if each and os.path.basename(each[0]) == "java" and set(MAINS) & set(each)), None)
     if argv is None:
         return None

@@ -1,7 +1,7 @@
-"""How a node starts its ZooKeeper: a configuration file, the server's number in the ensemble, and the virtual machine.
+"""Starts ZooKeeper on a node: a configuration file, the server's id in the ensemble, and the JVM.
 
-Why it exists  the package's own start scripts want its own folders and its own user.
-Relies on      Debian's place for Java libraries, /usr/share/java, whose zookeeper.jar names all others that it needs.
+The package's own start scripts are not used, because they need their own folders and user. The libraries are expected in Debian's
+/usr/share/java, where zookeeper.jar names all others that it needs.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from splitbrain.targets.zookeeper.places import PORT
 
 RECIPE = Recipe(apt=("libzookeeper-java", "libslf4j-java", "default-jre-headless"))
 QUORUM_PORT, ELECTION_PORT = 2888, 3888
-TICK_MS, SYNC_TICKS = 500, 4  # a follower without its leader for so many ticks looks for another one; so does a leader without a quorum
+TICK_MS, SYNC_TICKS = 500, 4  # after this many ticks a follower without a leader, or a leader without a quorum, starts an election
 START = """set -e
 data=$1 conf=$2 number=$3 jars=/usr/share/java; shift 3
 [ -f "$jars/zookeeper.jar" ] && command -v java >/dev/null || { echo "ZooKeeper is not installed here: apt-get install zookeeper"; exit 1; }
@@ -26,7 +26,7 @@ exec java -Xmx256m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dzookeeper.admin.en
 
 
 def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
-    """The shell that becomes the server."""
+    """Return the shell command that executes the server, with its configuration file."""
     settings: dict[str, Any] = {
         "tickTime": TICK_MS,
         "initLimit": 20,

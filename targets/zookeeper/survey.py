@@ -1,14 +1,14 @@
-"""Asks a running ZooKeeper what a run should know: roles, T, what others keep there, and which faults could cost them something.
+"""The preflight check of a running ZooKeeper: roles, failover time, existing data, and the faults that could damage it.
 
-Why it exists  a run in a user's project must not damage what is there, and must not begin if the system is broken already.
-Relies on      `srvr` and `conf`, as far as they are allowed, else on the client's protocol: that says all but who leads, and the version.
+A run in a user's project must not damage existing data, and must not begin if the system is already broken. The four-letter commands `srvr`
+and `conf` are used where they are enabled. Otherwise the client protocol reveals everything except the leader and the version.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping
 from typing import Any
 
 from splitbrain.harness.busy import stretch
@@ -16,6 +16,7 @@ from splitbrain.harness.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.systems.facts import Survey
 from splitbrain.harness.target import Access, Node, Site
 from splitbrain.harness.words import counted
+from splitbrain.targets.database import display_name, display_names, serving_nodes
 from splitbrain.targets.refusals import AccessError, explain_silence
 from splitbrain.targets.zookeeper.places import (
     LEADING,
@@ -26,7 +27,6 @@ from splitbrain.targets.zookeeper.places import (
     children,
     failover_s,
     root,
-    servers,
     status,
     walk,
     wire,
@@ -35,11 +35,11 @@ from splitbrain.targets.zookeeper.places import (
 from splitbrain.targets.zookeeper.wire import Refused, Wire
 
 ASK_S = 3.0
-MOST = 2000  # znodes that are looked at
-BUSY = 10_000  # transactions of others between two questions, at most
+MOST = 2000
+BUSY = 10_000  # the most transactions that other clients are assumed to make during the check
 IMPOSSIBLE = 2**31 - 1  # a version that the root never has
 KINDS = ("partition", "pause", "kill")
-ENDING = (*KINDS, "restart", "stop", "memory", "power")  # kinds that can end a session
+ENDING = (*KINDS, "restart", "stop", "memory", "power")
 ROLES = {"leader": "primary", "standalone": "primary", "follower": "replica"}
 LOGIN_ERRORS = ("NoAuthError", "AuthFailedError", "SessionClosedRequireSaslError")
 LOGIN_HINT = "export ZOOKEEPER_PASSWORD=…; add -o user=NAME -o password=env:ZOOKEEPER_PASSWORD of somebody who may"
@@ -47,15 +47,15 @@ UNTOLD = "server; srvr is switched off, so it does not say whether it leads"
 
 
 async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
-    """Ask all servers. UsageError for several ensembles or a user who may not write, SetupError for a server that does not answer."""
-    nodes = servers(site)
+    """Query all servers. Raise UsageError for several ensembles or a user who may not write; SetupError if a server does not answer."""
+    nodes = serving_nodes(site)
     said = dict(zip(nodes, await asyncio.gather(*(_said(node, site, options) for node in nodes)), strict=True))
     roles = {node.name: ROLES.get(each.mode, each.mode) or UNTOLD for node, each in said.items()}
     versions = {node.name: each.version for node, each in said.items()}
     if idle := [node for node, each in said.items() if not each.serves]:
-        return Survey(roles=roles, versions=versions, trouble=f"{_called(idle)} serves nobody: too few servers reach each other")
+        return Survey(roles=roles, versions=versions, trouble=f"{display_names(idle)} serves nobody: too few servers reach each other")
     if not await _together(said, site, options):
-        raise UsageError(f"{_called(nodes)} are not servers of one ensemble", "nothing was touched", "test one: --service")
+        raise UsageError(f"{display_names(nodes)} are not servers of one ensemble", "nothing was touched", "test one: --service")
     async with _opened(nodes[0], site, options) as first:
         await _may_write(first, nodes[0])
         members, (znodes, owned) = await _members(first), await _of_others(first)
@@ -80,19 +80,22 @@ async def _said(node: Node, site: Site, options: Mapping[str, Any]) -> Status:
 
 @contextlib.asynccontextmanager
 async def _opened(node: Node, site: Site, options: Mapping[str, Any]) -> AsyncIterator[Wire]:
-    """A session for questions. SetupError if the server does not answer them."""
+    """Yield an open session. Raise AccessError if the login is refused, and SetupError if the server does not answer."""
     try:
         async with wire(Access(node, site, options, stretch(ASK_S))) as opened:
             yield opened
     except (Definite, Indefinite, OSError) as error:
         if any(kind in str(error) for kind in LOGIN_ERRORS):
-            raise AccessError(f"{_called([node])} refuses this login: {error}", "nothing was touched", LOGIN_HINT) from error
+            raise AccessError(f"{display_name(node)} refuses this login: {error}", "nothing was touched", LOGIN_HINT) from error
         raise await explain_silence(Access(node, site, options, stretch(ASK_S)), node.port("client", PORT), error) from error
 
 
 async def _together(said: Mapping[Node, Status], site: Site, options: Mapping[str, Any]) -> bool:
-    """Whether these are servers of one ensemble, which has one leader. Where they may not say who leads, the numbers of their transactions
-    tell: beginning a session is one, and each server knows those of the others."""
+    """Return whether the servers form one ensemble, which has one leader.
+
+    If `srvr` is disabled, zxids decide. Opening a session is a transaction, so within one ensemble a session on each server in turn, and
+    then on the first again, sees increasing zxids that are close together.
+    """
     if all(each.mode for each in said.values()):
         return sum(each.mode in LEADING for each in said.values()) <= 1
     numbers: list[int] = []
@@ -104,39 +107,39 @@ async def _together(said: Mapping[Node, Status], site: Site, options: Mapping[st
     return len(said) == 1 or (numbers == sorted(set(numbers)) and numbers[-1] - numbers[0] < BUSY)
 
 
-async def _may_write(opened: Wire, node: Node) -> None:
-    """UsageError if this user may create nothing. The second request is always refused, so that the first one is rolled back."""
+async def _may_write(connection: Wire, node: Node) -> None:
+    """Raise AccessError if this user may not create znodes. The multi's second request always fails, so nothing is created."""
     try:
-        await opened.at_once([("create", f"{root('check')}"), ("check", "/", IMPOSSIBLE)])
+        await connection.at_once([("create", f"{root('check')}"), ("check", "/", IMPOSSIBLE)])
     except Refused as error:
         if error.kind == "NoAuthError":
-            raise AccessError(f"{_called([node])} lets this user create no znode below /", "nothing was touched", LOGIN_HINT) from error
+            raise AccessError(f"{display_name(node)} lets this user create no znode below /", "nothing was touched", LOGIN_HINT) from error
         if error.kind != "BadVersionError":
             raise
 
 
-async def _members(opened: Wire) -> int:
-    """How many servers vote, by the ensemble's settings; 0 if they do not say."""
+async def _members(connection: Wire) -> int:
+    """Return the number of voting servers in the ensemble's configuration, or 0 if it is not available."""
     try:
-        data, _ = await opened.ask("get", SETTINGS)
+        data, _ = await connection.ask("get", SETTINGS)
     except Refused:  # before 3.5
         return 0
     lines = (data or b"").decode(errors="replace").splitlines()
     return sum(line.startswith("server.") and ":observer" not in line for line in lines)
 
 
-async def _of_others(opened: Wire) -> tuple[int, int]:
-    """How many znodes there are that are neither ZooKeeper's own nor of a run; how many of them end with a session."""
-    tops = [f"/{child}" for child in await children(opened, "/") if child != "zookeeper" and not child.startswith(OURS)]
+async def _of_others(connection: Wire) -> tuple[int, int]:
+    """Return the number of znodes that belong neither to ZooKeeper nor to a run, and how many of those are ephemeral."""
+    tops = [f"/{child}" for child in await children(connection, "/") if child != "zookeeper" and not child.startswith(OURS)]
     found: dict[str, Any] = {}
     for top in tops:
         if len(found) <= MOST:
-            found |= await walk(opened, top, MOST)
+            found |= await walk(connection, top, MOST)
     return len(found), sum(bool(stat and stat.ephemeralOwner) for stat in found.values())
 
 
 def _losing(owned: int, syncs: bool) -> dict[str, str]:
-    """Kind of fault -> what others could lose by it."""
+    """Return kind of fault -> the damage that it could do to existing data."""
     found: dict[str, str] = {}
     if owned:
         words = f"{counted(owned, 'znode')} of it belong{'s' * (owned == 1)} to somebody's session, which such a fault may end"
@@ -147,13 +150,9 @@ def _losing(owned: int, syncs: bool) -> dict[str, str]:
 
 
 async def _failover_s(node: Node, site: Site, options: Mapping[str, Any]) -> float | None:
-    """T by the server's settings, if it may say them, else by its container's variables; None if neither has them."""
+    """Return the failover time from the server's `conf`, else from its container's variables; None if neither has it."""
     text = await word(Access(node, site, options, stretch(ASK_S)), "conf")
     settings = dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
     if {"tickTime", "syncLimit"} <= settings.keys():
         return failover_s(int(settings["tickTime"]), int(settings["syncLimit"]))
     return float(options["T"]) if options.get("T") else None
-
-
-def _called(nodes: Sequence[Node]) -> str:
-    return ", ".join(node.label or node.name for node in nodes)

@@ -1,10 +1,10 @@
-"""One session with a ZooKeeper server, by the library kazoo, and what each of ZooKeeper's errors proves.
+"""A session with a ZooKeeper server through kazoo, and the classification of errors as definite or indefinite.
 
-Why it exists  kazoo has threads of its own; here its answers come as awaitables, with a limit, and no request is ever repeated.
-Relies on      a server that answers with an error having changed nothing: REFUSED says why, for each kind that a request may meet. Only
-               connecting is tried again, which sends no request.
+kazoo runs its own threads; this module turns its results into awaitables with a timeout. No request is ever repeated. Only connecting is
+retried, which sends no request. DEFINITE_ERRORS lists the errors that guarantee that the server changed nothing.
 
-A server refuses a client that has seen newer data than itself, also across connections, if it is told: so `seen` is passed on.
+A server refuses a client that has seen newer data than its own. For that to work across sessions, the latest zxid seen is passed from each
+session to the next.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.install import install_hint
+from splitbrain.harness.errors import Definite, Indefinite
+from splitbrain.targets.database import import_library
 from splitbrain.targets.tls import read_files, uses_tls
 
 DOCS = "https://zookeeper.apache.org/doc/current"
 CODES = f"{DOCS}/apidocs/zookeeper-server/org/apache/zookeeper/KeeperException.Code.html"
-REFUSED: Mapping[str, tuple[str, str]] = {  # the library's exception -> (what the server has not done, and its documentation)
+REFUSED: Mapping[str, tuple[str, str]] = {  # the library's exception -> (why the request had no effect, the source)
     "NoNodeError": ("there is no such znode", CODES),
     "NodeExistsError": ("the znode is there already", CODES),
     "BadVersionError": ("the znode has changed: another version was expected", CODES),
@@ -37,17 +37,17 @@ REFUSED: Mapping[str, tuple[str, str]] = {  # the library's exception -> (what t
     "ThrottledOpError": ("a server under load did not execute it at all", CODES),
     "UnimplementedError": ("the server does not know the request", CODES),
 }
-"""Not here on purpose: ConnectionLoss, SessionExpiredError, OperationTimeoutError and RequestTimeoutError, after which nobody knows whether
+"""Deliberately missing: ConnectionLoss, SessionExpiredError, OperationTimeoutError and RequestTimeoutError, after which it is unknown if
 the request was executed (zookeeperProgrammers.html#ch_zkGuarantees), and errors of the server itself."""
 
-SESSION_S = 4.0  # without a sign of life for so long, the session ends, and its ephemeral znodes with it
-BACK_S = 0.2  # for a lost connection
-CLOSE_S = 0.5  # a server that does not answer is not waited for: the session then ends by itself
-SILENT = logging.Logger("splitbrain.zookeeper", logging.CRITICAL + 1)  # lost connections belong into the history, not on the terminal
+SESSION_S = 4.0  # after this long without a heartbeat the session expires, and its ephemeral znodes are deleted
+BACK_S = 0.2
+CLOSE_S = 0.5  # if the server does not answer, the session expires by itself
+SILENT = logging.Logger("splitbrain.zookeeper", logging.CRITICAL + 1)  # lost connections belong in the history, not on the terminal
 
 
 class Refused(Definite):
-    """The server refused a request. kind: the name of the library's exception."""
+    """The server refused a request. `kind` is the name of the library's exception."""
 
     def __init__(self, kind: str, text: str = "") -> None:
         super().__init__(f"{kind}: {text or REFUSED[kind][0]}")
@@ -55,23 +55,19 @@ class Refused(Definite):
 
 
 def library() -> Any:
-    """The library kazoo. UsageError with the command that installs it."""
-    try:
-        return importlib.import_module("kazoo.client")
-    except ImportError as error:
-        way_out = install_hint("kazoo", "zookeeper")
-        raise UsageError("the target zookeeper needs the Python library kazoo, which is not installed here", way_out=way_out) from error
+    """Return the client library kazoo. Raise UsageError if it is not installed."""
+    return import_library("kazoo.client", library_name="kazoo", requirement="kazoo", target="zookeeper")
 
 
 class Wire:
-    """A session. `ask` raises Refused or Definite for what certainly did not happen, Indefinite if nobody knows.
+    """A session. `ask` raises Refused or Definite if the request certainly had no effect, and Indefinite if that is unknown.
 
-    seen: the latest transaction (zxid) that this user of ZooKeeper has seen on any server.
+    `last_zxid` (the argument `seen`) is the latest transaction id that this client has seen on any server.
     """
 
     def __init__(self, address: tuple[str, int], options: Mapping[str, Any], timeout_s: float, seen: int = 0) -> None:
         self.address, self.options, self.timeout_s, self.seen = address, options, timeout_s, seen
-        self.ended = False  # the session: the library would begin another one, which knows nothing of what was seen
+        self.ended = False  # once set, the session is not used: the library would start a new one that has lost the last zxid
         self._client: Any = None
 
     async def open(self) -> Wire:
@@ -123,11 +119,11 @@ class Wire:
 
     @property
     def connected(self) -> bool:
-        """False while the connection is lost. The library opens it again, in the same session if the server still knows it."""
+        """False while the connection is lost. The library reconnects, within the same session if the server still knows it."""
         return self._client is not None and not self.ended and bool(self._client.connected)
 
     async def _connected(self) -> None:
-        """Wait a little for a lost connection. Definite if it stays lost."""
+        """Wait briefly for a lost connection to return. Raise Definite if it does not."""
         end = time.monotonic() + BACK_S
         while not self.connected:
             if self.ended or time.monotonic() > end:
@@ -140,7 +136,7 @@ class Wire:
         return await self._answer(getattr(self._client, f"{request}_async")(*words, **named))
 
     async def at_once(self, requests: Sequence[tuple[Any, ...]]) -> list[Any]:
-        """Requests that change all or nothing (multi): (method, arguments...) of the library's transactions."""
+        """Execute requests atomically in a multi. Each is (method, arguments...) of the library's transaction object."""
         await self._connected()
         made = self._client.transaction()
         for method, *words in requests:
@@ -175,7 +171,7 @@ class Wire:
         ended: asyncio.Future[None] = loop.create_future()
 
         def end() -> None:
-            with contextlib.suppress(Exception):  # whatever the library finds wrong there, nobody needs the session any more
+            with contextlib.suppress(Exception):  # errors do not matter, since the session is no longer needed
                 client.stop()
                 client.close()
             _tell(loop, ended, None)
@@ -192,13 +188,13 @@ def _tls_arguments(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def told(error: Exception) -> Definite | Indefinite:
-    """What an exception of the library proves about its request."""
+    """Return Refused if the library's exception guarantees that the request had no effect, else Indefinite."""
     kind = type(error).__name__
     return Refused(kind) if kind in REFUSED else Indefinite(f"{kind}: {error}" if str(error) else kind)
 
 
 def _tell(loop: asyncio.AbstractEventLoop, future: asyncio.Future[Any], value: Any, error: BaseException | None = None) -> None:
-    """Give a future its result, from a thread of the library."""
+    """Set a future's result or exception from one of the library's threads."""
 
     def settle() -> None:
         if not future.done():
@@ -211,6 +207,6 @@ def _tell(loop: asyncio.AbstractEventLoop, future: asyncio.Future[Any], value: A
 
 
 def call_soon(loop: asyncio.AbstractEventLoop, call: Callable[[], None]) -> None:
-    """Call it in the loop, unless that has ended."""
+    """Schedule a call on the event loop from another thread, unless the loop is closed."""
     with contextlib.suppress(RuntimeError):
         loop.call_soon_threadsafe(call)

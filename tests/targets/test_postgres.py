@@ -1,4 +1,4 @@
-"""The target postgres without a server: who it recognises, what errors prove, what its client sends."""
+"""The postgres target without a server: detection, error classification, and the client's statements."""
 
 import asyncio
 import os
@@ -14,7 +14,7 @@ from splitbrain.harness.registry import find
 from splitbrain.harness.setup import promised, target_options
 from splitbrain.harness.systems.facts import Container
 from splitbrain.harness.target import Access, Node
-from splitbrain.targets.postgres import Postgres, survey, wire
+from splitbrain.targets.postgres import Postgres, survey
 from splitbrain.targets.postgres.client import PostgresClient
 from splitbrain.targets.postgres.patroni import failover_s, rewinds
 from splitbrain.targets.postgres.survey import _losing
@@ -108,7 +108,7 @@ def test_each_code_of_the_table_is_one_that_the_library_has():
 
 
 class Connection:
-    """Answers each statement as told: a status, an error, a warning before it, or nothing."""
+    """A mock psycopg connection that answers each kind of statement with a given status, error or callback."""
 
     closed = broken = False
 
@@ -248,7 +248,7 @@ def test_without_its_library_the_command_that_installs_it_is_named(monkeypatch):
     def missing(name):
         raise ImportError(name)
 
-    monkeypatch.setattr(wire.importlib, "import_module", missing)
+    monkeypatch.setattr("importlib.import_module", missing)
     with pytest.raises(UsageError) as refused:
         Postgres({})
     assert refused.value.way_out.endswith("pip install 'psycopg[binary]'")
@@ -267,7 +267,7 @@ async def log_in_and_never_answer(reader, writer):
 
 
 async def test_a_socket_is_not_closed_while_the_event_loop_watches_it(monkeypatch):
-    """uvloop then aborted the whole run, without a word, when a server stopped answering."""
+    """Otherwise uvloop silently aborts the whole run when a server stops answering."""
     loop, still_open = asyncio.get_running_loop(), []
     async with await asyncio.start_server(log_in_and_never_answer, "127.0.0.1", 0) as server:
         asked, remove = await Wire(server.sockets[0].getsockname(), {}, 30).open(), loop.remove_reader

@@ -1,0 +1,199 @@
+"""The base class of the database targets, and the helpers that their modules share.
+
+A database target is a package with the same modules as the others:
+
+    connection.py  one connection through the system's client library, and which errors rule out that a request took effect
+    topology.py    connecting to a node, and finding the primaries
+    detect.py      recognising the system in a container
+    preflight.py   inspecting a running system before a run
+    start.py       starting a server on a node
+    client.py      the operations that workloads call
+
+Its `__init__.py` subclasses `Database`, plugs these modules in, and adds options, promises and readiness checks.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import importlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from typing import Any, ClassVar, Protocol, TypeVar
+
+from splitbrain.harness.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.install import install_hint
+from splitbrain.harness.options import Option
+from splitbrain.harness.systems.facts import Container, Instance, Survey
+from splitbrain.harness.target import Access, Node, Service, Site, Target
+from splitbrain.targets.refusals import run_preflight
+from splitbrain.targets.tls import build_context
+
+PASSWORD_OPTION = Option("", "env:NAME, the variable that has the password", secret=True)
+REQUEST_ERRORS = (OSError, Definite, Indefinite)  # raised when a server is unreachable, refuses a request, or does not answer
+TIDY_TIMEOUT_S = 5.0
+
+
+class Database(Target):
+    """A target for a third-party database or message broker, which a run can either start or attach to.
+
+    A subclass sets the class attributes below and implements the hooks, or overrides the method of `Target` that calls a hook.
+
+    client_type       the class of its clients
+    fully_replicated  True if every server holds every key
+    """
+
+    client_type: ClassVar[type]
+    fully_replicated: ClassVar[bool] = True
+
+    def __init__(self, options: Mapping[str, Any]) -> None:
+        super().__init__(options)
+        # Report a missing library or unusable TLS files now, before any node is started or touched.
+        self.load_library()
+        build_context(options)
+
+    # Hooks. The static ones are usually functions of the target's modules: `detect_instance = staticmethod(...)`.
+
+    @staticmethod
+    def load_library() -> Any:
+        """Import the client library, if the target needs one. Raise UsageError if it is not installed."""
+
+    @staticmethod
+    def detect_instance(container: Container) -> Instance | None:
+        """Return the part of this system that runs in the container, or None."""
+        raise NotImplementedError
+
+    @staticmethod
+    def build_service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
+        """Return the command and files that start a server on the node."""
+        raise NotImplementedError
+
+    @staticmethod
+    async def inspect_system(site: Site, options: Mapping[str, Any]) -> Survey:
+        """Report the running system's roles, existing data and safe faults, without changing it."""
+        raise NotImplementedError
+
+    @staticmethod
+    async def find_primaries(site: Site, options: Mapping[str, Any]) -> list[Node]:
+        """Return the nodes that claim to be primary."""
+        raise NotImplementedError
+
+    async def check_ready(self, access: Access) -> str | None:
+        """Return None if the node is ready, else the reason. Any of REQUEST_ERRORS also means that it is not ready."""
+        raise NotImplementedError
+
+    async def remove_run(self, access: Access, prefix: str) -> int:
+        """Remove a run's data through one node, and return the number of objects removed."""
+        raise NotImplementedError
+
+    # The methods of Target, in terms of the hooks.
+
+    @classmethod
+    def recognise(cls, container: Container) -> Instance | None:
+        return cls.detect_instance(container)
+
+    def service(self, node: Node, site: Site) -> Service:
+        return self.build_service(node, site, self.opt)
+
+    def client_class(self) -> type:
+        return self.client_type
+
+    async def survey(self, site: Site) -> Survey:
+        return await self.inspect_system(site, self.opt)
+
+    async def preflight(self, site: Site) -> Sequence[str]:
+        return await run_preflight(self.survey(site))
+
+    async def ready(self, access: Access) -> str | None:
+        try:
+            return await self.check_ready(access)
+        except REQUEST_ERRORS as error:
+            return str(error) or type(error).__name__
+
+    async def primaries(self, site: Site) -> Sequence[str]:
+        return [node.name for node in await self.find_primaries(site, self.opt)]
+
+    async def tidy(self, site: Site, prefix: str) -> int:
+        """Remove a run's data on every primary; replicas follow. Raise Definite if there is no primary: then nothing was removed."""
+        primaries = await self.find_primaries(site, self.opt)
+        if not primaries:
+            raise Definite("no node is the primary")
+        return sum([await self.remove_run(Access(node, site, self.opt, TIDY_TIMEOUT_S), prefix) for node in primaries])
+
+    async def tidy_on_any_server(self, site: Site, prefix: str, no_servers_message: str) -> int:
+        """Remove a run's data through the first server that succeeds. If none does, raise the last error."""
+        last_error: Exception = Definite(no_servers_message)
+        for node in serving_nodes(site):
+            try:
+                return await self.remove_run(Access(node, site, self.opt, TIDY_TIMEOUT_S), prefix)
+            except REQUEST_ERRORS as error:
+                last_error = error
+        raise last_error
+
+    def holders(self, key: str, nodes: Sequence[Node]) -> Sequence[str] | None:
+        return [node.name for node in nodes if self.serves(node)] if self.fully_replicated else None
+
+
+class Openable(Protocol):
+    """A connection that is opened and closed asynchronously."""
+
+    async def open(self) -> object: ...
+
+    async def close(self) -> None: ...
+
+
+C = TypeVar("C", bound=Openable)
+
+
+@contextlib.asynccontextmanager
+async def opening(connection: C) -> AsyncIterator[C]:
+    """Open the connection for the duration of the block. It is closed afterwards, even if opening failed."""
+    try:
+        await connection.open()
+        yield connection
+    finally:
+        await connection.close()
+
+
+def import_library(module: str, *, library_name: str, requirement: str, target: str) -> Any:
+    """Import a target's client library. If it is missing, raise UsageError with the command that installs it."""
+    try:
+        return importlib.import_module(module)
+    except ImportError as error:
+        message = f"the target {target} needs the Python library {library_name}, which is not installed here"
+        raise UsageError(message, way_out=install_hint(requirement, target)) from error
+
+
+def serving_nodes(site: Site) -> list[Node]:
+    """Return the nodes that clients connect to: all nodes that a run started, but no attached Sentinels or arbitrators."""
+    return [node for node in site.nodes if node.instance is None or node.instance.serves]
+
+
+async def filter_servers(
+    site: Site, options: Mapping[str, Any], timeout_s: float, predicate: Callable[[Access], Awaitable[bool]]
+) -> list[Node]:
+    """Query all serving nodes concurrently, and return those for which the predicate holds. A node that fails to answer is left out."""
+
+    async def matches(node: Node) -> bool:
+        try:
+            return await predicate(Access(node, site, options, timeout_s))
+        except REQUEST_ERRORS:
+            return False
+
+    nodes = serving_nodes(site)
+    results = await asyncio.gather(*map(matches, nodes))
+    return [node for node, result in zip(nodes, results, strict=True) if result]
+
+
+def display_name(node: Node) -> str:
+    """Return the name by which the user knows the node: its container's name, if it has one."""
+    return node.label or node.name
+
+
+def display_names(nodes: Iterable[Node]) -> str:
+    """Return the nodes' display names, separated by commas."""
+    return ", ".join(map(display_name, nodes))
+
+
+def first_env(env: Mapping[str, str], names: Iterable[str]) -> str:
+    """Return the value of the first of these environment variables that is set and not empty, or ""."""
+    return next((env[name] for name in names if env.get(name)), "")
