@@ -1,4 +1,4 @@
-"""Time that stands while anybody works: an event loop whose clocks jump to the next deadline once all wait."""
+"""Virtual time: an event loop whose clock stands still while any task runs, and jumps to the next deadline once all wait."""
 
 import asyncio
 import heapq
@@ -9,7 +9,7 @@ EPOCH_S = 1_700_000_000
 
 
 class Loop(asyncio.SelectorEventLoop):
-    """For what opens no connection. A busy machine changes nothing."""
+    """An event loop with a virtual clock, for code that opens no connections. Machine load does not affect its timing."""
 
     now = 100.0
 
@@ -17,7 +17,7 @@ class Loop(asyncio.SelectorEventLoop):
         return self.now
 
     def run_in_executor(self, executor, function, *arguments):
-        """At once: a thread would work while the clocks jump."""
+        """Run the function immediately: in a thread it would still be working while the clock jumps."""
         done = self.create_future()
         done.set_result(function(*arguments))
         return done
@@ -32,7 +32,7 @@ class Loop(asyncio.SelectorEventLoop):
 
 
 def run(work):
-    """What the coroutine function gives, run in such a loop; `time` shows that loop's clocks meanwhile."""
+    """Run a coroutine function in virtual time and return its result. The module `time` follows the virtual clock meanwhile."""
     with asyncio.Runner(loop_factory=Loop) as runner:
         loop = runner.get_loop()
         clocks = {"monotonic": loop.time, "monotonic_ns": lambda: round(loop.now * 1e9), "time": lambda: EPOCH_S + loop.now}

@@ -1,12 +1,12 @@
-"""A disk for tests of quorum_store's node: it dies at a given step, and keeps of what was not synced what it likes.
+"""A simulated disk for tests of quorum_store's node: it dies at a given step, and keeps a random part of the unsynced data.
 
-It has the methods of targets/quorum_runtime/disk.py. A file is its content and the part that was synced; names are those that everybody
-sees and those that were synced. After the last step nothing changes any more, and `dead` says so: what returns then was never acknowledged.
+It has the methods of quorum_runtime's disk.py. Each file has a current and a synced content, and so does the directory. Once the disk is
+`dead` nothing changes, and a call that returns after that point was never acknowledged.
 """
 
 
 class Died(Exception):
-    """A file is asked for that is not there, because the disk died before."""
+    """A file is missing because the disk died before it was created."""
 
 
 class File:
@@ -21,14 +21,14 @@ class FaultyDisk:
         self.durable, self.pending = (
             dict(self.files),
             [],
-        )  # changes of names since they were synced: (name that goes, name that comes, file)
+        )  # pending: unsynced directory changes, as (old name, new name, file)
 
     @property
     def dead(self):
         return self.left <= 0
 
     def step(self):
-        """Whether this step still happens."""
+        """Count one step, and return whether the disk is still alive to perform it."""
         self.left -= 1
         self.done += 1
         return not self.dead
@@ -72,13 +72,13 @@ class FaultyDisk:
         _change(self.files, old, new, file)
 
     def after_kill(self, steps=10**9):
-        """The process died: the kernel has everything."""
+        """Return the disk as it is after the process was killed: Linux still has all unsynced data."""
         left = FaultyDisk(steps, dict(self.files))
         left.durable, left.pending = dict(self.durable), list(self.pending)
         return left
 
     def after_power_loss(self, rng, steps=10**9):
-        """Unsynced names and contents survive or not, each as it likes; a file that was appended to may end anywhere."""
+        """Return the disk after a power loss: each unsynced rename may be lost, and unsynced appends may end anywhere."""
         names = dict(self.durable)
         for change in self.pending:
             if rng.random() < 0.5:

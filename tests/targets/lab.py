@@ -1,6 +1,7 @@
-"""Targets as real processes on loopback addresses of their own, for tests: a Site without a cluster, and links that lose messages.
+"""Runs a target's nodes as real processes on their own loopback addresses, without a cluster, optionally over lossy links.
 
-Each ordered pair of nodes has a proxy of its own; it forwards JSON lines, and drops each with a probability, or all while the pair is cut.
+With lossy links, each ordered pair of nodes has its own proxy. It forwards JSON lines, dropping each with some probability, or all while
+the link is blocked.
 """
 
 import asyncio
@@ -24,7 +25,7 @@ from splitbrain.harness.workload import WorkloadContext
 
 
 class LoopbackSite:
-    """Nodes n1.. on 127.x.y.1.. with this machine's programs; data below a folder."""
+    """A Site with nodes n1, n2, ... on 127.x.y.1, .2, ... that uses this machine's programs and keeps its data in a folder."""
 
     run_id = "test"
 
@@ -62,7 +63,7 @@ class LoopbackSite:
 
 
 class LossySite(LoopbackSite):
-    """A site whose nodes reach each other through proxies: peer `b` is another address for each node `a`."""
+    """A site whose nodes reach each other through proxies: each node sees each of its peers at a separate address."""
 
     def __init__(self, *args, **kwargs):
         super().__init__(*args, **kwargs)
@@ -113,7 +114,7 @@ class Links:
         writer.transport.abort()
 
     def isolate(self, *names):
-        """Cut these from all others, both ways."""
+        """Partition these nodes from all others, in both directions."""
         inside = set(names)
         self.cut = {(a.name, b.name) for a in self.site.nodes for b in self.site.nodes if (a.name in inside) != (b.name in inside)}
 
@@ -123,7 +124,7 @@ class Links:
 
 
 class Lab:
-    """A target's nodes as processes of this test."""
+    """A target's nodes, run as child processes of the test."""
 
     def __init__(self, target_class, site, **options):
         self.site = site
@@ -186,7 +187,7 @@ class Lab:
 
 
 async def drive(lab, workload_class, folder, seconds, rate=600.0, threads=6, options=None, chaos=None, op_timeout_s=1.0):
-    """A workload against a lab, with a coroutine that breaks things meanwhile; then final reads. The history."""
+    """Run a workload while the coroutine `chaos` injects faults, then run its final reads. Return the history."""
     names = tuple(node.name for node in lab.site.nodes if lab.target.serves(node))
     workload = workload_class(WorkloadContext(names, threads, "t-", options or {}, "", 7))
     start = time.monotonic_ns()

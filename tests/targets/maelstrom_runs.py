@@ -15,13 +15,13 @@ NODES = Path(__file__).with_name("nodes")
 
 
 def run(store, workload, node, *more):
-    """The exit code, the results, and the run's folder."""
+    """Run `splitbrain maelstrom test`, and return the exit code, the results (stderr if there are none), and the run's folder."""
     done = splitbrain("maelstrom", "test", "-w", workload, "--bin", node, "--store", store, "--seed", 7, "--settle", 3, "--json", *more)
     return done.returncode, json.loads(done.stdout) if done.stdout else done.stderr, folder_of(store) if done.stdout else None
 
 
 def built(name, folder):
-    """A Go program."""
+    """Compile a Go program and return its path. Skip the test if Go is not installed."""
     if shutil.which("go") is None:
         pytest.skip("no Go here")
     subprocess.run(["go", "build", "-o", folder / name.stem, name], check=True)

@@ -1,4 +1,4 @@
-"""Stands in for PyMySQL's connection: servers that answer the target's questions like a given version of MySQL or MariaDB."""
+"""A mock of PyMySQL's connection, with servers that answer the target's queries like a given version of MySQL or MariaDB."""
 
 import fnmatch
 from types import SimpleNamespace
@@ -19,7 +19,7 @@ GROUP = {
 
 
 class Server:
-    """errors: the beginning of a statement -> its error number. members: the states that it sees, its own first."""
+    """A mock server. `errors` maps statement prefixes to error numbers; `members` lists its group's states, its own first."""
 
     def __init__(self, version="8.4.3", members=(), errors=None, executed=9, **variables):
         self.version, self.members, self.errors, self.executed = version, members, errors or {}, executed
@@ -57,7 +57,7 @@ class Server:
 
 
 class Connection:
-    """Its own cursor."""
+    """A mock connection, which is also its own cursor."""
 
     lastrowid = 0
 
@@ -92,7 +92,7 @@ class Connection:
 
 
 def attach(monkeypatch, *servers, **options):
-    """The target, and an Access to each server."""
+    """Return a target that connects to these mock servers, and an Access to each."""
     monkeypatch.setattr(pymysql, "Connection", lambda port, **_: Connection(servers[port]))
     nodes = [Node(f"n{index + 1}", index) for index in range(len(servers))]
     site = SimpleNamespace(run_id="f00d", nodes=nodes, endpoint=lambda node, port: ("127.0.0.1", node.index))

@@ -1,4 +1,4 @@
-"""quorum_store's nodes in this very process: the same code, with calls in place of connections."""
+"""Runs quorum_store's nodes inside the test process, with function calls in place of connections."""
 
 import asyncio
 import json
@@ -18,7 +18,7 @@ PATTERN_PACKAGE = "splitbrain.targets.quorum_store.node"
 
 
 class Line:
-    """One direction of a connection: what is written comes out as lines."""
+    """One direction of a connection: each write is read back as a line."""
 
     def __init__(self):
         self.lines = asyncio.Queue()
@@ -32,7 +32,7 @@ class Line:
 
 
 class Wire:
-    """A peer that answers by a call."""
+    """A peer that is reached by a function call."""
 
     serial, failed = 0, -1.0
 
@@ -44,7 +44,7 @@ class Wire:
 
 
 class Nodes:
-    """Nodes with these options of the target; `client(node)` for directing and for workloads."""
+    """In-memory nodes with the given target options. `client(node)` returns a client for scripted runs and workloads."""
 
     def __init__(self, folder, count, options):
         self.site = LoopbackSite(folder, count)
@@ -73,9 +73,9 @@ class Nodes:
 
 
 class Link:
-    """In a Peer's place: the other node itself. A request or its answer may get lost."""
+    """A stand-in for Peer that calls the other node directly, and may lose the request or the reply."""
 
-    failed = property(lambda self: -1.0, lambda self, when: None)  # never left aside: its next answer may get lost, too
+    failed = property(lambda self: -1.0, lambda self, when: None)  # never marked as failed, so that it is always tried again
 
     def __init__(self, node, rng, loss):
         self.node, self.rng, self.loss, self.answers_lost = node, rng, loss, 0
@@ -92,7 +92,7 @@ class Link:
 
 
 def cluster(folder, rng, loss=0.1, **options):
-    """Three nodes with these options, whose messages get lost."""
+    """Return three nodes with these options, connected by lossy links."""
     servers = Nodes(folder, len(NAMES), {"mode": "lww", "fsync": "never", **options}).servers
     nodes = {name: server.node for name, server in servers.items()}
     for name, node in nodes.items():
@@ -105,7 +105,7 @@ async def asked(node, op, **fields):
 
 
 def started_again(nodes):
-    """The same nodes after kill -9 of all: other ones, on the same disks."""
+    """Return the nodes after kill -9 and restart of all: new instances on the same disks."""
     again = {name: Node(node.config, PATTERN_PACKAGE) for name, node in nodes.items()}
     for name, node in again.items():
         node.cells.recover()

@@ -33,7 +33,7 @@ async def opened(path, cls=None):
 
 
 def processes(path):
-    """The processes that run a program of this path."""
+    """Yield the /proc entries of the processes whose command line contains this path."""
     for each in Path("/proc").glob("[0-9]*/cmdline"):
         try:
             if path.encode() in each.read_bytes():

@@ -1,4 +1,4 @@
-"""order_service's application in this very process: its own code, with databases that are a dictionary each."""
+"""Runs order_service's application inside the test process, with a dictionary in place of each database."""
 
 import asyncio
 import json
@@ -15,7 +15,7 @@ DATABASES, INSTANCES = ("n1", "n2", "n3"), ("n4", "n5")
 
 
 class Database:
-    """What Redis does with the commands that the application sends."""
+    """A mock Redis that implements the commands that the application sends."""
 
     def __init__(self):
         self.held, self.clock = {}, time.time
@@ -40,7 +40,7 @@ class Database:
 
 
 class Transactions(peer.Peer):
-    """In a connection's place: the database itself."""
+    """A stand-in for a connection that calls the mock database directly."""
 
     async def ask(self, message, timeout_s):
         for _ in range(4 * DATABASES.index(self.name) + 1):  # n1 answers first
@@ -56,7 +56,7 @@ class Transactions(peer.Peer):
 
 
 class Link(database.Peer, Transactions):
-    """From one instance to one database."""
+    """The connection from one instance to one database."""
 
     def __init__(self, name, to):
         super().__init__(name, "", 0)
@@ -64,7 +64,7 @@ class Link(database.Peer, Transactions):
 
 
 class Shop:
-    """Two instances over three databases; `reaches(instance, ..)` cuts it off from all other databases."""
+    """Two instances over three databases. `reaches(instance, *names)` partitions an instance from all databases but these."""
 
     def __init__(self, folder, **options):
         given = {"closing": "naive", "repair": 0.0, "hints": False, "read_repair": "off", "compaction": "off", **options}
@@ -75,11 +75,11 @@ class Shop:
             self.start(json.loads(lab.target.service(place, lab.site).files["node.json"]))
 
     def start(self, config):
-        """An instance, or the next life of one."""
+        """Start an instance, or restart one."""
         node = self.instances[config["node"]] = Node(config, database.__package__)
         links = {name: Link(name, held) for name, held in self.databases.items()}
         for name, link in links.items():
-            link.answered = node.replicas.peers[name].answered  # what patterns want to hear
+            link.answered = node.replicas.peers[name].answered  # the patterns' callbacks
         node.replicas.peers.update(links)
         return node
 

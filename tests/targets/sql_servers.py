@@ -1,4 +1,4 @@
-"""What the clients of all SQL databases must do, on a primary and a replica."""
+"""Checks that the client of every SQL database must pass, on a primary with a replica."""
 
 import asyncio
 
@@ -8,7 +8,10 @@ from splitbrain.harness.errors import Definite
 
 
 async def serves_what_workloads_ask_for(lab, overtaken):
-    """n1 is the primary, n2 a replica. overtaken: the error of a transaction that writes what another one changed after it was read."""
+    """Exercise every capability, with n1 as the primary and n2 as a replica.
+
+    `overtaken` is the expected error of a transaction that writes a value which another one changed after it was read.
+    """
     client, other = await lab.client("n2"), await lab.client("n1")  # the first one's writes go to the primary
     assert await client.read("t-r") is None
     await client.write("t-r", {"a": [1, "x y"]})
@@ -51,7 +54,7 @@ async def serves_what_workloads_ask_for(lab, overtaken):
 
     with pytest.raises(Definite, match=overtaken):
         await client.transaction(too_late)
-    assert await client.read("t-o") == 9  # and the connection goes on
+    assert await client.read("t-o") == 9  # the connection is still usable
     await caught_up(lab)
     held = await client.dump("t-")
     assert held == await other.dump("t-") and held["t-l"] == [1, 2] == held["t-s"] and held["t-o"] == 9

@@ -1,4 +1,4 @@
-"""The node's storage, stopped at every step that it takes on disk: nothing acknowledged is lost, nothing deleted comes back."""
+"""quorum_store's storage, crashed at every disk operation: no acknowledged write is lost, and no deleted value comes back."""
 
 import asyncio
 import contextlib
@@ -32,9 +32,9 @@ def state_of(cells):
 
 
 class Life:
-    """What a node did until its disk died, again and again: `sure` was acknowledged, `tried` perhaps happened.
+    """A node that is repeatedly run until its disk dies. It tracks which states were acknowledged and which only attempted.
 
-    power: the share of power losses among the crashes.
+    `power` is the share of crashes that are power losses.
     """
 
     def __init__(self, seed, power, **how):
@@ -43,7 +43,7 @@ class Life:
         self.tried, self.epoch, self.wrong = {}, 0, []
 
     async def live(self, disk):
-        """Look whether all is there; then write, delete and forget tombstones of several cells at once, with compactions among them."""
+        """Recover and check the state; then write, delete and drop tombstones of several cells concurrently, with compactions between."""
         self.disk = disk
         try:
             cells = opened(disk, **self.how)
@@ -85,12 +85,12 @@ class Life:
             self.sure[key] = self.tried[key]
 
     def left(self, steps=10**9):
-        """The disk as the next start finds it."""
+        """Return the disk as the next start finds it."""
         return self.disk.after_power_loss(self.rng, steps) if self.rng.random() < self.power else self.disk.after_kill(steps)
 
 
 async def broken_at(seed, power, **how):
-    """The steps at which a crash loses or brings back something, with another crash soon after."""
+    """Yield the steps at which a crash, followed by another one soon after, loses or resurrects data."""
     whole = FaultyDisk()
     await Life(seed, power, **how).live(whole)
     assert whole.done > 60

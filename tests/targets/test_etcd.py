@@ -1,4 +1,4 @@
-"""etcd: real members on loopback addresses; what the client does, and what each failure proves."""
+"""The etcd target on real members on loopback addresses: the client's operations, and which failures are definite."""
 
 import asyncio
 import contextlib
@@ -85,7 +85,7 @@ async def test_registers_sets_and_transactions(lab):
         ["r", "none", None],
     ]
 
-    async def arrived():  # what a member alone holds comes a moment after the quorum's word
+    async def arrived():  # a member's local state may lag the quorum's acknowledgement
         return await three.dump("l") == {"l": [1, 2]}
 
     await until(arrived)
@@ -163,7 +163,7 @@ async def test_a_paused_member_is_indefinite_and_a_quorum_lost_too(lab):
     lonely = await lab.client(left, timeout_s=0.4)
     with pytest.raises(Indefinite):
         await lonely.cas("k", 1, 3)
-    assert (await lonely.dump("k"))["k"] in (1, 2)  # its own state needs nobody
+    assert (await lonely.dump("k"))["k"] in (1, 2)  # reading its local state needs no quorum
     assert leader not in await lab.target.primaries(lab.site)
 
 

@@ -1,4 +1,4 @@
-"""quorum_store's event log: nodes in this process whose messages get lost, then three real ones under kill -9."""
+"""quorum_store's event log: on in-memory nodes with lossy links, and on three real nodes under kill -9."""
 
 import asyncio
 import random
@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 
 async def deposits(nodes, rng, writer, count=12):
-    """Appends of one client, each sent again until it is acknowledged: [(id, version)]."""
+    """Append events as one client, retrying each until it is acknowledged. Return [(id, version)]."""
     acknowledged, version = [], 0
     for number in range(count):
         event = {"amount": 1, "id": f"{writer}-{number}"}
@@ -38,7 +38,7 @@ async def deposits(nodes, rng, writer, count=12):
 
 
 async def after_deposits(folder, seed, **options):
-    """(what was acknowledged, the log as each node tells it) of four clients that append at once."""
+    """Let four clients append concurrently. Return the acknowledged events, and the log as each node reports it."""
     rng = random.Random(seed)
     nodes = cluster(folder, rng, **options)
     by_writer = await asyncio.gather(*(deposits(nodes, rng, writer) for writer in range(4)))
@@ -69,7 +69,7 @@ async def test_an_append_whose_answer_was_lost_is_sent_again(tmp_path, retries, 
         await asked(node, "append", **event, expected=0)
     answer = await asked(node, "append", **event, expected=0)
     assert answer == {"appended": retries == "keyed", "version": 1}
-    if not answer["appended"]:  # it came too late, is all that the client is told
+    if not answer["appended"]:  # the client only learns that the version has moved on
         assert (await asked(node, "append", **event, expected=1))["appended"]
     assert [event["id"] for event in await asked(node, "events", name="a")] == left
 

@@ -1,4 +1,4 @@
-"""The HTTP client against a server of this test that answers byte by byte as told."""
+"""The HTTP client, against a scripted server that sends its responses in small pieces."""
 
 import asyncio
 import contextlib
@@ -10,7 +10,7 @@ from splitbrain.targets.http_json import JsonConnection
 
 
 class Server:
-    """Answers each request with the next of `answers`: bytes, or None for silence; closes after "close"."""
+    """Answers each request with the next of `answers`: bytes, or None for silence. It closes after a response that contains "close"."""
 
     def __init__(self, *answers):
         self.answers, self.requests, self.connections = list(answers), [], 0

@@ -1,4 +1,4 @@
-"""Consistency levels: what targets declare is what they take; and one of them measured for real, from the command to the page."""
+"""Consistency levels: each level that a target declares is a valid setting, and one is measured end to end by `splitbrain pacelc`."""
 
 import msgspec
 import pytest

@@ -1,4 +1,4 @@
-"""Limits, quotas and permissions of attached systems: a run says so before its first write, and harms no existing data."""
+"""Limits, quotas and permissions of attached systems: a run reports them before its first write, and harms no existing data."""
 
 import asyncio
 import contextlib
@@ -26,14 +26,14 @@ MIB = 1 << 20
 
 @contextlib.asynccontextmanager
 async def redis_server(folder):
-    """Yields its site, and a function that sends a command as the default user."""
+    """Start a Redis server. Yield its site, and a function that sends a command as the default user."""
     common = [shutil.which("redis-server"), "--bind", "127.0.0.1", "--dir", str(folder), "--save", ""]
     async with real_server(lambda port: [*common, "--port", str(port)]) as site:
         yield site, lambda *words: ask(Access(NODE, site, {}, 10.0), *words)
 
 
 async def fill_cache(command, free):
-    """The owner's keys, then a limit that leaves so many bytes."""
+    """Write the owner's keys, then set a memory limit that leaves `free` bytes."""
     await command("EVAL", "for n = 1, 4000 do redis.call('SET', 'cart:' .. n, string.rep('x', 500)) end", 0)
     used = int(fields(await command("INFO", "memory"))["used_memory"])
     await command("CONFIG", "SET", "maxmemory", used + free, "maxmemory-policy", "allkeys-lfu")

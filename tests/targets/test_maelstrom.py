@@ -1,4 +1,4 @@
-"""Nodes written for Maelstrom, by its own command line: what is right passes, what is wrong is caught."""
+"""Maelstrom nodes run through its command line: correct nodes pass, and faulty ones are caught."""
 
 import shlex
 

@@ -1,4 +1,4 @@
-"""Nodes that break the protocol, and programs that are none: one clear sentence with their last words, and nothing left running."""
+"""Nodes that break the protocol or cannot start: the error is clear and quotes their stderr, and no process is left running."""
 
 import pytest
 
@@ -27,7 +27,7 @@ def test_a_node_that_fails_at_its_start_ends_the_test_at_once(how, says, tmp_pat
     assert gone(lambda: [*processes("nodes/bad.py")], 5)
 
 
-LATER = {  # what a node does -> the kind of finding, and what it says
+LATER = {  # defect of bad.py -> (the kind of anomaly, part of its message)
     "logs-later": ("no-message", "no JSON object: 'debug: 20 echoes'"),
     "wrong-answer": ("wrong-answer", "and not with echo_ok"),
     "no-field": ("wrong-answer", "and not with a field 'echo'"),

@@ -1,4 +1,4 @@
-"""Many orders of messages: a rare bug is found, shrunk and stored; right nodes pass; programs that act by themselves get their time."""
+"""Exploring message orders: a rare bug is found, shrunk and stored; correct nodes pass, even if they depend on timers."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Each of Maelstrom's options means here what it means there. No node is started."""
+"""Each of Maelstrom's options has the same meaning as in Maelstrom. No node is started."""
 
 import shlex
 import sys
@@ -19,7 +19,7 @@ from splitbrain.harness.run.setup import set_up
 
 @pytest.fixture
 def invoke(monkeypatch):
-    """Run a command line up to its runs, which end with the given exit codes; returns the exit code and the plans."""
+    """A function that runs a command line with mocked runs, which end with the given exit codes. It returns the exit code and the plans."""
 
     def run(line, codes=()):
         plans, left = [], iter(codes)
@@ -39,7 +39,7 @@ def partitions(setup):
 
 
 def generate(setup, count):
-    """The workload, and the first requests of one client, each of which succeeds."""
+    """Return the workload and the first operations of one client, each of which is completed as ok."""
     workload = setup.make_workload(setup.nodes, "x")
     context, load, ops = Context(0, frozenset({0}), (0,), {0: 0}, 1), lift(workload.load()), []
     for _ in range(count):

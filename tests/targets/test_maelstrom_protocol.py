@@ -1,4 +1,4 @@
-"""What nodes may rely on because Maelstrom does it: envelopes, null for empty lists, its timing, and its logs."""
+"""Behaviour of Maelstrom that nodes may rely on: message envelopes, null for empty lists, timing, and log options."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""The target mariadb without a server: who it recognises, what errors prove, what its client sends, what it says of a running system."""
+"""The mariadb target without a server: detection, error classification, the client's statements, and the preflight check."""
 
 import asyncio
 import importlib
@@ -116,7 +116,7 @@ async def test_a_call_that_is_given_up_ends_its_connection():
 
 
 class Scripted(MariadbClient):
-    """Answers each kind of statement as told."""
+    """A client that answers each kind of statement with a given result or error."""
 
     def __init__(self, **answers):
         super().__init__(None)

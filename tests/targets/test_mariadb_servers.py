@@ -1,4 +1,4 @@
-"""The target mariadb on a primary and a replica of this test, on loopback addresses of their own."""
+"""The mariadb target on real servers on loopback addresses: a primary with a replica, and a Galera member."""
 
 import asyncio
 import shutil
@@ -165,5 +165,5 @@ async def _tidies_up(lab):
     assert await lab.target.tidy(lab.site, "test-") == 6
     assert await _ask(lab, "n1", "show databases like 'splitbrain%'") == []
     lab.kill("n1")
-    with pytest.raises(Definite, match="no node takes writes"):  # else a run's database would be taken for dropped
+    with pytest.raises(Definite, match="no node takes writes"):  # otherwise the run's database would be considered dropped
         await lab.target.tidy(lab.site, "test-")

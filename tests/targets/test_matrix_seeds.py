@@ -40,7 +40,7 @@ def skip_syncs(monkeypatch):
 
 
 class SlowLink:
-    """A peer behind a link with random delays, which a partition cuts."""
+    """A peer behind a link with random delays, which a partition blocks."""
 
     serial, failed = 0, -1.0
 
@@ -93,7 +93,7 @@ async def inject_faults(plan, names, rng, isolated, offsets):
 
 
 async def simulate(plan, workload, folder):
-    """Run the load and the final reads; returns when the final phase began."""
+    """Run the load and the final reads, and return the time at which the final phase began."""
     rng, isolated, offsets, names = random.Random(plan.seed), set(), {}, list(workload.context.nodes)
     random.seed(plan.seed)
     nodes, start = start_nodes(plan, folder, rng, isolated, offsets), time.monotonic_ns()
@@ -124,7 +124,7 @@ async def simulate(plan, workload, folder):
 
 
 def check_side(row, side, seed, folder):
-    """The verdicts of the workload's checkers on one simulated run."""
+    """Simulate one side of a row, and return the verdicts of the workload's checkers."""
     plan = row.side(side, seed, str(folder), "local")
     names = [f"n{i + 1}" for i in range(plan.nodes)]
     workload = make_workload(plan, names, "run")

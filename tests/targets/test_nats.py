@@ -1,4 +1,4 @@
-"""The target nats without a server: who it recognises, what errors prove, how it starts servers."""
+"""The nats target without a server: detection, error classification, server configuration, and the preflight check."""
 
 import json
 from types import SimpleNamespace

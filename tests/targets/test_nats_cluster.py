@@ -1,4 +1,4 @@
-"""The target nats on three servers of this test, on loopback addresses of their own."""
+"""The nats target on a cluster of real servers."""
 
 import asyncio
 import json

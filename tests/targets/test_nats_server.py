@@ -1,4 +1,4 @@
-"""The target nats on a server of this test, on a loopback address of its own: what its client does, and what its errors prove."""
+"""The nats target on one real server on a loopback address: the client's operations, and which errors are definite."""
 
 import asyncio
 import json
@@ -135,7 +135,7 @@ async def test_logs_and_watches_are_read_in_order(lab):
 
 
 async def until_stopped(client):
-    """The signal takes a moment."""
+    """Add elements until that fails: a signal takes a moment to stop the server."""
     while True:
         await client.add("t-s", 4)
 

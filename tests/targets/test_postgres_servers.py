@@ -1,4 +1,4 @@
-"""The target postgres on a primary and a standby of this test, on loopback addresses of their own."""
+"""The postgres target on a real primary and standby on loopback addresses."""
 
 import asyncio
 from pathlib import Path
@@ -115,12 +115,12 @@ async def _tidies_up(lab):
     assert await lab.target.tidy(lab.site, "test-") == 5
     assert await ask(lab.access("n1"), "select nspname from pg_namespace where starts_with(nspname, 'splitbrain')") == []
     lab.kill("n1")
-    with pytest.raises(Definite, match="no node is the primary"):  # else a run's schema would be taken for dropped
+    with pytest.raises(Definite, match="no node is the primary"):  # otherwise the run's schema would be considered dropped
         await lab.target.tidy(lab.site, "test-")
 
 
 async def _comes_back_as_a_standby(lab):
-    """The old primary, which was killed, after an operator has promoted the standby."""
+    """Promote the standby, and check that the killed primary restarts as its standby."""
     assert await ask(lab.access("n2"), "select pg_promote()") == [(True,)]
     lab.start("n1")
     await lab.ready("n1")

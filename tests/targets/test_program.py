@@ -1,4 +1,4 @@
-"""A client program in any language: the examples keep the contract; whatever else one does is a sentence, or leaves the outcome open."""
+"""Client programs: the examples pass `client-check`, and a misbehaving program gives a clear error or an indefinite outcome."""
 
 import asyncio
 import inspect

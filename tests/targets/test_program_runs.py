@@ -1,4 +1,4 @@
-"""The example clients in three languages test a real Redis, with faults; a client that hangs in a run is told, and leaves nothing."""
+"""The example clients in three languages test a real Redis under faults; a client that hangs is reported and leaves no process."""
 
 import shutil
 import subprocess

@@ -1,4 +1,4 @@
-"""Each shipped target names the consistency model that it holds its system to, and runs expect no more than that."""
+"""Each shipped target declares the consistency model that its system promises, and runs expect no more than that."""
 
 import itertools
 from types import SimpleNamespace

@@ -1,4 +1,4 @@
-"""The target rabbitmq on a real server of this test, on a loopback address of its own: what its client does, and what its errors prove."""
+"""The rabbitmq target on one real server on a loopback address: the client's operations, and which errors are definite."""
 
 import asyncio
 import os
@@ -24,7 +24,7 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def running(tmp_path_factory):
-    """One server for all tests, because it takes seconds to start; with a port mapper that ends with it."""
+    """One server for all tests, because it takes seconds to start, with its own Erlang port mapper."""
     lab = Lab(RabbitMQ, LoopbackSite(tmp_path_factory.mktemp("rabbitmq"), 1))
     with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as other:
         env = {"ERL_EPMD_PORT": str(one.getsockname()[1]), "RABBITMQ_DIST_PORT": str(other.getsockname()[1])}

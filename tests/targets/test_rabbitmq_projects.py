@@ -1,4 +1,4 @@
-"""How a RabbitMQ that runs already is recognised, and what its answers mean for a run; no server is needed."""
+"""Detection and the preflight check of a running RabbitMQ, without a server."""
 
 import importlib
 from types import SimpleNamespace

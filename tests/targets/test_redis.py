@@ -1,4 +1,4 @@
-"""The target redis on real servers of this test, on loopback addresses of their own: what its client does, and what its errors prove."""
+"""The redis target on real servers on loopback addresses: the client's operations, and which errors are definite."""
 
 import asyncio
 import importlib
@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timing, pytest.mark.skipif(not sh
 
 
 class _Alone:
-    """The first node alone."""
+    """A site with only the first node."""
 
     def __init__(self, site):
         self.nodes, self.endpoint, self.address = site.nodes[:1], site.endpoint, site.address
@@ -142,7 +142,7 @@ async def test_a_transaction_whose_reads_were_overtaken_writes_nothing(lab):
 
 
 def refusing(client, number):
-    """The client's `_ask`, with this command refused, as by a primary that has become a replica."""
+    """Return a replacement for the client's `_ask` that refuses the nth command, like a primary that has become a replica."""
     really, asked = client._ask, []
 
     async def ask(whom, *words):
@@ -213,7 +213,7 @@ async def test_what_a_replica_refuses_is_certain_and_what_nobody_answers_is_not(
     with pytest.raises(Definite, match="not sent"):
         await client.add("t-s", 2)
     assert [node.name for node in await believers(lab.site, lab.target.opt)] == []
-    with pytest.raises(Definite, match="no node is the primary"):  # else a run's keys would be taken for removed
+    with pytest.raises(Definite, match="no node is the primary"):  # otherwise the run's keys would be considered removed
         await lab.target.tidy(lab.site, "t-")
 
 

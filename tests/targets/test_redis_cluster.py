@@ -1,4 +1,4 @@
-"""The target redis with topology=cluster, on six servers of this test."""
+"""The redis target with topology=cluster, on six real servers."""
 
 import shutil
 
@@ -35,7 +35,7 @@ async def test_a_cluster_whose_slots_are_followed(tmp_path):
         assert sorted(found.roles.values()) == ["primary"] * 3 + ["replica"] * 3 and found.schedule == "abandoned-primary"
         assert found.failover_s == 3.0 and not found.trouble and found.holds
         owner = client._slots[0][2]
-        client._slots = [(0, 16383, owner)]  # as if the others had got theirs since
+        client._slots = [(0, 16383, owner)]  # an outdated slot map, so that reads get MOVED
         assert [await client.read(f"t-{number}") for number in range(30)] == [*range(30)]
         for node in lab.site.nodes:
             while await lab.target.in_sync(lab.access(node)) is not None:

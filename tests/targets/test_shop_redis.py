@@ -1,4 +1,4 @@
-"""The example target: loaded as a user's file, its protocol against a server of this test."""
+"""The example target shop_redis: loaded as a user's file, and run against a scripted server."""
 
 import asyncio
 from pathlib import Path
@@ -34,7 +34,7 @@ def test_without_a_cluster_to_attach_to_it_is_refused_with_the_way_out():
 
 
 class Site:
-    """Each node an endpoint; one speaks as primary, in canned RESP."""
+    """A site whose nodes are the given endpoints."""
 
     run_id, options = "t", {}
 

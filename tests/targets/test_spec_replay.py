@@ -1,4 +1,4 @@
-"""Counterexamples done to the store's nodes: without the cure the model's anomaly comes out, with it the same steps do no harm."""
+"""TLA+ counterexamples replayed on quorum_store: the model's anomaly appears without the fix, and not with it."""
 
 import asyncio
 
@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 
 def parts(name, at, actions):
-    """The table of a spec, constants of a position and of the cure, and the steps."""
+    """Return a spec's replay table, the constants of a broken position and of the fixed one, and the steps."""
     [spec] = specs.read_specs(name)
     replay, constants = read_replay(spec), specs.constants_of(spec, spec.positions[at])
     cure = next(position for position in spec.positions if not position.broken)
@@ -31,7 +31,7 @@ def parts(name, at, actions):
 
 
 async def in_memory(replay, constants, steps, folder):
-    """(verdict, anomalies, what could not be done) of nodes that live in this process."""
+    """Replay steps on in-memory nodes. Return the verdict, the anomalies, and the steps that could not be performed."""
     plan = plan_of(replay, constants, steps, "")
     folder.mkdir()
     write_plan(plan, folder / "plan.toml")

@@ -1,4 +1,4 @@
-"""Where the clients of SQL databases send their statements, and what they make of an error, without a server."""
+"""How the SQL clients route statements and handle errors, without a server."""
 
 from types import SimpleNamespace
 
@@ -14,7 +14,7 @@ N1, N2 = Node("n1", 0), Node("n2", 1)
 
 
 class Wire:
-    """Records what it is asked; `fails`: the first word of a statement -> its error."""
+    """A mock connection that records statements. `fails` maps a statement's first word to the error that it raises."""
 
     def __init__(self, node, fails):
         self.node, self.fails, self.asked, self.broken = node, fails, [], False
@@ -30,7 +30,7 @@ class Wire:
 
 
 class Client(SqlClient):
-    """A client of n2, which follows n1."""
+    """A client of n2, which is a replica of n1."""
 
     PUT = APPEND = ADD_TO = "insert {0}"
     READ_ONLY = ("1290",)

@@ -1,4 +1,4 @@
-"""What an error in answer to a COMMIT, or to a statement that commits by itself, proves; and what the client does after it."""
+"""Which errors of a COMMIT or an autocommitted statement are definite, and what the client does afterwards."""
 
 import asyncio
 import contextlib
@@ -16,7 +16,7 @@ def encode(kind, body):
 
 
 async def fail_last_statement(statements, severity, code):
-    """What the last statement raises on a server that speaks PostgreSQL's protocol and answers it with this error."""
+    """Run statements on a mock PostgreSQL that answers the last one with this error. Return the exception's type."""
 
     async def serve(reader, writer):
         with contextlib.closing(writer):

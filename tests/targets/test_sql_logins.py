@@ -16,7 +16,7 @@ pytestmark = pytest.mark.cluster
 
 @pytest.fixture
 def files(tmp_path):
-    """A CA, what it signed for the server and for the user `potter`, and a stranger's certificate."""
+    """A folder with a CA, certificates that it signed for the server and the user `potter`, and a self-signed one (`stranger`)."""
     for name, signer in (("ca", ""), ("server", "ca"), ("potter", "ca"), ("stranger", "")):
         words = f"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name} -out {name}.pem -keyout {name}.key"
         words += f" -CA {signer}.pem -CAkey {signer}.key" if signer else ""
@@ -46,7 +46,7 @@ async def refusal(lab, **options):
 
 
 async def use_and_tidy(lab, **options):
-    """The application has tables named like ours."""
+    """Use the client and clean up, beside application tables that have the same names as the run's."""
     target = type(lab.target)({**lab.target.opt, "user": "potter", **options})
     access = lab.access("n1", 20)._replace(options=target.opt)
     client = target.client(access)

@@ -1,4 +1,4 @@
-"""TLS and client certificates: what each target says about a server that wants them, and that the options it names work."""
+"""TLS and client certificates: what each target reports about a server that requires them, and that the suggested options work."""
 
 import asyncio
 import contextlib
@@ -23,7 +23,7 @@ TLS_FIRST = ("etcd", "redis", "rabbitmq", "zookeeper")
 
 @pytest.fixture(scope="module")
 def pki(tmp_path_factory):
-    """Paths by name: ca, server and client are of one authority, stranger is self-signed."""
+    """File name -> path. The certificates `server` and `client` are signed by `ca`; `stranger` is self-signed."""
     folder = tmp_path_factory.mktemp("pki")
     signed = ["-CA", "ca.crt", "-CAkey", "ca.key", "-addext", "basicConstraints=CA:false"]
     for name, more in {"ca": [], "server": signed, "client": signed, "stranger": []}.items():
@@ -41,7 +41,7 @@ def certificate(pki, name="client"):
 
 @contextlib.asynccontextmanager
 async def tls_server(pki, wants_certificate, answer=b"", version=ssl.TLSVersion.TLSv1_3):
-    """A server that sends TLS alerts, as real ones do and asyncio's does not. Yields its site, and the certificates that it saw."""
+    """Run a server that sends TLS alerts, as real ones do and asyncio's does not. Yield its site and the certificates that it saw."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(pki["server.crt"], pki["server.key"])
     context.load_verify_locations(pki["ca.crt"])

@@ -1,4 +1,4 @@
-"""The shipped findings: both lines of each are runs that this version takes, and the control differs from what it controls."""
+"""The shipped findings: the risky run and the control of each are valid commands in this version, and they differ."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""One finding of each system, found, with a control that stays silent: the whole way from a real server to the verdict."""
+"""End to end on real servers: one known finding of each system is reproduced, and its control finds no anomaly."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The target zookeeper on a real server of this test, on a loopback address of its own: what its client does, and what its errors prove."""
+"""The zookeeper target on one real server on a loopback address: the client's operations, and which errors are definite."""
 
 import asyncio
 import importlib
@@ -211,7 +211,7 @@ async def _does_not_answer(lab, client):
         await client.write("t-r", 2)
     with pytest.raises(Definite, match="not sent"):
         await lab.client("n1")
-    with pytest.raises(Definite):  # else a run's znodes would be taken for removed
+    with pytest.raises(Definite):  # otherwise the run's znodes would be considered removed
         await lab.target.tidy(lab.site, "test-")
 
 

@@ -1,4 +1,4 @@
-"""The target zookeeper on three servers of this test, on loopback addresses of their own: who leads, and what a survey says of them."""
+"""The zookeeper target on three real servers on loopback addresses: leader election and the preflight check."""
 
 import asyncio
 import shutil
@@ -21,7 +21,7 @@ pytestmark = [
 
 
 class _Of:
-    """Some nodes of several sites."""
+    """A site made of chosen nodes from several sites."""
 
     run_id = "test"
 

@@ -33,7 +33,7 @@ async def refusal(name, site, **options):
 
 @contextlib.asynccontextmanager
 async def real_server(command):
-    """command(port) runs until the block ends."""
+    """Run `command(port)` on a free port for the duration of the block, and yield its site."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     process = await asyncio.create_subprocess_exec(*command(port), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""An echo node that does one thing wrong, named by its argument; of several, each node does another one."""
+"""An echo node with one defect, named by its argument. Given several arguments, each node takes a different one."""
 
 import json
 import os

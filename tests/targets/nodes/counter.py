@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""g-counter and pn-counter: each node keeps its own sum in seq-kv, a read adds all sums. `wrong`: one sum for all, without cas.
+"""A node for g-counter and pn-counter: each node keeps its own sum in seq-kv, and a read adds all sums.
 
-`stale`: reads do not write first, so they may see an old state.
+With the argument `wrong`, all nodes share one sum without cas. With `stale`, reads do not write first, so they may see an old state.
 """
 
 import sys

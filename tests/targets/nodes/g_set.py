@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""g-set: nodes send each other all that they have, ten times a second. `wrong`: only what they got since the last time, and only once."""
+"""A node for g-set that gossips all its elements ten times a second. With `wrong`, it sends only new elements, once, to one peer."""
 
 import sys
 import threading

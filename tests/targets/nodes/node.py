@@ -1,4 +1,4 @@
-"""A small library for nodes in Python: each request in a thread of its own, which may ask others."""
+"""A small library for Maelstrom nodes in Python. Each request is handled in its own thread, which may call other nodes."""
 
 import json
 import queue
@@ -11,7 +11,7 @@ me, others = "", []
 
 
 class Failed(Exception):
-    """An error as an answer."""
+    """An error reply."""
 
     def __init__(self, code, text=""):
         super().__init__(text)
@@ -43,7 +43,7 @@ def ask(dest, timeout_s=1.0, **body):
 
 
 def serve(**handlers):
-    """handlers: type of a request -> function(body) -> fields of the answer."""
+    """Handle requests until stdin ends. `handlers` maps a request type to a function from its body to the reply's fields."""
     global me, others
 
     def handle(src, body):

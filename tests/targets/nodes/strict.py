@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""broadcast on one node, as a typed language has it: every message needs a new `id`, and an empty list is null.
+"""A single broadcast node that behaves like one in a typed language: every message needs a new `id`, and an empty list is null.
 
-`drops`: from the tenth message on, it ignores broadcasts, as if they had been lost on their way to a leader.
+With the argument `drops`, it ignores broadcasts from the tenth message on, as if they had been lost on their way to a leader.
 """
 
 import json

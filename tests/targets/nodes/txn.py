@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""txn-list-append and txn-rw-register: the whole database is one value in lin-kv, changed by cas. `wrong`: by a write."""
+"""A node for txn-list-append and txn-rw-register: the whole database is one lin-kv value, changed by cas (with `wrong`, by a write)."""
 
 import sys
 
