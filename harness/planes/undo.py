@@ -51,6 +51,9 @@ class PendingUndo:
             evidence = await undo()
         except (SplitbrainError, OSError, TimeoutError) as error:
             evidence = {"exercised": False, "in_place": False, "why": str(error).partition("\n")[0] or type(error).__name__}
+        except BaseException:  # cancelled, as by Ctrl-C
+            self._undo[token] = undo
+            raise
         if not evidence["in_place"]:
             self._undo[token] = undo  # the final heal tries again
         return [evidence]
