@@ -7,6 +7,7 @@ JetStream API requests that change nothing are used.
 from __future__ import annotations
 
 import asyncio
+import re
 import socket
 from collections.abc import Collection, Mapping
 from typing import Any
@@ -27,6 +28,7 @@ ASK_S = 3.0
 DOWN_KINDS = ("kill", "restart", "stop", "memory", "power")  # after these a server has only the data on its disk
 MIB = 1 << 20
 RESERVE_SHARE, MAX_RESERVE, WARN_BELOW = 0.25, 32 * MIB, 256 * MIB
+CAS_FIXED_IN = (2, 9, 21)
 NAMELESS = 10056  # the error code for a create request whose name differs from its subject's; nothing is created
 
 
@@ -51,7 +53,19 @@ async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
         trouble=_trouble(found, {each["server_name"] for each in said.values()}),
         faults=tuple(kind for kind in ("partition", "pause", "kill") if kind not in losing),
     )
+    surveyed = surveyed._replace(warnings=list_version_warnings(surveyed.versions.values()))
     return _add_limits(surveyed, account, streams.replicas(site, options))
+
+
+def list_version_warnings(versions: Collection[str]) -> tuple[str, ...]:
+    """Return a warning if a cluster has a server whose compare-and-set is not atomic, since the anomaly then looks like something else."""
+    affected = [version for version in versions if tuple(map(int, re.findall(r"\d+", version)[:3])) < CAS_FIXED_IN]
+    if not affected or len(versions) == 1:
+        return ()
+    return (
+        f"NATS {affected[0]} can accept two concurrent compare-and-sets of one revision, and confirmed reads use them, so this can also "
+        "show as a stale read. Fixed in 2.9.21: https://github.com/nats-io/nats-server/issues/4320",
+    )
 
 
 def _check_tls(called: str, greeting: Mapping[str, Any], options: Mapping[str, Any]) -> None:
@@ -83,7 +97,7 @@ def _add_limits(found: Survey, account: Mapping[str, Any], replicas: int) -> Sur
     )
     if free < min(RESERVE_SHARE * quota, MAX_RESERVE):
         return found._replace(unsafe=says, way_out=way_out)
-    return found._replace(warnings=(says,))
+    return found._replace(warnings=(*found.warnings, says))
 
 
 def _skip_greeting(connection: socket.socket) -> None:

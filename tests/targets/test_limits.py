@@ -16,6 +16,7 @@ from splitbrain.harness.target import Access
 from splitbrain.targets import etcd_attached
 from splitbrain.targets.nats.logs import Logs
 from splitbrain.targets.nats.queues import Queues
+from splitbrain.targets.nats.survey import list_version_warnings
 from splitbrain.targets.rabbitmq import survey as rabbitmq_survey
 from splitbrain.targets.redis import Redis
 from splitbrain.targets.redis.places import ask, fields
@@ -122,6 +123,14 @@ async def test_a_nats_accounts_limits_are_named(tmp_path):
         with pytest.raises(UsageError, match="requires max_bytes"):
             await make_target("nats", user="strict", password="pw").preflight(site)
         assert "-o user=NAME" in (await refusal("nats", site, user="none", password="pw")).way_out
+
+
+@pytest.mark.parametrize(
+    ("versions", "warned"),
+    [(["2.9.10"] * 3, True), (["2.10.0", "2.9.20"], True), (["2.9.10"], False), (["2.9.21"] * 3, False), (["2.15.1-RC.1"] * 3, False)],
+)
+def test_a_nats_cluster_without_atomic_compare_and_set_gets_a_warning(versions, warned):
+    assert ("issues/4320" in "".join(list_version_warnings(versions))) == warned
 
 
 async def test_a_nats_poll_that_fails_after_it_consumed_messages_is_indeterminate(monkeypatch):
