@@ -23,7 +23,10 @@ AT_REPLICAS = {"cluster": "none", "reads": "any"}
 ONE_SNAPSHOT = "The plain SELECTs of a REPEATABLE READ transaction read one snapshot, and this workload's readers do not write."
 OWN_SNAPSHOT = "At READ COMMITTED each statement reads a fresh snapshot: lost updates, read skew and write skew are allowed."
 LOCKS = "At SERIALIZABLE every SELECT of a transaction takes shared locks."
-LATEST = "A single statement on the primary reads and changes the latest committed rows."
+LATEST = (
+    "A single statement on the primary reads and changes the latest committed rows. The manual allows a failover to an asynchronous "
+    "replica to lose commits; a run still reports that as invalid."
+)
 
 PROMISES = (
     Promise("list-append", "read-uncommitted", SNAPSHOTS, OVERWRITTEN, {**IN_MYSQL, **OVERWRITES}),

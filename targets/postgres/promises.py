@@ -63,6 +63,7 @@ PROMISES = (
         OBJECTS,
         "linearizable",
         f"{LEVELS}#XACT-READ-COMMITTED",
-        "A single statement on the primary sees all that was committed before it began, and writers of a row wait for each other.",
+        "A single statement on the primary sees all that was committed before it began, and writers of a row wait for each other. "
+        "The manual allows a failover to an asynchronous standby to lose commits; a run still reports that as invalid.",
     ),
 )
