@@ -47,12 +47,16 @@ on conflict (name) do update set value = (t.value::bigint + excluded.value::bigi
         """Open a connection, and set its timeouts and commit mode."""
         wire = await wire_to(access).open()
         limit = round(800 * access.timeout_s)  # the server gives up before the client does, so that more outcomes are known
-        await wire.ask(
-            "select set_config('statement_timeout', %s, false), set_config('idle_in_transaction_session_timeout', %s, false),"
-            " case when current_setting('is_superuser') = 'on' then set_config('deadlock_timeout', '10ms', false) end,"
-            " case when %s then set_config('synchronous_commit', 'off', false) end",
-            *(str(limit), str(2 * limit), self._hurries),
-        )
+        try:
+            await wire.ask(
+                "select set_config('statement_timeout', %s, false), set_config('idle_in_transaction_session_timeout', %s, false),"
+                " case when current_setting('is_superuser') = 'on' then set_config('deadlock_timeout', '10ms', false) end,"
+                " case when %s then set_config('synchronous_commit', 'off', false) end",
+                *(str(limit), str(2 * limit), self._hurries),
+            )
+        except BaseException:
+            await wire.close()
+            raise
         return wire
 
     async def is_replica(self, connection: Connection) -> bool:
