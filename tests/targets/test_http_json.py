@@ -96,13 +96,18 @@ async def test_a_cancelled_call_leaves_no_answer_behind():
         assert await client.post("/", 2) == (200, 2)
 
 
-async def test_refused_stays_what_it_is_and_was_not_sent():
+async def test_refused_stays_what_it_is_and_was_not_sent(monkeypatch):
     async with serving() as (_, client):
         pass
     with pytest.raises(ConnectionRefusedError):
         await client.post("/", 0)
+
+    async def fail_unreachable(*args, **kwargs):
+        raise OSError("Network is unreachable")
+
+    monkeypatch.setattr(asyncio, "open_connection", fail_unreachable)
     with pytest.raises(Definite, match="not sent"):
-        await JsonConnection("255.255.255.255", 1, 0.2).open()
+        await JsonConnection("127.0.0.1", 1, 0.2).open()
 
 
 async def test_a_server_that_begins_to_answer_while_we_connect_is_reached_at_once(monkeypatch):
