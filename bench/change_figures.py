@@ -1,7 +1,9 @@
-"""Measures upgrades and membership changes on each cluster from outside: the answers of etcd's members to a plain HTTP client.
+"""Measures upgrades and membership changes on each cluster from outside, by what etcd's members answer to a plain HTTP client.
 
-./dev bench change_figures [local|docker|ssh]: three members of etcd are upgraded one after the other; then one leaves and joins again
-(testkit/nemeses/change_clusters.py). Rows go to bench/figures/faults.jsonl, for the table of faults.
+    ./dev bench change_figures [local|docker|ssh]
+
+Three etcd members are upgraded one after the other; then one leaves and joins again (testkit/nemeses/change_clusters.py). The rows go to
+bench/figures/faults.jsonl, for the table of faults.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ from fault_table import add
 
 
 def main() -> int:
-    """Run the tour on the clusters asked for; 1 if one did not come to its end."""
+    """Measure on the requested clusters. Return 1 if a measurement did not finish."""
     failed = 0
     for cluster in sys.argv[1:] or CLUSTERS:
         found, code = rows("change_clusters", cluster)

@@ -1,9 +1,10 @@
-"""What it costs that a run's clients can be cut off: requests per second directly, through the relay, and with marks in the kernel.
+"""Measures the cost of being able to partition a run's clients: requests per second directly, through the relay, and with nft rules.
 
-./dev bench client_relay [SECONDS]: one server, 1 and 16 clients that each wait for their answer, in a network namespace of its own.
+    ./dev bench client_relay [SECONDS]
 
-The marks are the other way to cut only the run's own connections: an nft rule that looks up the address and port of each packet. They need
-root, `nft`, and all clients' ports; the relay needs neither.
+One server answers 1 and 16 clients, which each wait for their response, in a private network namespace. The nft rules ("marks") are the
+alternative to the relay for blocking only the run's own connections: they look up each packet's address and port. They need root, `nft` and
+the ports of all clients; the relay needs none of these.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ MARKS = """table inet marks {
 
 
 class Site:
-    """Where the server is."""
+    """A minimal cluster view that knows only the server's endpoint."""
 
     def __init__(self, port: int) -> None:
         self.port = port
@@ -51,7 +52,7 @@ class Site:
 
 
 async def client(at: tuple[str, int], until: float) -> int:
-    """Requests that were answered."""
+    """Send requests one at a time until the deadline, and return how many were answered."""
     reader, writer = await asyncio.open_connection(*at)
     done = 0
     while time.monotonic() < until:
@@ -63,6 +64,7 @@ async def client(at: tuple[str, int], until: float) -> int:
 
 
 async def rate(at: tuple[str, int], clients: int, seconds: float) -> float:
+    """Return the requests per second of this many concurrent clients."""
     until = time.monotonic() + seconds
     return sum(await asyncio.gather(*(client(at, until) for _ in range(clients)))) / seconds
 

@@ -1,7 +1,9 @@
-"""Measures every disk fault on each cluster from outside: acknowledged and kept records, errors, and speed.
+"""Measures every disk fault on each cluster from outside: records acknowledged and kept, errors, and speed.
 
-./dev bench disk_figures [local|docker|ssh]: three nodes append numbered records to two files, one synced after each record, one never; the
-faults are made one by one (testkit/nemeses/disk_clusters.py). Rows go to bench/figures/faults.jsonl, for the table of faults.
+    ./dev bench disk_figures [local|docker|ssh]
+
+Three nodes append numbered records to two files, one synced after each record and one never synced. The faults are injected one at a time
+(testkit/nemeses/disk_clusters.py). The rows go to bench/figures/faults.jsonl, for the table of faults.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ CLUSTERS = ("local", "docker", "ssh")
 
 
 def words(fault: str, measured: dict[str, Any]) -> str:
-    """What was measured, as a sentence."""
+    """Return a sentence that describes the measured effect of a fault."""
     if fault == "power":
         return (
             f"of {measured['acknowledged']} acknowledged records {measured['synced_kept']} synced ones were kept, "
@@ -34,14 +36,14 @@ def words(fault: str, measured: dict[str, Any]) -> str:
 
 
 def words_after(after: dict[str, Any]) -> str:
-    """What there is when the fault is over, as a sentence."""
+    """Return a sentence that describes the state after the fault is healed."""
     if "damage_stays" in after:
         return "the damage stays, the node runs" if after["damage_stays"] else "the damage is gone"
     return f"{', '.join(after['errors']) or 'no error'}; a synced record takes {after['sync_ms']:g} ms"
 
 
 def rows(tour: str, cluster: str) -> tuple[list[dict[str, Any]], int]:
-    """What a tour of the tests' own (a module of testkit/nemeses) measures on a cluster, and its exit code."""
+    """Run the module testkit/nemeses/`tour` on a cluster. Return the rows it printed and its exit code."""
     with tempfile.TemporaryDirectory() as folder:
         argv = [sys.executable, "-P", "-m", f"testkit.nemeses.{tour}", cluster, folder]
         done = subprocess.run(argv, cwd=TOP, env={**os.environ, "PYTHONPATH": str(TOP)}, stdout=subprocess.PIPE, text=True)
@@ -49,7 +51,7 @@ def rows(tour: str, cluster: str) -> tuple[list[dict[str, Any]], int]:
 
 
 def main() -> int:
-    """Run the tour on the clusters asked for; 1 if one did not come to its end."""
+    """Measure on the requested clusters. Return 1 if a measurement did not finish."""
     failed = 0
     for cluster in sys.argv[1:] or CLUSTERS:
         found, code = rows("disk_clusters", cluster)

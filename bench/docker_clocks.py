@@ -1,7 +1,9 @@
-"""Measures clock faults in attached containers by the time that programs report: rows for the table of faults.
+"""Measures clock faults in attached containers by the time that programs report, and adds rows to the table of faults.
 
-./dev bench docker_clocks [PROGRAM ...]: Python, Node.js, the JVM and redis, which are the host's packages in a container of Debian's;
-and static programs FROM scratch, no root, read-only, without any capability. Programs that are not installed here are listed and left out.
+    ./dev bench docker_clocks [PROGRAM ...]
+
+Python, Node.js, the JVM and Redis are the host's packages, mounted into a Debian container. Static C and Go programs run in read-only
+images FROM scratch, without root or capabilities. Programs that are not installed here are listed and skipped.
 """
 
 from __future__ import annotations
@@ -38,11 +40,11 @@ int main(void) {
 }
 """
 STRICT = ["--read-only", "--cap-drop", "ALL", "--user", "65532:65532", "--security-opt", "no-new-privileges"]
-HOST = ["-v", "/usr:/usr:ro", "-v", "/etc:/etc:ro"]  # the host's Debian packages, in a container of Debian's
+HOST = ["-v", "/usr:/usr:ro", "-v", "/etc:/etc:ro"]  # mounts the host's Debian packages into a Debian container
 
 
 def programs(folder: Path) -> dict[str, tuple[list[str], str]]:
-    """What answers each line with its time: label -> (options and command of `docker run`, why it is not here)."""
+    """Build the programs that report their time. Return label -> (arguments of `docker run`, why it is unavailable or "")."""
     from testkit.nemeses import clock_programs as languages
 
     debian = [*HOST, "-v", f"{folder}:/made:ro", "debian:bookworm-slim"]
@@ -71,7 +73,7 @@ def programs(folder: Path) -> dict[str, tuple[list[str], str]]:
 
 
 class Said:
-    """A program in a container of its own, asked for its time: by a line, or (redis) by TIME."""
+    """A program in its own container that reports its time: Redis for the TIME command, the others for each line on stdin."""
 
     def __init__(self, name: str, argv: list[str], is_redis: bool) -> None:
         self.name, self.is_redis, self._address = name, is_redis, ""
@@ -89,7 +91,7 @@ class Said:
                 time.sleep(0.1)
 
     def now(self) -> float:
-        """Its time, seconds."""
+        """Return the program's time in seconds."""
         if self.is_redis:
             with socket.create_connection((self.address(), 6379), 1) as link:
                 link.sendall(b"TIME\r\n")
@@ -100,7 +102,7 @@ class Said:
         return float(self.process.stdout.readline())
 
     def address(self) -> str:
-        """The container's address; ValueError while it has none."""
+        """Return the container's address. Raise ValueError while it has none."""
         if not self._address:
             argv = ["docker", "inspect", "-f", "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", self.name]
             self._address = subprocess.run(argv, capture_output=True, text=True).stdout.strip()
@@ -109,7 +111,7 @@ class Said:
         return self._address
 
     def apart(self) -> float:
-        """How far its time is from the true one: against the middle of the question."""
+        """Return the program's clock offset in seconds: the median of five samples, each compared with the midpoint of its request."""
         found = []
         for _ in range(5):
             before = time.time()
@@ -118,13 +120,13 @@ class Said:
         return median(found)
 
     def close(self) -> None:
-        """End the container."""
+        """Remove the container."""
         subprocess.run(["docker", "rm", "-f", self.name], capture_output=True)
         self.process.wait()
 
 
 async def clock(label: str, said: Said, folder: Path) -> None:
-    """Bump, drift and strobe, as the program itself says."""
+    """Bump, drift and strobe the program's clock, and add a row with what the program reports."""
     cluster = make(folder, f"dc{os.getpid()}x{int(time.time() * 10) % 10000}", attach=Attach(containers=(said.name,)))
     await cluster.up()
     try:
@@ -156,7 +158,7 @@ async def clock(label: str, said: Said, folder: Path) -> None:
 
 
 async def clocks(folder: Path, only: list[str]) -> None:
-    """Every program that there is, or those named."""
+    """Measure the programs in `only`, or all available ones if it is empty."""
     for number, (label, (argv, why)) in enumerate(programs(folder).items()):
         if only and label.split(",")[0] not in only:
             continue
@@ -171,15 +173,15 @@ async def clocks(folder: Path, only: list[str]) -> None:
 
 
 def forget() -> None:
-    """Remove the images made here."""
+    """Remove the images that this script built."""
     subprocess.run(["docker", "rmi", "-f", "splitbrain-bench-c", "splitbrain-bench-go"], capture_output=True)
 
 
 async def measure(only: list[str]) -> None:
-    """The programs asked for."""
+    """Measure the requested programs, building them in a temporary folder."""
     with tempfile.TemporaryDirectory() as made:
         folder = Path(made)
-        folder.chmod(0o755)  # containers of another user read it
+        folder.chmod(0o755)  # containers that run as another user must read it
         try:
             await clocks(folder, only)
         finally:

@@ -1,6 +1,8 @@
-"""Measures link faults between three containers, and clock changes, from outside: rows for the table of faults.
+"""Measures link faults and clock changes on three containers from outside, and adds rows to the table of faults.
 
-./dev bench docker_faults [links|updates]: one after the other on one cluster. Needs root: it enters the containers' namespaces.
+    ./dev bench docker_faults [links|updates]
+
+The parts run one after the other on one cluster. It needs root, because it enters the containers' namespaces.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ UNANSWERED = (TimeoutError, OSError)
 
 @asynccontextmanager
 async def three(folder: Path) -> AsyncIterator[DockerCluster]:
-    """Three containers that serve."""
+    """Start a cluster of three containers, and yield it once all nodes answer."""
     DockerCluster.prepare(Echo({}), False, print)
     cluster = make(folder, f"df{os.getpid()}", Echo({}))
     try:
@@ -51,7 +53,7 @@ async def three(folder: Path) -> AsyncIterator[DockerCluster]:
 
 
 async def answers(cluster: DockerCluster, node: Any) -> Mapping[str, Any]:
-    """What a node says, within 10 s."""
+    """Return a node's status report, retrying for up to 10 s."""
     deadline = time.monotonic() + 10
     while True:
         try:
@@ -64,7 +66,7 @@ async def answers(cluster: DockerCluster, node: Any) -> Mapping[str, Any]:
 
 
 async def links(cluster: DockerCluster) -> None:
-    """Every kind of link, between two containers."""
+    """Measure every kind of link fault between two containers."""
     plane, address = cluster.plane, cluster.address(cluster.nodes[1])
     near, far = [["nsenter", "--net=" + (await cluster.place(name)).netns] for name in ("n1", "n2")]
     rows = LinkRows("docker", plane, near, address)
@@ -79,7 +81,7 @@ async def links(cluster: DockerCluster) -> None:
 
 
 async def broken_connections(cluster: DockerCluster, near: list[str], whole: Any) -> None:
-    """Idle connections of n1's are reset."""
+    """Reset 20 idle connections of n1, and measure how soon they fail. `whole()` describes the healed link."""
     talk = TALK.format(cluster.address(cluster.nodes[1]), PORT)
     argv = [*near, sys.executable, "-I", "-c", talk]
     talkers = [await asyncio.create_subprocess_exec(*argv, stdout=asyncio.subprocess.PIPE) for _ in range(20)]
@@ -95,7 +97,7 @@ async def broken_connections(cluster: DockerCluster, near: list[str], whole: Any
 
 
 async def names(cluster: DockerCluster) -> None:
-    """Docker's own resolver."""
+    """Measure the DNS fault against Docker's own resolver."""
 
     async def resolves() -> str:
         done = await cluster.exec("n1", ["python3", "-c", RESOLVE])
@@ -109,7 +111,7 @@ async def names(cluster: DockerCluster) -> None:
 
 
 async def updates(cluster: DockerCluster) -> None:
-    """How long a change of a clock takes, the agent's proof apart; seen by the node itself."""
+    """Measure how long a clock change takes, without the agent's verification, and what offset the node then reports."""
     plane, node = cluster.plane, cluster.nodes[0]
     await plane.skew("0", {"n1": ClockChange(offset_ns=S)})
     took = [(await plane.skew("1", {"n1": ClockChange(offset_ns=i * S)}))["took_ms"] for i in range(UPDATES)]
@@ -122,10 +124,10 @@ async def updates(cluster: DockerCluster) -> None:
 
 
 async def measure(parts: list[str]) -> None:
-    """The parts asked for."""
+    """Run the requested parts."""
     with tempfile.TemporaryDirectory() as made:
         folder = Path(made)
-        folder.chmod(0o755)  # containers of another user read it
+        folder.chmod(0o755)  # containers that run as another user must read it
         chosen = [each for each in (links, updates) if each.__name__ in parts]
         if chosen:
             async with three(folder) as cluster:

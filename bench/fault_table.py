@@ -1,7 +1,7 @@
 """Writes the table of faults measured from outside into docs/faults.md, from the rows in bench/figures/faults.jsonl.
 
-Each bench that measures faults adds rows (`add`); the newest row of a (fault, cluster) counts. `python bench/fault_table.py` writes the
-table between its two marks in docs/faults.md. A row: {"fault", "cluster", "mechanism", "measured", "after_heal", "commit"}.
+Each script that measures faults calls `add_fault_row`; the newest row of each fault and cluster counts. `./dev bench fault_table` writes
+the table between its two markers in docs/faults.md. A row has the keys in COLUMNS, and "commit".
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ COLUMNS = ("fault", "cluster", "mechanism", "measured", "after_heal")
 
 
 def add(fault: str, cluster: str, mechanism: str, measured: str, after_heal: str) -> None:
-    """Store one row, in words and figures that a reader understands without the bench."""
+    """Store and print one row. Its texts appear in the documentation as they are."""
     row = dict(zip(COLUMNS, (fault, cluster, mechanism, measured, after_heal), strict=True))
     FIGURES.mkdir(exist_ok=True)
     with ROWS.open("a") as file:
@@ -27,7 +27,7 @@ def add(fault: str, cluster: str, mechanism: str, measured: str, after_heal: str
 
 
 def newest() -> list[dict[str, str]]:
-    """The newest row of each fault and cluster, by fault."""
+    """Return the newest row of each fault and cluster, sorted by fault."""
     rows: dict[tuple[str, str], dict[str, str]] = {}
     for line in ROWS.read_text().splitlines() if ROWS.is_file() else ():
         row = json.loads(line)
@@ -36,7 +36,7 @@ def newest() -> list[dict[str, str]]:
 
 
 def table() -> str:
-    """The rows as Markdown."""
+    """Return the rows as a Markdown table."""
     lines = ["| fault | cluster | mechanism | measured from outside | after the heal |", "|---|---|---|---|---|"]
     lines += ["| " + " | ".join(row[column].replace("|", "/") for column in COLUMNS) + " |" for row in newest()]
     return "\n".join(lines)

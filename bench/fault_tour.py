@@ -1,8 +1,9 @@
-"""Measures faults on whole clusters from outside, by nodes and members: rows for the table of faults.
+"""Measures faults on whole clusters by what their nodes observe, and adds rows to the table of faults.
 
-./dev bench fault_tour [local|relays|docker|attached|ssh [FAULT ...]]: uses testkit/nemeses/tour.py, which makes each fault
-as a run does.
-Other benches have more figures for links and clocks of `local` and `docker`, and for versions and members (change_figures.py).
+    ./dev bench fault_tour [local|relays|docker|attached|ssh [FAULT ...]]
+
+It runs testkit/nemeses/tour.py, which injects each fault the way a run does. Other scripts add figures for links and clocks on `local` and
+`docker`, and for upgrades and membership changes (change_figures.py).
 """
 
 from __future__ import annotations
@@ -29,14 +30,14 @@ FAULTS = {
 
 
 def main() -> int:
-    """Make the tours asked for; 1 if one did not come to its end."""
+    """Run the requested tours. Return 1 if one did not finish."""
     chosen = {sys.argv[1]: tuple(sys.argv[2:])} if sys.argv[2:] else {name: FAULTS[name] for name in sys.argv[1:] or FAULTS}
     failed = 0
     for cluster, faults in chosen.items():
         with tempfile.TemporaryDirectory() as folder:
             argv = [sys.executable, "-P", "-m", "testkit.nemeses.tour", cluster, folder, *faults]
             done = subprocess.run(argv, cwd=TOP, env={**os.environ, "PYTHONPATH": str(TOP)}, stdout=subprocess.PIPE, text=True)
-        for row in [json.loads(line) for line in done.stdout.splitlines() if line.startswith("{")]:  # an image may be built before
+        for row in [json.loads(line) for line in done.stdout.splitlines() if line.startswith("{")]:  # skips the output of image builds
             add(**row)
         failed += done.returncode != 0
     return 1 if failed else 0

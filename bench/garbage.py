@@ -1,7 +1,7 @@
 """Generates invalid and almost valid history files for the tests of bad input.
 
-garbage(seed)   endless (name, bytes): real files of every format, cut, changed, spliced; random bytes; deep nesting; huge
-                numbers; wrong types in every field. The same seed gives the same files.
+The files are real files of every format that are truncated, edited or spliced; random bytes; deeply nested values; huge numbers; and wrong
+types in every field. The same seed gives the same files.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ FS = [
 
 
 def samples(corpora: Path) -> list[tuple[str, bytes]]:
-    """Small real files of all formats, and lines of ours for each f."""
+    """Return (name, bytes) of small real files in all formats, and of one generated history in our format for each function."""
     found = [
         (str(path.relative_to(corpora)), path.read_bytes())
         for path in sorted(corpora.rglob("*"))
@@ -49,7 +49,7 @@ def _ours(rng: random.Random, fs: list[str]) -> bytes:
 
 
 def garbage(seed: int, corpora: Path) -> Iterator[tuple[str, bytes]]:
-    """Endless; each with a name that says how it was made."""
+    """Yield (name, bytes) endlessly. The name says how the file was generated."""
     rng = random.Random(seed)
     real = samples(corpora)
     makers = (_changed, _changed, _cut, _spliced, _random, _nested, _wrong_types, _nearly, _nearly, _nearly, _nearly)
@@ -105,7 +105,7 @@ def _wrong_types(rng: random.Random, data: bytes, real: list[tuple[str, bytes]])
     return ("\n".join(lines) + "\n").encode()
 
 
-SHAPES: dict[str, tuple[list[str], list[str]]] = {  # f -> what an invocation asks, what a completion answers
+SHAPES: dict[str, tuple[list[str], list[str]]] = {  # f -> values of invocations, values of completions
     "read": (["null"], ["null", "1", "2", "[1,2]", "[]", '{"a":3,"b":7}']),
     "write": (["1", "2"], ["1"]),
     "cas": (["[1,2]", "[2,1]"], ["[1,2]"]),
@@ -138,7 +138,7 @@ FAMILIES = [
 
 
 def _nearly(rng: random.Random, data: bytes, real: list[tuple[str, bytes]]) -> bytes:
-    """A history of one family whose answers are arbitrary, with now and then a value of no sensible shape."""
+    """Return an almost valid history of one family of functions, with arbitrary results and an occasional malformed value."""
     family = rng.choice(FAMILIES)
     keyed = rng.random() < 0.3
     lines, open_ = [], dict[int, str]()

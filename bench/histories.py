@@ -1,12 +1,6 @@
-"""Generates large histories for measurements, like those used for other tools: many concurrent clients, a few hot keys, some failures.
+"""Generates large histories for benchmarks, like those used for other tools: many concurrent clients, a few hot keys, some failures.
 
-    write_txns(path, kind, count)      lists ("append") or registers ("rw"); 20 clients, 10 live keys picked with falling probability, 32
-                                       writes a key, 1 to 4 micro-ops, 2 % fail, 0.2 % of unknown outcome; strictly serializable, or with
-                                       snapshot isolation's write skew, or with stale reads
-    write_kv(path, count, keys)        independent registers, unique values, as [key, value]
-    write_plume(path, count)           register transactions of 20 sessions as r(k,v,session,txn) lines
-
-The same arguments give the same bytes. Formats: jsonl with six fields a line, or edn as Jepsen writes it.
+The same arguments give the same bytes. The formats are JSON lines with six fields, EDN as Jepsen writes it, and Plume's text.
 """
 
 from __future__ import annotations
@@ -22,7 +16,13 @@ Event = tuple[str, int, list[list[Any]]]  # type, process, micro-ops
 def transactions(
     kind: str, count: int, clients: int = 20, live: int = 10, most: int = 32, anomaly: str = "", rate: float = 0.0, seed: int = 1
 ) -> Iterator[Event]:
-    """Invocations and completions in order; each transaction acts at one moment between its two events."""
+    """Yield invocations and completions in order. Each transaction takes effect at one moment between its two events.
+
+    `kind` is "append" for lists or "rw" for registers. A transaction has 1 to 4 micro-ops on `live` keys, each half as likely as the one
+    before; a key is replaced after `most` writes. 2 % of the transactions fail, and 0.2 % have an unknown outcome. The history is strictly
+    serializable, unless `anomaly` is "si" (snapshot isolation, with write skew) or "stale" (a share `rate` of the transactions reads stale
+    values).
+    """
     rng = random.Random(seed)
     write = "append" if kind == "append" else "w"
     active, next_key, writes = list(range(live)), live, dict[int, int]()
@@ -66,6 +66,7 @@ def transactions(
     started = running = 0
     while started < count or running:
         client = rng.randrange(clients)
+        # Each client steps through: idle (None), invoked (no outcome yet), took effect (outcome set).
         call = state[client]
         if call is None:
             if started < count:
@@ -77,6 +78,7 @@ def transactions(
         elif not call[2]:
             mops, seen, _ = call
             fate = rng.choices(("ok", "fail", "info"), (0.978, 0.02, 0.002))[0]
+            # Under snapshot isolation, the first committer wins a write conflict.
             lost = seen is not None and any(f != "r" and seen[key] != store.get(key) for f, key, _ in mops)
             if fate == "fail" or lost or (fate == "info" and rng.random() < 0.5):
                 state[client] = (mops, seen, "fail" if lost else fate)
@@ -92,7 +94,7 @@ def transactions(
 
 
 def write_txns(path: Path, kind: str, count: int, format: str = "jsonl", **options: Any) -> None:
-    """A file of transactions; options as for `transactions`."""
+    """Write a file of transactions. The options are those of `generate_transactions`."""
     with path.open("w", buffering=1 << 20) as file:
         for index, (type_, process, mops) in enumerate(transactions(kind, count, **options)):
             file.write(_line(format, index, type_, process, "txn", _mops(mops, format)))
@@ -115,7 +117,7 @@ def _mops(mops: list[list[Any]], format: str) -> str:
 
 
 def write_kv(path: Path, count: int, keys: int, clients: int = 20, format: str = "jsonl", seed: int = 1) -> None:
-    """Reads and writes of many registers, linearizable."""
+    """Write a linearizable history of reads and writes on independent registers, with unique values, as [key, value]."""
     rng = random.Random(seed)
     store: dict[int, int] = {}
     state: list[Any] = [None] * clients
@@ -148,9 +150,12 @@ def write_kv(path: Path, count: int, keys: int, clients: int = 20, format: str =
 
 
 def write_plume(path: Path, count: int, clients: int = 20, seed: int = 1) -> None:
-    """Committed transactions of registers alone, a session each client; values unique per key, an initial transaction writes 0."""
+    """Write committed register transactions as r(k,v,session,txn) and w(k,v,session,txn) lines, one session per client.
+
+    Values are unique per key, and an initial transaction writes 0 to every key.
+    """
     logs: dict[int, list[list[list[Any]]]] = {}
-    client = list(range(clients))  # of each process; one of unknown outcome is followed by the next number
+    client = list(range(clients))  # process -> client; after an unknown outcome, a client continues as a new process
     for type_, process, mops in transactions("rw", count, clients, seed=seed):
         if type_ == "ok":
             logs.setdefault(client[process], []).append(mops)
@@ -162,7 +167,7 @@ def write_plume(path: Path, count: int, clients: int = 20, seed: int = 1) -> Non
     with path.open("w", buffering=1 << 20) as file:
         file.writelines(f"w({key},0,0,0)\n" for key in keys)
         for session, log in enumerate(logs.values(), 1):
-            for mops in log:  # what a transaction of unknown outcome wrote is left out with those who read it
+            for mops in log:  # indeterminate transactions are omitted, so drop the reads of their writes
                 kept = [mop for mop in mops if mop[0] == "w" or not mop[2] or (mop[1], mop[2]) in written]
                 file.writelines(f"{f}({key},{value or 0},{session},{number})\n" for f, key, value in kept)
                 number += bool(kept)

@@ -1,8 +1,10 @@
-"""Machine time for what is not in the track record: published findings that have not come here yet, and searches under safe settings.
+"""Looks for anomalies that are not in the track record: published findings not yet reproduced here, and searches under safe settings.
 
-./dev bench hunt [NAME]... [--runs=3] [--for=600] [--jobs=1]: runs of each published finding; seconds of each search; how many at once.
-A case passes if it was judged, whatever the verdict. Runs stay in store/; docs/track-record.md has the sums.
-Some need what its section on published findings names: a server's build on PATH, or a Compose project that is up.
+    ./dev bench hunt [NAME]... [--runs=3] [--for=600] [--jobs=1]
+
+`--runs` is the number of runs per published finding, `--for` the seconds per search, and `--jobs` the number of cases at once. A case
+passes if it gets any verdict. The runs stay in store/, and docs/track-record.md has the totals. Some cases need a server build on PATH or a
+running Compose project; that page's section on published findings says which.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ from splitbrain.harness.search.book import Book
 
 NATS, ETCD = "https://github.com/nats-io/nats-server/issues/", "https://github.com/etcd-io/etcd/issues/"
 SET, BUILD = "--workload set --healthy 2", "bench/own_build.py:"
-PUBLISHED = {  # name -> what was published, where, and a run that may show it
+PUBLISHED = {  # name -> description, source, and the arguments of a run that may reproduce it
     "nats-7549": (
         "NATS: flipped bits in the message files of a minority lose writes, even if each is synced",
         f"{NATS}7549",
@@ -99,7 +101,7 @@ SEARCHES = {
 
 
 def published(name: str, seed: int) -> dict[str, Any]:
-    """One run."""
+    """Run one attempt to reproduce a published finding, and return its figures."""
     code, said, _ = splitbrain("run", *shlex.split(PUBLISHED[name][2]), "--seed", str(seed), "--quiet", "--json", timeout_s=1200)
     results = json.loads(next((line for line in said.splitlines() if line.startswith("{")), "{}"))
     if not results:
@@ -109,7 +111,7 @@ def published(name: str, seed: int) -> dict[str, Any]:
 
 
 def search(name: str, limit_s: int) -> dict[str, Any]:
-    """Go on with a search; the figures are those of all its runs."""
+    """Start or continue a search, and return the figures of all its runs so far."""
     words = [*shlex.split(SEARCHES[name]), "--for", f"{limit_s}s", "--name", name, "--no-shrink"]
     code, said, _ = splitbrain("search", *words, timeout_s=limit_s + 1200)
     print(said, flush=True)
@@ -122,7 +124,7 @@ def search(name: str, limit_s: int) -> dict[str, Any]:
 
 
 def main() -> int:
-    """All, or those named."""
+    """Run the cases that the command line names, or all of them."""
     proof, names, jobs, limit_s = Proof("hunt"), named([*PUBLISHED, *SEARCHES]), number("jobs", 1), number("for", 600)
     seeds = range(1, number("runs", 3) + 1)
     cases = {f"search {name}, {limit_s} s": partial(search, name, limit_s) for name in names if name in SEARCHES}

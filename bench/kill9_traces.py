@@ -1,7 +1,7 @@
-"""Finds the effects of one run's faults on this machine from outside, using the kernel's files and tools instead of our agent.
+"""Finds the effects of one run's faults on this machine, using Linux's files and tools instead of our agent.
 
-Each trace is "<kind>: <what>". Kinds that always end with the agent: cut, tc, helper. Kinds that another process must undo: stopped, clock,
-cpu, memory, fds, priority, slow disk, dead disk. `full disk` ends when the file is closed.
+Each trace is a line "<kind>: <details>". The kinds cut, tc and helper always end with the agent. The kinds in NEED_HEAL must be undone by
+another process. `full disk` ends when the filler file is closed.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ sys.path.insert(0, str(TOP))
 from splitbrain.nemeses.agent.clock import clocks
 
 GROUPS = "/sys/fs/cgroup"
+# Kinds that remain until `splitbrain heal` if the agent and its watchdog are both killed (see docs/faults.md).
 ONLY_HEAL = {
     "stopped",
     "clock",
@@ -29,13 +30,13 @@ ONLY_HEAL = {
     "priority",
     "slow disk",
     "dead disk",
-}  # docs/faults.md, "agent and watchdog are both killed"
-UNLIMITED = 1 << 60  # bytes; v1 writes "no limit" as a number near 2^63
-FEW_FDS = 300  # the fault leaves a process the few descriptors that it has; no default is below 1024
+}
+UNLIMITED = 1 << 60  # bytes; cgroup v1 reports "no limit" as a number near 2^63
+FEW_FDS = 300  # a lower limit must come from the fault, since no default is below 1024
 
 
 def said(*argv: str) -> str:
-    """What a program prints; "" where it is not there."""
+    """Return a command's stdout, or "" if the program is not installed."""
     try:
         return subprocess.run(argv, capture_output=True, text=True).stdout
     except OSError:
@@ -43,13 +44,13 @@ def said(*argv: str) -> str:
 
 
 def containers(run: str, role: str) -> list[str]:
-    """Ids of the run's running containers of a role ("" is any)."""
+    """Return the ids of the run's running containers that have this role ("" for any role)."""
     labels = ["--filter", f"label=splitbrain.run={run}", *(["--filter", f"label=splitbrain.role={role}"] if role else [])]
     return said("docker", "ps", "-q", "--no-trunc", *labels).split()
 
 
 def nodes(run: str) -> list[int]:
-    """The run's node processes: in its containers, or marked by the local cluster."""
+    """Return the pids of the run's nodes: processes in its containers, or with the local cluster's environment variables."""
     ids = [each for each in containers(run, "") if each not in containers(run, "helper")]
     found = []
     for folder in Path("/proc").glob("[0-9]*"):
@@ -62,7 +63,7 @@ def nodes(run: str) -> list[int]:
 
 
 def agents(run: str, harness: int) -> list[int]:
-    """Agent, watchdog and whatever they started: below the harness, or in the helper's container."""
+    """Return the pids of the agent, its watchdog and their children, whether below the harness or in the helper container."""
     helpers = containers(run, "helper")
     below = set(descendants(harness))
     found = []
@@ -75,12 +76,12 @@ def agents(run: str, harness: int) -> list[int]:
 
 
 def parent(pid: int) -> int:
-    """A process's parent."""
+    """Return the pid of a process's parent."""
     return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
 
 
 def descendants(pid: int) -> list[int]:
-    """Children of a process, their children, and so on."""
+    """Return the pids of all descendants of a process."""
     children: dict[int, list[int]] = {}
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
@@ -95,7 +96,7 @@ def descendants(pid: int) -> list[int]:
 
 
 def traces(run: str, more: list[int] | None = None) -> list[str]:
-    """Everything of the run that is in effect. `more`: processes whose network namespaces are looked into as well (the agent's)."""
+    """Return a trace for each effect of the run that is active. `more` lists further pids whose network namespaces are inspected."""
     found = [f"helper: {each[:12]}" for each in containers(run, "helper")]
     pids = nodes(run)
     found += _network(run, [os.getpid(), *pids, *(more or [])])
@@ -108,7 +109,7 @@ def traces(run: str, more: list[int] | None = None) -> list[str]:
 
 
 def kinds(found: list[str]) -> set[str]:
-    """The kinds of some traces."""
+    """Return the kinds of the given traces."""
     return {line.partition(":")[0] for line in found}
 
 
@@ -177,7 +178,7 @@ def _limits(group: str) -> Iterator[str]:
 
 
 def _disks(pids: list[int]) -> list[str]:
-    """Own disks of nodes that are full, or that answer a new file with an error."""
+    """Return traces for the nodes' loop devices that are full, or on which creating a file fails."""
     seen: set[str] = set()
     found = []
     for pid in pids:
@@ -195,13 +196,13 @@ def _disks(pids: list[int]) -> list[str]:
                     os.close(os.open(f"{folder}/.looked", os.O_CREAT | os.O_WRONLY))
                     os.unlink(f"{folder}/.looked")
                 except OSError as error:
-                    if error.errno != 28:  # ENOSPC: said already
+                    if error.errno != 28:  # ENOSPC is reported above
                         found.append(f"dead disk: {device}: {error.strerror}")
     return found
 
 
 def remains(run: str) -> list[str]:
-    """Things, not effects, that a run may leave until `splitbrain heal`: containers, networks, volumes, tables, loop devices."""
+    """Return the resources that a run may leave until `splitbrain heal`: containers, networks, volumes, nft tables, loop devices, cgroups."""
     label = f"label=splitbrain.run={run}"
     found = [
         f"{kind}: {each}"

@@ -1,6 +1,8 @@
-"""Measures link faults from outside, with processes in the nodes' namespaces: rows for the table of faults, and the speed of cuts.
+"""Measures link faults from outside, with processes in the nodes' namespaces, and how fast a partition takes effect.
 
-python bench/link_faults.py: three nodes in network namespaces, as the local cluster has them; root. Speeds go to
+    ./dev bench link_faults
+
+It needs root, and uses three nodes in network namespaces, as the local cluster does. It adds rows to the table of faults; the timings go to
 bench/figures/faults_speed.jsonl.
 """
 
@@ -50,7 +52,7 @@ while True:
 
 
 def spawn(lab: Lab, node: str, program: str, *arguments: str) -> subprocess.Popen[str]:
-    """A Python program in a node's namespace; it has said its first line."""
+    """Start a Python program in a node's namespace, and return its process once it has printed its first line."""
     command = ["nsenter", "--net=" + lab.netns(node), sys.executable, "-I", "-c", program, *arguments]
     made = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
     assert made.stdout is not None and made.stdout.readline()
@@ -58,7 +60,7 @@ def spawn(lab: Lab, node: str, program: str, *arguments: str) -> subprocess.Pope
 
 
 async def quality(lab: Lab, plane: AgentPlane) -> None:
-    """One row for each kind of bad link."""
+    """Add a row for each way of degrading a link."""
     near, far = (["nsenter", "--net=" + lab.netns(name)] for name in ("n1", "n2"))
 
     def udp(number: int = 300) -> dict[str, Any]:
@@ -121,7 +123,7 @@ async def quality(lab: Lab, plane: AgentPlane) -> None:
 
 
 async def other_kinds(lab: Lab, plane: AgentPlane) -> None:
-    """Reset, flapping, partition."""
+    """Add rows for connection resets and flapping links."""
     near, far = (["nsenter", "--net=" + lab.netns(name)] for name in ("n1", "n2"))
     talk = "import socket, sys, time\ns = socket.create_connection((sys.argv[1], 9100))\nprint('on', flush=True)\n"
     talk += "try: s.recv(1)\nexcept OSError as error: print(time.monotonic(), type(error).__name__, flush=True)"
@@ -152,7 +154,10 @@ async def other_kinds(lab: Lab, plane: AgentPlane) -> None:
 
 
 async def speed(lab: Lab, plane: AgentPlane) -> dict[str, Any]:
-    """All links of three nodes cut and healed, seen by heartbeats of 1 ms: how far apart the nodes are, how long each takes."""
+    """Block and heal all links of three nodes repeatedly, and return the timings.
+
+    Heartbeats every millisecond show how long each step takes, and how far apart in time the nodes are affected.
+    """
     beats = {i: spawn(lab, "n" + i, BEATS, i, NET) for i in "123"}
 
     def gaps() -> list[tuple[float, float]]:
@@ -189,7 +194,7 @@ async def speed(lab: Lab, plane: AgentPlane) -> dict[str, Any]:
 
 
 async def measure() -> None:
-    """Everything, on one lab."""
+    """Run all measurements on one set of nodes."""
     lab = Lab()
     try:
         plane = AgentPlane(lab, lambda kind, fields: None, print)

@@ -1,4 +1,4 @@
-"""Measures the link between two nodes with a process in each, in the same way on every cluster with packet links."""
+"""Measures faults on the link between two nodes, with a process in each. The Docker and ssh measurements share it."""
 
 from __future__ import annotations
 
@@ -19,28 +19,31 @@ Words = Callable[[dict[str, Any]], str]
 
 
 class LinkRows:
-    """From n1 (`near`: how to enter it) to n2's address, on a plane whose token "1" is ours."""
+    """Measures the link from n1 to n2's address, and adds rows to the table of faults.
+
+    `near` is the command prefix that enters n1's network namespace. All faults use the fault id "1".
+    """
 
     def __init__(self, cluster: str, plane: Any, near: Sequence[str], address: str) -> None:
         self.cluster, self.plane, self.near, self.address = cluster, plane, near, address
 
     async def talk(self, what: str, number: int) -> dict[str, Any]:
-        """Datagrams there and back (`udp`), or so many bytes of TCP (`bulk`)."""
+        """Send `number` UDP round trips (`what` is "udp") or bytes of TCP ("bulk"), and return the statistics."""
         return dict(await asyncio.to_thread(ask, self.near, self.address, what, number))
 
     async def whole(self) -> str:
-        """The link as it is now, in words."""
+        """Measure the link as it is now, and describe it in a sentence."""
         seen = await self.talk("udp", 100)
         return f"{seen['came']} of 100 datagrams, round trip {seen['rtt_ms']:.2f} ms"
 
     async def over(self) -> dict[str, Any]:
-        """Undo what is in place."""
+        """Undo the current fault, and return its figures."""
         figures = dict(await self.plane.undo("1"))
         assert figures["in_place"] and figures["exercised"], figures
         return figures
 
     async def row(self, fault: str, found: Any, number: int, words: Words) -> None:
-        """Measure by so many datagrams what was found in place, undo it, measure again."""
+        """Measure the verified fault `found` with `number` datagrams, undo it, measure again, and add a row."""
         assert found["in_place"], found
         measured = words(await self.talk("udp", number))
         figures = await self.over()
@@ -48,7 +51,7 @@ class LinkRows:
         add(fault, self.cluster, found["mechanism"], measured, await self.whole())
 
     async def worse(self) -> None:
-        """Every way in which a link is worse than a whole one."""
+        """Add a row for each way of degrading a link."""
         shape = self.plane.shape
         trip = "round trip {rtt_ms:.1f} ms ({least_ms:.1f} to {most_ms:.1f})"
         await self.row("delay 50 ms, both ways", await shape("1", BOTH, delay_ms=50), 100, lambda s: trip.format(**s))

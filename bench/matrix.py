@@ -1,9 +1,10 @@
-"""Updates the matrix's figures in the documentation.
+"""Updates the figures of the pattern matrix in the documentation.
 
-./dev bench matrix TARGET [options of `splitbrain matrix`]: makes missing runs, copies the figures to bench/figures/matrix-TARGET.jsonl, and
-writes the pages. ./dev bench page only writes the pages.
+    ./dev bench matrix TARGET [options of `splitbrain matrix`]
 
-Pages mark the place: `<!-- matrix: NAME -->`, up to `<!-- end -->`. NAME is a pattern, or a target for its whole table.
+It makes the missing runs, copies their figures to bench/figures/matrix-TARGET.jsonl, and writes the pages. `./dev bench page` only writes
+the pages. A page marks a generated block with `<!-- matrix: NAME -->` and `<!-- end -->`. NAME is a pattern, or a target for its whole
+table.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ BLOCK = re.compile(r"(<!-- matrix: (.+?) -->\n).*?(<!-- end -->)", re.DOTALL)
 
 
 def take_over(target: str) -> None:
-    """Put the store's figures into the table that is kept; what was measured anew replaces what was there."""
+    """Merge the figures in store/ into bench/figures/. New measurements replace earlier ones."""
     rows, path = rows_of(_folder(target)), FIGURES / f"matrix-{target}.jsonl"
     commits = {line["run"]: line["commit"] for line in map(json.loads, path.read_text().splitlines())} if path.is_file() else {}
     found = {
@@ -54,19 +55,19 @@ def _folder(target: str) -> Path:
 
 
 def matrices() -> dict[str, tuple[list[Row], list[Figure]]]:
-    """Each target that has patterns: its rows, its figures."""
+    """Return the rows and the stored figures of each target that has patterns."""
     rows = {name: rows_of(_folder(name)) for name in names("targets") if getattr(find("targets", name), "matrix", None)}
     return {name: (mine, stored(FIGURES / f"matrix-{name}.jsonl", mine)) for name, mine in rows.items()}
 
 
 def pages() -> dict[str, Path]:
-    """Which page shows a pattern."""
+    """Return the page that documents each pattern."""
     found = [(name, path) for path in sorted((DOCS / "patterns").glob("*.md")) for _, name, _ in BLOCK.findall(path.read_text())]
     return dict(found)
 
 
 def block(name: str) -> Iterator[str]:
-    """The lines that stand in the place called `name`. KeyError if nothing is called so."""
+    """Yield the lines of the generated block `name`. Raise KeyError if no target or pattern has that name."""
     known = matrices()
     if name in known:
         rows, figures = known[name]
@@ -97,7 +98,7 @@ def _filled(match: re.Match[str]) -> str:
 
 
 def write_pages() -> None:
-    """Write each marked place of the documentation anew."""
+    """Regenerate every marked block in the documentation."""
     for path in sorted(DOCS.rglob("*.md")):
         text = path.read_text()
         new = BLOCK.sub(_filled, text)
@@ -107,11 +108,11 @@ def write_pages() -> None:
 
 
 def main() -> int:
-    """Run, take over, write."""
+    """Run the matrix if a target is given, import its figures, and write the pages."""
     code = 0
     if len(sys.argv) > 1:
         child = subprocess.Popen([sys.executable, "-P", "-m", "splitbrain", "matrix", *sys.argv[1:]], cwd=TOP)
-        signal.signal(signal.SIGINT, signal.SIG_IGN)  # the child hears it too: what it has by then is taken over
+        signal.signal(signal.SIGINT, signal.SIG_IGN)  # the child also gets the signal; its results so far are still imported
         signal.signal(signal.SIGTERM, lambda *_: child.terminate())
         code = child.wait()
         take_over(find("targets", sys.argv[1]).name)

@@ -34,8 +34,9 @@ from typing import Any, NamedTuple
 import pytest
 from proof import FIGURES, TOP, commit
 
-SPARE_S = 5  # of CPU, beside five times what a test takes on the unbroken checker: one that never ends fails too
-MEMORY = 4 << 30  # bytes; a mutant that fills the memory fails, not the machine
+SPARE_S = 5  # a test may use this much CPU time plus five times its usual time; beyond that it counts as failed
+MEMORY = 4 << 30  # bytes; a mutant that allocates without bound fails instead of exhausting the machine
+# top-level modules that are ours, and so must be imported from the copy
 ROOMS = {"checkers", "harness", "nemeses", "splitbrain", "targets", "testkit", "tests", "workloads", "__main__"}
 KERNELS = "harness/compiled/__pycache__/kernels"
 LISTS = TOP / "bench" / "mutants"
@@ -67,7 +68,7 @@ def read_parts(name: str) -> list[Part]:
 
 
 class Table:
-    """bench/figures/mutate_NAME.jsonl: a line for each mutant, and one for each part with its score."""
+    """The stored results of one part. bench/figures/mutate_NAME.jsonl has a row for each mutant, and one with each part's score."""
 
     def __init__(self, list_name: str, part: str) -> None:
         self.part = part
@@ -77,7 +78,7 @@ class Table:
         self.mine = {row["mutant"]: row for row in self.rows if row["part"] == part and "mutant" in row}
 
     def keep(self, row: dict[str, Any]) -> None:
-        """Put a row in the place of the one that it replaces, in the file as well."""
+        """Store a row, replacing the earlier row of the same mutant or score, and rewrite the file."""
         name = row.get("mutant")
         self.rows = [other for other in self.rows if (other["part"], other.get("mutant")) != (self.part, name)]
         self.rows.append({"part": self.part, **row})
@@ -86,7 +87,7 @@ class Table:
         self._write()
 
     def drop(self, names: set[str]) -> None:
-        """Forget the mutants of this part that are in the list no longer."""
+        """Remove the rows of this part's mutants that are not in `names`."""
         self.rows = [row for row in self.rows if row["part"] != self.part or row.get("mutant", "") in {*names, ""}]
         self.mine = {name: row for name, row in self.mine.items() if name in names}
         self._write()
@@ -122,20 +123,20 @@ def score(list_name: str, part: Part) -> int:
 
 
 def _is_wanted(copy: Path, path: Path, known: dict[str, Any] | None, name: str, only: set[str]) -> bool:
-    """Whether a mutant is to be tried: it was named, or it is not known that the test which killed it still does."""
+    """Return whether to run a mutant: it was requested, or its killing test is not known to kill it still."""
     if only or "--again" in sys.argv:
         return not only or name in only
     return known is None or not known["killer"] or known["of"] != _state(copy, path, known["killer"])
 
 
 def _state(copy: Path, path: Path, killer: str) -> str:
-    """A word that changes when the file that was broken does, or that of the test that killed it."""
+    """Return a hash that changes when the mutated file or the killing test's file changes."""
     test = copy / killer.partition("::")[0]
     return hashlib.sha1(path.read_bytes() + (test.read_bytes() if test.is_file() else b"")).hexdigest()[:8]
 
 
 def _told(table: Table, mutants: dict[str, Mutant]) -> int:
-    """Print and keep the score; 0 if no mutant survives."""
+    """Print and store the score. Return 0 if all mutants were killed."""
     killed = [name for name in mutants if table.mine.get(name, {}).get("killer")]
     alive = [name for name in mutants if name in table.mine and name not in killed]
     for name in alive:
@@ -148,39 +149,31 @@ def _told(table: Table, mutants: dict[str, Mutant]) -> int:
 
 
 def _children_s() -> float:
+    """Return the CPU seconds that ended child processes have used."""
     used = resource.getrusage(resource.RUSAGE_CHILDREN)
     return used.ru_utime + used.ru_stime
 
 
 def _name(mutant: Mutant) -> str:
+    """Return a mutant's id: its file, and a hash of its text and replacement."""
     file, *texts = mutant
     return f"{file}:{hashlib.sha1(repr(texts).encode()).hexdigest()[:8]}"
 
 
 def _copied(copy: Path) -> Path:
-    for room in (
-        "splitbrain",
-        "checkers",
-        "harness",
-        "nemeses",
-        "specs",
-        "targets",
-        "workloads",
-        "testkit",
-        "tests/checkers",
-        "tests/harness",
-    ):
-        # splitbrain/ links to the others: without it, the tests would import the unbroken checkers
+    """Copy the source, the tests and the compiled kernels into the folder `copy`, and return it."""
+    for room in (*sorted(ROOMS - {"tests", "__main__"}), "specs", "tests/checkers", "tests/harness"):
+        # splitbrain/ holds links to the other folders. Without a copy of it, the tests would import the unmutated checkers.
         shutil.copytree(TOP / room, copy / room, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
     if (TOP / KERNELS).is_dir():
-        shutil.copytree(TOP / KERNELS, copy / KERNELS)  # kept by what they consist of: what a mutant leaves alone is not compiled again
+        shutil.copytree(TOP / KERNELS, copy / KERNELS)  # cached by content, so only mutated kernels are compiled again
     (copy / "tests" / "__init__.py").touch()
     shutil.copy(TOP / "pyproject.toml", copy)
     return copy
 
 
 def _broken(room: Path, mutant: Mutant) -> tuple[Path, str]:
-    """The file and its broken text; a list that is out of date is said before the pass, and so is what no compiler reads."""
+    """Return the mutant's file and its mutated source. Fail if the text is no longer in the file, or the result does not compile."""
     file, text, broken = mutant
     path = (room / file).resolve()
     whole = path.read_text()
@@ -191,10 +184,10 @@ def _broken(room: Path, mutant: Mutant) -> tuple[Path, str]:
 
 
 class Trial:
-    """The tests of a copy, run in children; made on the unbroken checker.
+    """Runs the tests of a copy in forked children. Creating it runs them once on the unmutated code, where they must pass.
 
     kills    how many mutants each test killed
-    seconds  CPU that each test takes on the unbroken checker
+    seconds  the CPU time of each test on the unmutated code
     """
 
     def __init__(self, copy: Path, tests: Sequence[str], kills: Counter[str]) -> None:
@@ -206,19 +199,19 @@ class Trial:
         _load([name for row in said for name in row.get("libraries", ())])
 
     def killer(self, path: Path, text: str, first: str) -> str:
-        """The test that fails, or never ends, when this is the text of a file; "" if none does. `first` is tried first."""
+        """Return the test that fails or hangs when the file has this text, or "" if none does. The test `first` runs first."""
         whole, times = path.read_bytes(), path.stat()
         path.write_text(text)
         try:
             killer = self._run(first)[0]
         finally:
             path.write_bytes(whole)
-            os.utime(path, ns=(times.st_atime_ns, times.st_mtime_ns))  # what is compiled of the whole file is of use again
+            os.utime(path, ns=(times.st_atime_ns, times.st_mtime_ns))  # makes the original file's cached bytecode valid again
         self.kills[killer] += 1
         return killer
 
     def _run(self, first: str) -> tuple[str, list[dict[str, Any]]]:
-        """Run the tests in a child, up to the first that fails: that, and what the child wrote down."""
+        """Run the tests in a child until one fails. Return that test's id ("" if all pass) and the rows that the child logged."""
         log = self.copy / "log.jsonl"
         log.unlink(missing_ok=True)
         sys.stdout.flush()
@@ -244,7 +237,7 @@ class Trial:
         sys.argv = ["pytest"]
         if "numba" in sys.modules:
             sys.modules["numba"].config.reload_config()  # it reads the environment when it is loaded
-        sys.dont_write_bytecode = bool(self.seconds)  # only the unbroken checker may leave compiled files
+        sys.dont_write_bytecode = bool(self.seconds)  # only the unmutated run may cache bytecode
         resource.setrlimit(resource.RLIMIT_DATA, (MEMORY, MEMORY))
         code = pytest.main(["-x", "-q", "-p", "no:cacheprovider", *self.tests], plugins=[watch])
         if not self.seconds:
@@ -257,17 +250,17 @@ def _is_library(name: str, module: Any) -> bool:
 
 
 def _load(libraries: Sequence[str]) -> None:
-    """Load what the tests load beside the tree, once for all children."""
+    """Import the third-party modules that the tests use, so that every forked child inherits them."""
     for name in libraries:
         try:
             import_module(name)
-        except Exception:  # a child will say what it lacks
+        except Exception:  # a child that needs the module will report the error
             continue
     gc.freeze()
 
 
 class _Watch:
-    """A plugin of pytest: orders the tests, writes down what each did, ends those that never end."""
+    """A pytest plugin that orders the tests, logs the start and end of each, and ends a test that hangs."""
 
     def __init__(self, log: Path, first: str, seconds: dict[str, float], kills: Counter[str]) -> None:
         self.log, self.first, self.seconds, self.kills = log, first, seconds, kills
@@ -285,7 +278,7 @@ class _Watch:
         self.say(begun=nodeid)
         self._begun = time.process_time()
         if self.seconds:
-            signal.setitimer(signal.ITIMER_PROF, SPARE_S + 5 * self.seconds.get(nodeid, 0.0))  # its signal ends the child
+            signal.setitimer(signal.ITIMER_PROF, SPARE_S + 5 * self.seconds.get(nodeid, 0.0))  # SIGPROF kills the child
 
     def pytest_runtest_logfinish(self, nodeid: str) -> None:
         signal.setitimer(signal.ITIMER_PROF, 0)

@@ -15,7 +15,7 @@ WORDS = {"queue": ("enqueue", "dequeue"), "stack": ("push", "pop"), "set-object"
 
 
 class Store:
-    """The sequential object."""
+    """The sequential object on which the operations take effect."""
 
     def __init__(self, name: str, rng: random.Random) -> None:
         self.name, self.rng, self.count = name, rng, 0
@@ -24,7 +24,7 @@ class Store:
         self.current: int | None = None
 
     def new(self) -> int:
-        """A value that was never used."""
+        """Return a value that has not been used before."""
         self.count += 1
         return self.rng.randrange(1 << 40) * 1000 + self.count % 1000 if self.name == "priority-queue" else self.count
 
@@ -43,7 +43,7 @@ class Store:
 
 
 def operations(name: str, count: int, clients: int, seed: int) -> Iterator[tuple[int, str, str, Any]]:
-    """(process, type, f, value) in order; each op takes effect at a moment between its two lines."""
+    """Yield (process, type, f, value) in order. Each operation takes effect at a moment between its invocation and its completion."""
     rng = random.Random(f"{name} {clients} {seed}")
     store = Store(name, rng)
     open_: list[tuple[str, Any, bool] | None] = [None] * clients
@@ -87,7 +87,7 @@ def _acted(store: Store, f: str, value: Any) -> Any:
 
 
 def conflict(name: str) -> list[tuple[str, Any, Any]]:
-    """A conflict of its own values, whatever else is in the object: (f, asked, answered)."""
+    """Return (f, argument, result) of operations that are not linearizable, whatever else the object holds. They use their own values."""
     low, middle, high = -3, -2, -1
     if name == "register":
         return [("write", low, low), ("write", high, high), ("read", None, low)]
@@ -98,7 +98,7 @@ def conflict(name: str) -> list[tuple[str, Any, Any]]:
 
 
 def write_history(path: Path, name: str, count: int, clients: int, wrong: bool, seed: int = 1) -> None:
-    """A history in our own format."""
+    """Write a history in our format. With `wrong`, a conflict is planted halfway."""
     index = 0
     with path.open("w", buffering=1 << 20) as file:
         file.write('{"splitbrain":1}\n')

@@ -1,6 +1,6 @@
 """Reads the state of containers and their host with only docker, /proc, /sys, ip, tc and nft, to compare it before and after a test.
 
-Why it exists  the harness can only report what it believes it has healed; this check is independent of it.
+The harness can only report what it believes it has healed; this check is independent of it.
 """
 
 from __future__ import annotations
@@ -21,26 +21,26 @@ GROUP_FILES = (
     *(f"blkio.throttle.{way}_{what}_device" for way in ("read", "write") for what in ("bps", "iops")),
     *("cpu.max", "cpu.weight", "memory.max", "memory.high", "memory.swap.max", "io.max", "cgroup.freeze"),
 )
-YOUNG_S = 3.0  # health checks and other short processes come and go
+YOUNG_S = 3.0  # younger processes, such as health checks, are ignored
 IOPRIO_GET = {"x86_64": 252, "aarch64": 31}.get(os.uname().machine, 252)
 libc = ctypes.CDLL(None, use_errno=True)
 
 
 def says(*argv: str) -> str:
-    """What a command prints, a failure too."""
+    """Return a command's stdout and stderr, even if it fails."""
     done = subprocess.run(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace", timeout=20)
     return done.stdout.strip()
 
 
 def state(project: str) -> dict[str, Any]:
-    """Everything that a fault may have changed and must have given back."""
+    """Return everything about a Compose project and the host that a fault may change and must restore."""
     ids = says("docker", "ps", "-aq", "--no-trunc", "--filter", f"label=com.docker.compose.project={project}").split()
     found = json.loads(says("docker", "inspect", *ids))
     return {**{each["Name"].strip("/"): container(each) for each in found}, "the host": host()}
 
 
 def container(about: Mapping[str, Any]) -> dict[str, Any]:
-    """One container: as Docker shows it, its limits, its processes, its network."""
+    """Return one container's Docker settings, cgroup limits, processes and network."""
     running, pid = about["State"]["Running"], about["State"]["Pid"]
     networks = about["NetworkSettings"]["Networks"].items()
     shown: dict[str, Any] = {
@@ -57,7 +57,7 @@ def container(about: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def groups_of(pid: int) -> dict[str, Any]:
-    """The control groups that a process is in: their limits, and groups that somebody made below them."""
+    """Return the limits and the child groups of the cgroups that a process is in."""
     mounts = [row.split() for row in Path("/proc/self/mountinfo").read_text().splitlines() if " - cgroup" in row]
     found: dict[str, Any] = {}
     for line in Path(f"/proc/{pid}/cgroup").read_text().splitlines():
@@ -74,7 +74,7 @@ def groups_of(pid: int) -> dict[str, Any]:
 
 
 def processes(room: str, ident: str) -> dict[str, Any]:
-    """The lasting processes of a pid namespace, by what they are called: limits, priorities, state, groups, clock."""
+    """Return the state of each long-lived process in the pid namespace `room`, by command line. `ident` is the container's id."""
     now, found = float(Path("/proc/uptime").read_text().split()[0]), {}
     names: Counter[str] = Counter()
     for pid in sorted(int(name) for name in os.listdir("/proc") if name.isdigit()):
@@ -88,12 +88,12 @@ def processes(room: str, ident: str) -> dict[str, Any]:
             names[name] += 1
             found[f"{name} ({names[name]})"] = process(pid, ident)
         except (FileNotFoundError, ProcessLookupError, PermissionError):
-            continue  # it has ended meanwhile, or is hidden even from root
+            continue  # it has exited, or is hidden even from root
     return found
 
 
 def process(pid: int, ident: str) -> dict[str, Any]:
-    """One process."""
+    """Return a process's limits, priorities and cgroups, and whether it is stopped or its clock code is patched."""
     threads = [int(name) for name in os.listdir(f"/proc/{pid}/task")]
     priorities = {(os.sched_getscheduler(each), os.getpriority(os.PRIO_PROCESS, each), ioprio(each)) for each in threads}
     rooms = {line.split(":", 2)[2].replace(ident, "ITS OWN") for line in Path(f"/proc/{pid}/cgroup").read_text().splitlines()}
@@ -108,12 +108,12 @@ def process(pid: int, ident: str) -> dict[str, Any]:
 
 
 def ioprio(tid: int) -> int:
-    """A thread's I/O priority."""
+    """Return a thread's I/O priority."""
     return int(libc.syscall(IOPRIO_GET, 1, tid))
 
 
 def clock_code(pid: int) -> bytes:
-    """The code by which a process reads the clock: its vDSO, as far as the kernel's own goes."""
+    """Return the code with which a process reads the clock: its vDSO, up to the length of the original."""
     rows = Path(f"/proc/{pid}/maps").read_text().splitlines()
     start, end = next((int(word, 16) for word in row.split()[0].split("-")) for row in rows if row.endswith("[vdso]"))
     with open(f"/proc/{pid}/mem", "rb", buffering=0) as memory:
@@ -122,20 +122,20 @@ def clock_code(pid: int) -> bytes:
 
 
 def size_of_code() -> int:
-    """Bytes of the vDSO that are the kernel's."""
+    """Return the length of the unpatched vDSO, without its trailing zero bytes."""
     rows = Path("/proc/self/maps").read_text().splitlines()
     start, end = next((int(word, 16) for word in row.split()[0].split("-")) for row in rows if row.endswith("[vdso]"))
     return len(ctypes.string_at(start, end - start).rstrip(b"\0"))
 
 
 def network(pid: int) -> dict[str, Any]:
-    """A network namespace from inside: addresses, routes, rules, queues, filters."""
+    """Return the addresses, routes, rules, queueing disciplines and nft tables of a process's network namespace."""
     inside = ("nsenter", "-t", str(pid), "-n")
     addresses = re.sub(r"^\d+: |@if\d+|\\ +valid_lft.*", "", says(*inside, "ip", "-o", "addr"), flags=re.M).splitlines()
     ways = {f"ip {family} {what}": says(*inside, "ip", family, what).splitlines() for family in ("-4", "-6") for what in ("rule", "route")}
     queues = re.sub(r"qdisc (\w+) \S+", r"\1", says(*inside, "tc", "qdisc", "show")).splitlines()
     tables = says(*inside, "nft", "-s", "list", "ruleset")
-    tables = re.sub(r"(127\.0\.0\.11:|sport )\d+", r"\1PORT", tables)  # Docker's name server has others at each start
+    tables = re.sub(r"(127\.0\.0\.11:|sport )\d+", r"\1PORT", tables)  # Docker's DNS server gets new ports at each start
     return {
         "addresses": sorted(addresses),
         **ways,
@@ -145,7 +145,7 @@ def network(pid: int) -> dict[str, Any]:
 
 
 def host() -> dict[str, Any]:
-    """The host's side: interfaces, queues and filters on them, rules, tables, shared memory, groups at the top."""
+    """Return the host's interfaces, queueing disciplines, filters, rules, nft tables, shared memory and top-level cgroups."""
     links = json.loads(says("ip", "-j", "link"))
     veths = [link["ifname"] for link in links if link["ifname"].startswith("veth")]
     queues = [(each["dev"], each["kind"]) for each in json.loads(says("tc", "-j", "qdisc", "show"))]
@@ -164,7 +164,7 @@ def host() -> dict[str, Any]:
 
 
 def differences(before: Any, after: Any, where: str = "") -> list[str]:
-    """What is not the same, each with both sides."""
+    """Return a line for each difference between two states, showing both values."""
     if isinstance(before, dict) and isinstance(after, dict):
         keys = dict.fromkeys([*before, *after])
         return [line for key in keys for line in differences(before.get(key), after.get(key), f"{where} / {key}" if where else str(key))]

@@ -1,6 +1,8 @@
-"""Shipped targets with another build of their server, on the local cluster: for versions that no recipe has.
+"""Shipped targets that run another build of their server on the local cluster, for versions that no recipe provides.
 
-splitbrain run bench/own_build.py:EtcdBuild -o program=etcd-3.5.16: the program is looked for on PATH.
+    splitbrain run bench/own_build.py:EtcdBuild -o program=etcd-3.5.16
+
+The program is looked up on PATH.
 """
 
 from __future__ import annotations
@@ -19,7 +21,7 @@ PROGRAM = {"program": Option("", "the server's name on PATH")}
 
 
 class _Renamed:
-    """A site on which every program is this one."""
+    """A `Site` that resolves every program name to one given program."""
 
     def __init__(self, site: Site, program: str) -> None:
         self.site, self.path = site, site.program(program)
@@ -42,19 +44,19 @@ class _Build(Target):
 
 
 class EtcdBuild(_Build, Etcd):
-    """Any etcd."""
+    """The etcd target with any etcd binary."""
 
     options: ClassVar[Mapping[str, Option]] = {**Etcd.options, **PROGRAM}
 
 
 class NatsBuild(_Build, Nats):
-    """Any nats-server."""
+    """The NATS target with any nats-server binary."""
 
     options: ClassVar[Mapping[str, Option]] = {**Nats.options, **PROGRAM}
 
 
 class PostgresBuild(_Build, Postgres):
-    """Any PostgreSQL. `program` is a link to its server, beside which its other programs lie."""
+    """The PostgreSQL target with any build. `program` is a link to the server, whose folder holds the other programs."""
 
     options: ClassVar[Mapping[str, Option]] = {**Postgres.options, **PROGRAM}
 

@@ -1,7 +1,6 @@
-"""Writes docs/figures.md and docs/proofs.md from the stored rows: check times compared with other tools, and the tests of checkers and
-harness beyond the test suite.
+"""Writes docs/figures.md (check times compared with other tools) and docs/proofs.md (validations) from the stored rows.
 
-./dev bench page: nothing is measured here; the newest row of each case counts. It also updates the matrix tables in other pages.
+`./dev bench page` measures nothing; it uses the newest row of each case. It also updates the generated tables in other pages.
 """
 
 from __future__ import annotations
@@ -184,18 +183,18 @@ HOLDS = {
     "pages": "a run's `report.html` works in Chromium, with 100,000 operations too, and no text of the data runs in it",
     "bare": "the README's first commands work on a bare machine",
 }
-RETIRED = "event loop blocked"  # cases of `kill9` that are tests now (tests/nemeses/test_agent.py)
+RETIRED = "event loop blocked"  # these cases of `kill9` are covered by tests/nemeses/test_agent.py
 NUMBERS = re.compile(r"\b(\d+ (random )?histories|seed \d+|histories \d+ to \d+|from \d+( on)?)\b|\b\d{4,}\b")
 
 
 def rows(name: str) -> list[dict[str, Any]]:
-    """The rows of one table, oldest first; none if nothing was measured yet."""
+    """Return the rows of bench/figures/NAME.jsonl, oldest first, or none if the file does not exist."""
     path = FIGURES / f"{name}.jsonl"
     return [json.loads(line) for line in path.read_text().splitlines()] if path.is_file() else []
 
 
 def speed() -> Iterator[str]:
-    """A line for each history, as last measured."""
+    """Yield a table line with the latest check times of each history."""
     newest = {row["case"]: row for row in rows("peers")}
     for name in [row.name for row in peer_rows() if row.name in newest]:
         row = newest[name]
@@ -209,7 +208,7 @@ def speed() -> Iterator[str]:
 
 
 def proofs() -> Iterator[str]:
-    """A line for each proof: how many histories in a row showed no difference, over all its cases."""
+    """Yield a table line for each checker validation: the number of histories since the last difference, summed over its cases."""
     for name, judged in JUDGED.items():
         cases: dict[str, int] = {}
         for row in rows(name):
@@ -220,7 +219,7 @@ def proofs() -> Iterator[str]:
 
 
 def mutants() -> Iterator[str]:
-    """A line for each file of mutants."""
+    """Yield a table line for each list of mutants."""
     for path in sorted(FIGURES.glob("mutate_*.jsonl")):
         newest = {row["part"]: row for row in rows(path.stem) if "mutants" in row}.values()
         made, seen = (sum(row[key] for row in newest) for key in ("mutants", "killed"))
@@ -228,7 +227,7 @@ def mutants() -> Iterator[str]:
 
 
 def runs() -> Iterator[str]:
-    """A line for each proof by whole runs: how many of its cases passed when they were last tried."""
+    """Yield a table line for each validation that makes whole runs: how many of its cases passed when they last ran."""
     for name, holds in HOLDS.items():
         newest = {row["case"]: row["passed"] for row in rows(name) if RETIRED not in row["case"]}
         if newest:
@@ -236,7 +235,7 @@ def runs() -> Iterator[str]:
 
 
 def format_sweep() -> Iterator[str]:
-    """A line for each system: the latest figures of its cases."""
+    """Yield a table line for each system of the clean sweep, with the latest figures of its cases."""
     latest = {row["case"]: row for row in rows("sweep")}
     for name in SYSTEMS:
         counts = sorted(found[1] for case in latest if (found := re.fullmatch(rf"{name} on (\d+)", case)))
@@ -249,7 +248,7 @@ def format_sweep() -> Iterator[str]:
 
 
 def long_runs() -> Iterator[str]:
-    """A line for each system."""
+    """Yield a table line for each system's ten-minute run."""
     for row in {row["case"]: row for row in rows("long_runs") if row["case"].endswith(", 10 minutes")}.values():
         system, memory = row["case"].partition(",")[0], ", ".join(map(str, row["memory_mb"]))
         yield f"{system}, {row['workload']} | {row['ops']:,} | {memory} MB | {row['peak_mb']:,} MB | {row['verdict_s']:.0f} s"

@@ -1,4 +1,4 @@
-"""The histories of bench/peers.py: each function writes one into a folder, and gives our files and the other tool's."""
+"""The histories of bench/peers.py. Each function writes one into a folder, and returns our files and the other tool's file."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ Spelling = Callable[[Path], Path]
 
 
 def txns(kind: str, size: int, folder: Path, stale: float = 0.0, spelled: Spelling | None = None) -> Files:
-    """stale: the share of transactions that read older versions."""
+    """Write transactions. `stale` is the share that read older versions; `spelled` rewrites the file as another tool would write it."""
     path = folder / "history.jsonl"
     write_txns(path, kind, size, anomaly="stale" if stale else "", rate=stale)
     return _spelled(path, spelled)
@@ -30,7 +30,7 @@ def _spelled(path: Path, spelled: Spelling | None) -> Files:
 
 
 def kv(size: int, folder: Path, stale: int = 0, spelled: Spelling | None = None, keys: int = 1000) -> Files:
-    """stale: so many reads of the second half give an older value."""
+    """Write operations on registers. `stale` is the number of reads in the second half that return an older value."""
     path = folder / "history.jsonl"
     write_kv(path, size, keys)
     if stale:
@@ -47,7 +47,7 @@ def kv(size: int, folder: Path, stale: int = 0, spelled: Spelling | None = None,
 
 
 def objects(name: str, size: int, folder: Path, conflicts: int = 0) -> Files:
-    """Fastlin's text: method, value, start, end."""
+    """Write a history of one object in fastlin's text format: method, value, start, end."""
     text = folder / "history.txt"
     methods = {"enqueue": "enq", "dequeue": "deq", "add": "insert"}
     begun: dict[int, int] = {}
@@ -63,7 +63,7 @@ def objects(name: str, size: int, folder: Path, conflicts: int = 0) -> Files:
 
 
 def _with_conflicts(name: str, size: int, conflicts: int) -> Iterator[tuple[int, str, str, Any]]:
-    """The ops of five clients, and at equal distances a conflict of a sixth, each with values of its own."""
+    """Yield the operations of five clients, and at regular intervals a conflict by a sixth client, each with its own values."""
     every = 2 * size // (conflicts + 1)
     for at, op in enumerate(operations(name, size, 5, 1), 1):
         yield op
@@ -74,7 +74,10 @@ def _with_conflicts(name: str, size: int, conflicts: int) -> Iterator[tuple[int,
 
 
 def sessions(size: int, folder: Path, stale: int = 0) -> Files:
-    """Plume's text; AWDIT assumes the initial writes by itself. stale: so many transactions read a version, and then the one before."""
+    """Write transactions in Plume's text format. AWDIT's copy omits the initial writes, which it assumes.
+
+    `stale` is the number of transactions that read a version and then the previous one.
+    """
     path, own = folder / "history.txt", folder / "awdit.txt"
     write_plume(path, size)
     with path.open("a") as file:
@@ -89,12 +92,12 @@ def sessions(size: int, folder: Path, stale: int = 0) -> Files:
 
 
 def logs(there: Path, _: Path) -> Files:
-    """Those of Porcupine's tests, where they lie."""
+    """Return the existing etcd logs of Porcupine's tests in the folder `there`."""
     return sorted(log for log in there.glob("*.log") if log.stat().st_size), there
 
 
 def ten_lines(folder: Path) -> Files:
-    """What every check costs."""
+    """Write a tiny history, which measures the fixed cost of a check."""
     path = folder / "history.jsonl"
     write_history(path, "register", 5, 1, False)
     return [path], None

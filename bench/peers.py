@@ -1,13 +1,14 @@
 """Measures Splitbrain and other checkers side by side: the same histories, one tool after the other, several rounds, whole processes.
 
-    bench/peers.py [WORD ..] [--rounds N] [--only-write]    default: all rows, 3 rounds; WORD: only rows with that in their name
+    ./dev bench peers [WORD ..] [--rounds N] [--only-write]
 
-Histories are written to a temporary folder, or to $HISTORIES, where they stay for the next time (--only-write: nothing is measured).
+By default it measures all rows in 3 rounds; a WORD selects the rows whose name contains it. Histories are written to a temporary folder, or
+to $HISTORIES, where they are kept for the next call. `--only-write` writes them and measures nothing.
 
-The other tools are executables in the folder $PEERS (default: `peers` beside this project), called with the arguments that PEERS below
-shows; a row whose tool is not there measures Splitbrain alone. Each tool gets the history in its own format. Medians of the wall time, and
-the most memory that the tool's own process took. Rows are stored in bench/figures/peers.jsonl; `./dev bench page` makes docs/figures.md
-of them.
+The other tools are executables in the folder $PEERS (default: `peers` beside this project), called with the arguments shown in PEERS below.
+Each gets the history in its own format. If a row's tool is missing, only Splitbrain is measured. The figures are the median wall time and
+the peak memory of the tool's own process. They are stored in bench/figures/peers.jsonl, from which `./dev bench page` writes
+docs/figures.md.
 """
 
 from __future__ import annotations
@@ -38,9 +39,9 @@ PEERS = {  # tool -> its arguments before the file
 }
 FOLDER = Path(os.environ.get("PEERS", TOP.parent / "peers"))
 MILLION = 1_000_000
-ONCE_S = 30  # a peer that takes longer runs once
-FEW = 0.00001  # of a million transactions; not every stale read is a violation
-# A process inherits the peak memory of the one that started it (getrusage): a small one starts each tool, and says what that one took.
+ONCE_S = 30  # another tool that takes longer runs only once
+FEW = 0.00001  # used for a million transactions; not every stale read is a violation
+# A process inherits its parent's peak memory (getrusage), so a small launcher starts each tool and reports the tool's usage.
 LAUNCHER = """
 import os, sys, time
 null = os.open(os.devnull, os.O_WRONLY)
@@ -52,7 +53,14 @@ print(os.waitstatus_to_exitcode(status), time.perf_counter() - start, usage.ru_u
 
 
 class Row(NamedTuple):
-    """A history: `make` writes it into a folder and gives our files and the peer's; options: ours; want: our exit code."""
+    """One history to measure.
+
+    make     writes it into a folder, and returns our files and the other tool's file
+    options  our command-line options
+    peer     the other tool
+    told     the other tool's arguments
+    want     our expected exit code
+    """
 
     name: str
     make: Callable[[Path], Files]
@@ -60,11 +68,11 @@ class Row(NamedTuple):
     peer: str = ""
     told: tuple[str, ...] = ()
     want: int = 0
-    to: str = ""  # the format to which it is converted, instead of being checked
+    to: str = ""  # if set, the history is converted to this format instead of being checked
 
 
 def rows() -> Iterator[Row]:
-    """The table, in order."""
+    """Yield the rows of the table, in order."""
     spellings = {"by json.dumps": dumped, "by another tool": foreign, "by Jepsen": of_jepsen}
     for size in (1000, 3000, 10_000, 100_000, MILLION):
         yield Row(f"list-append {size}", partial(txns, "append", size), (), "elle", ("append",))
@@ -101,14 +109,14 @@ def rows() -> Iterator[Row]:
 
 
 def run(command: list[str]) -> tuple[int, float, float, int]:
-    """(exit code, wall s, CPU s, KiB) of a whole process."""
+    """Run a command. Return its exit code, wall seconds, CPU seconds and peak memory in KiB."""
     done = subprocess.run([sys.executable, "-I", "-S", "-c", LAUNCHER, *command], stdout=subprocess.PIPE, text=True, cwd=TOP)
     code, wall, cpu, kib = done.stdout.split()
     return int(code), float(wall), float(cpu), int(kib)
 
 
 def own_mb(command: list[str]) -> int:
-    """The most memory that a command's processes had together, without the pages of files; sampled, so not in a timed run."""
+    """Return the peak anonymous memory of a command's processes together, in MB. Sampling takes time, so this is not a timed run."""
     most = 0
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=TOP) as process:
         while process.poll() is None:
@@ -121,13 +129,13 @@ def _own_kib(pid: int) -> int:
     try:
         own = re.search(r"Pss_Anon: +(\d+)", Path(f"/proc/{pid}/smaps_rollup").read_text())
         children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-    except OSError:  # it has ended
+    except OSError:  # the process has exited
         return 0
     return (int(own[1]) if own else 0) + sum(_own_kib(int(child)) for child in children)
 
 
 def written(row: Row, folder: Path) -> Files:
-    """Our files and the peer's, written unless they are there."""
+    """Return our files and the other tool's file, writing them first if they do not exist."""
     own = folder / row.name.replace(" ", "-")
     if not (own / "files.json").is_file():
         own.mkdir(parents=True, exist_ok=True)
@@ -138,7 +146,7 @@ def written(row: Row, folder: Path) -> Files:
 
 
 def measured(row: Row, rounds: int) -> dict[str, Any] | None:
-    """The figures of a row; None if its history is not here."""
+    """Return the figures of a row, or None if its history is not available."""
     peer = FOLDER / row.peer if row.peer and (FOLDER / row.peer).is_file() else None
     with tempfile.TemporaryDirectory() as made:
         ours, theirs = written(row, Path(os.environ.get("HISTORIES", made)))
@@ -149,7 +157,7 @@ def measured(row: Row, rounds: int) -> dict[str, Any] | None:
         if peer is not None:
             tools[row.peer] = [str(peer), *row.told, str(theirs)]
         taken: dict[str, list[tuple[int, float, float, int]]] = {tool: [] for tool in tools}
-        run(tools[""])  # the page cache, and compiled code
+        run(tools[""])  # warms up the page cache and the compiled code
         beside = own_mb(tools[""])
         for _ in range(rounds):
             for tool, command in tools.items():

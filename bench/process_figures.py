@@ -1,7 +1,9 @@
-"""Measures clock faults by the time that programs report: rows for the table of faults.
+"""Measures clock faults by the time that programs report, and adds rows to the table of faults.
 
-./dev bench process_figures [PROGRAM ...]: python, redis, java, node, go, broken as `local` breaks them; without a name all, and how long a
-change takes. Needs root. Rows go to bench/figures/faults.jsonl.
+    ./dev bench process_figures [PROGRAM ...]
+
+The programs are python, redis, java, node and go; their clocks are changed as on the local cluster. Without a name it measures all of them,
+and also how long a clock change takes. It needs root.
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ PROGRAMS = ("python", "redis", "java", "node", "go")
 
 
 def updates(ask: Any, lab: Any) -> None:
-    """How long a change of a clock takes, of a process that carries the patch already, the agent's proof apart."""
+    """Measure how long a clock change takes in an already patched process, without the agent's verification."""
     places = {"n1": lab.places()["n1"]}
     ask("skew", token="0", clocks={"n1": {"offset_ns": S}}, nodes=places)
     took = [ask("skew", token="1", clocks={"n1": {"offset_ns": i * S}}, nodes=places)["took_ms"] for i in range(UPDATES)]
@@ -43,12 +45,12 @@ def updates(ask: Any, lab: Any) -> None:
 
 
 def clocks(names: Sequence[str]) -> None:
-    """What programs say of the time themselves."""
+    """Bump, drift and strobe each program's clock, and add a row with what the program reports."""
     for name in names:
         with tempfile.TemporaryDirectory() as folder:
             try:
                 said = languages.program(name, Path(folder))
-            except BaseException as error:  # pytest's skip is one: the tool is not here
+            except BaseException as error:  # includes pytest's skip, raised if the tool is not installed
                 print(f"  clock of {name}: {error}", flush=True)
                 continue
             try:
@@ -76,7 +78,7 @@ def clocks(names: Sequence[str]) -> None:
 
 
 def main() -> int:
-    """All rows, or those of the programs named."""
+    """Measure the programs that the command line names, or everything."""
     if not sys.argv[1:]:
         lab = Lab()
         try:

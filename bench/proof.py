@@ -1,7 +1,8 @@
-"""Shared code of the large proofs: runs the real command, and stores results so that an interrupted proof can continue.
+"""Shared code of the validations (`./dev prove`): runs the real command line, and stores results so that an interrupted run can continue.
 
-A proof is a list of named cases. Each finished case is one line in bench/figures/<proof>.jsonl with the commit, so that a proof called
-again at the same commit runs only what is missing (`--again` runs all; `--since=COMMIT` keeps what passed at that commit or a later one).
+A validation is a list of named cases. Each finished case is one line in bench/figures/NAME.jsonl, with its commit. A second call at the
+same commit runs only the cases that have not passed yet. `--again` runs all cases; `--since=COMMIT` keeps those that passed at that commit
+or a later one.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from typing import Any
 
 TOP = Path(__file__).resolve().parent.parent
 FIGURES = TOP / "bench" / "figures"
-CODE = ("--", ".", ":!bench/figures", ":!docs/figures.md", ":!docs/proofs.md")  # all but the figures and the pages that are made of them
+CODE = ("--", ".", ":!bench/figures", ":!docs/figures.md", ":!docs/proofs.md")  # a git pathspec that excludes the results
 
 
 def _git(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -26,13 +27,13 @@ def _git(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def commit() -> str:
-    """The newest commit that changed more than figures, marked when the tree has other changes than figures."""
+    """Return the newest commit that changed more than figures, followed by "+" if there are such changes in the working tree."""
     newest = _git("log", "-1", "--format=%h", *CODE).stdout.strip()
     return newest + ("+" if _git("status", "--porcelain", *CODE).stdout.strip() else "")
 
 
 def splitbrain(*arguments: str, timeout_s: float = 600, env: dict[str, str] | None = None) -> tuple[int, str, float]:
-    """Run the command line as a user does: (exit code, stdout and stderr, seconds)."""
+    """Run the command line as a user would. Return the exit code, stdout and stderr together, and the seconds it took."""
     start = time.monotonic()
     ended = subprocess.run(
         [sys.executable, "-P", "-m", "splitbrain", *arguments],
@@ -48,7 +49,7 @@ def splitbrain(*arguments: str, timeout_s: float = 600, env: dict[str, str] | No
 
 
 def number(option: str, default: int) -> int:
-    """The value of `--option=N` on the command line."""
+    """Return the value of `--option=N` on the command line, or the default."""
     text = next((word.partition("=")[2] for word in sys.argv if word.startswith(f"--{option}=")), str(default))
     if not text.isdecimal() or int(text) < 1:
         sys.exit(f"--{option}={text} is no number above 0; leave it out for {default}")
@@ -56,7 +57,7 @@ def number(option: str, default: int) -> int:
 
 
 def named(cases: Collection[str]) -> list[str]:
-    """The cases that the command line names, else all."""
+    """Return the cases that the command line names, or all of them if it names none."""
     asked = [word for word in sys.argv[1:] if not word.startswith("-")]
     if unknown := [word for word in asked if word not in cases]:
         sys.exit(f"there is no case {unknown[0]!r}; there are: {', '.join(cases)}")
@@ -64,7 +65,7 @@ def named(cases: Collection[str]) -> list[str]:
 
 
 class Proof:
-    """Cases with stored figures; `finish` prints the table and gives the exit code."""
+    """Runs named cases and stores their figures in bench/figures/NAME.jsonl."""
 
     def __init__(self, name: str) -> None:
         self.name, self.commit = name, commit()
@@ -76,7 +77,7 @@ class Proof:
         self.rows: list[dict[str, Any]] = []
 
     def case(self, name: str, run: Callable[[], dict[str, Any]]) -> dict[str, Any]:
-        """Run a case unless it stands in the table for this commit. `run` gives figures with "passed": bool."""
+        """Run a case unless it already passed at this commit, and return its row. `run` returns figures that include "passed"."""
         row = None if self.again else self._stored(name)
         if row is None:
             print(f"{self.name}: {name} …", flush=True)
@@ -85,7 +86,7 @@ class Proof:
             row = {"commit": self.commit, "case": name, "seconds": round(time.monotonic() - start, 1), **figures}
             FIGURES.mkdir(exist_ok=True)
             with self.path.open("a") as file:
-                file.write(json.dumps(row).replace(f"{TOP}/", "") + "\n")  # figures name no machine's paths
+                file.write(json.dumps(row).replace(f"{TOP}/", "") + "\n")  # keeps this machine's paths out of the figures
         self.rows.append(row)
         print(
             f"  {'passed' if row['passed'] else 'FAILED'}  " + ", ".join(f"{k}={v}" for k, v in row.items() if k not in ("case", "passed")),
@@ -96,7 +97,7 @@ class Proof:
     def command(
         self, name: str, line: str, want: int, judge: Callable[[int, str], dict[str, Any]] | None = None, timeout_s: float = 600
     ) -> None:
-        """A case that is one command line of ours with the exit code that must come out."""
+        """Run a splitbrain command as a case that passes with exit code `want`. `judge(code, output)` may add or override figures."""
 
         def run() -> dict[str, Any]:
             code, output, seconds = splitbrain(*shlex.split(line), timeout_s=timeout_s)
@@ -108,6 +109,7 @@ class Proof:
         self.case(name, run)
 
     def _stored(self, name: str) -> dict[str, Any] | None:
+        """Return the case's newest row if it passed and is recent enough, else None."""
         if not self.path.is_file():
             return None
         rows = [json.loads(line) for line in self.path.read_text().splitlines()]
@@ -115,12 +117,13 @@ class Proof:
         return newest if newest is not None and newest["passed"] and self._counts(newest["commit"]) else None
 
     def _counts(self, made_at: str) -> bool:
+        """Return whether a result from this commit still counts: it is the current commit, or `--since` includes it."""
         if made_at == self.commit or not self.since:
             return made_at == self.commit
         return _git("merge-base", "--is-ancestor", self.since, made_at.rstrip("+")).returncode == 0
 
     def finish(self) -> int:
-        """Exit code: 0 if every case passed."""
+        """Print a summary and return the exit code: 0 if every case passed."""
         failed = [row["case"] for row in self.rows if not row["passed"]]
         print(
             f"{self.name}: {len(self.rows) - len(failed)} of {len(self.rows)} cases passed"

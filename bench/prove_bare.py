@@ -1,8 +1,10 @@
-"""Tests a fresh clone on a bare machine: the README's first two commands, in a container with only git and Python (default seccomp, no
-added capability), with missing parts, and on this machine as root and as an ordinary user.
+"""Tests the README's first two commands in a fresh clone on a bare machine.
 
-./dev prove bare [container|novenv|root|user]: figures are whole-command seconds; the demo's own time must stay below 2 minutes
-after installation.
+    ./dev prove bare [container|novenv|root|user]
+
+The cases are a container with only git and Python (default seccomp, no added capability), the same without the venv package, and this
+machine as root and as an ordinary user. The figures are the seconds of whole commands. After installation, the demo must take less than 2
+minutes.
 """
 
 from __future__ import annotations
@@ -35,7 +37,7 @@ IMAGES = {
 
 
 def build(name: str) -> str:
-    """The bare image, built once."""
+    """Build a bare image, and return its tag."""
     tag = f"splitbrain-bare:{name}"
     with tempfile.TemporaryDirectory() as folder:
         (Path(folder) / "Dockerfile").write_text(IMAGES[name])
@@ -44,7 +46,10 @@ def build(name: str) -> str:
 
 
 def in_container(name: str, script: str) -> tuple[int, str, float]:
-    """Run a script in the bare container with the clone mounted read-only; this network's CA comes by the usual variables."""
+    """Run a script in a bare container, with this repository mounted read-only. Return its exit code, output and seconds.
+
+    This network's CA and proxy are passed in through the usual environment variables.
+    """
     tag = build(name)
     bundle = os.environ.get("SSL_CERT_FILE", "")
     arguments = ["docker", "run", "--rm", "-v", f"{TOP}:/source:ro"]
@@ -64,7 +69,7 @@ CLONE = "git config --global --add safe.directory '*' && git clone -q /source /t
 
 
 def container() -> dict[str, object]:
-    """The demo and a second, timed one after installation."""
+    """Install Splitbrain in the bare container, and time the demo."""
     code, output, seconds = in_container(
         "container",
         CLONE + "./dev setup && date +%s >/tmp/t && ./dev demo --quiet; c=$?; echo demo_s=$(( $(date +%s) - $(cat /tmp/t) )); exit $c",
@@ -75,14 +80,14 @@ def container() -> dict[str, object]:
 
 
 def novenv() -> dict[str, object]:
-    """Without the venv package: one clear sentence and exit 254."""
+    """Check that without the venv package, `./dev` exits with 254 and names the package."""
     code, output, _ = in_container("novenv", CLONE + "./dev demo")
     print("    " + output.strip())
     return {"passed": code == 254 and "python3-venv" in output, "exit": code}
 
 
 def on_this_machine(user: str | None) -> dict[str, object]:
-    """A fresh clone here, as root or as an ordinary user."""
+    """Run the demo in a fresh clone on this machine, as `user`, or as the current user if that is None."""
     folder = Path(tempfile.mkdtemp(prefix="splitbrain-clone-"))
     try:
         folder.chmod(0o755)
@@ -108,7 +113,7 @@ def on_this_machine(user: str | None) -> dict[str, object]:
 
 
 def main() -> int:
-    """All, or those named."""
+    """Run the cases that the command line names, or all of them."""
     proof = Proof("bare")
     cases = {
         "container": ("bare container, default seccomp, no capability (relay mode)", container),

@@ -1,10 +1,11 @@
-"""Attached runs with faults on a busy machine: no wrong verdict, no crash, nothing left behind.
+"""Checks that attached runs with faults on a busy machine give no wrong verdict, do not crash, and leave nothing behind.
 
-./dev prove busy [CASE]... [--burners=24]: ten runs on five compose projects while processes that only spin keep all cores busy. Two thirds
-of them compete with Splitbrain, the others run in a container and compete with the nodes and the fault agent. The projects are tested side
-by side, each one's runs one after the other.
+    ./dev prove busy [CASE]... [--burners=24]
 
-A control must not be INVALID. A risky setting must be INVALID with its anomaly, UNKNOWN, or VALID with what was not exercised.
+It makes ten runs on five Compose projects while busy loops load all cores. Two thirds of the loops compete with Splitbrain; the others run
+in a container and compete with the nodes and the fault agent. The projects are tested in parallel, each project's runs one after the other.
+
+A control must not be INVALID. A risky setting must be INVALID with its anomaly, UNKNOWN, or VALID with a list of what was not exercised.
 """
 
 from __future__ import annotations
@@ -35,11 +36,11 @@ from splitbrain.harness.testing.compose import Projects
 MIN_LOAD, READY_S, RUN_LIMIT_S = 20, 120.0, 900.0
 SPIN = "while :; do :; done"
 EXIT_CODES = {True: 0, False: 1, "unknown": 2}
-NOT_BY_DESIGN = {"not-recovered", "unexpected-exit"}  # no case may have these
+NOT_BY_DESIGN = {"not-recovered", "unexpected-exit"}  # no case may report these
 
 
 class Case(NamedTuple):
-    """One run. finds: anomalies of which an invalid verdict must have one; none for a control."""
+    """One run. An invalid verdict must include one of the anomalies in `finds`, which is empty for a control."""
 
     project: str
     arguments: str
@@ -73,7 +74,7 @@ CASES = {
 
 @contextlib.contextmanager
 def burn_cpus(burners: int) -> Iterator[list[tuple[float, int]]]:
-    """Keep the cores busy; yields a growing list of (time, runnable processes)."""
+    """Keep the cores busy, and yield a growing list of samples (time, runnable processes)."""
     inside, samples, stop = burners // 3, [], threading.Event()
 
     def sample() -> None:
@@ -92,7 +93,7 @@ def burn_cpus(burners: int) -> Iterator[list[tuple[float, int]]]:
 
 
 def list_leftovers() -> set[str]:
-    """Containers, networks and volumes of Splitbrain whose owner has ended."""
+    """Return Splitbrain's containers, networks and volumes whose owning process has exited."""
     with contextlib.closing(Engine()) as engine:
         wanted = {"label": [f"{LABEL}=1"]}
         things = [*engine.api.containers(all=True, filters=wanted), *engine.api.networks(filters=wanted)]
@@ -101,14 +102,14 @@ def list_leftovers() -> set[str]:
 
 
 def list_running(project: str) -> set[str]:
-    """The project's running containers."""
+    """Return the names of the project's running containers."""
     with contextlib.closing(Engine()) as engine:
         found = engine.api.containers(filters={"label": [f"com.docker.compose.project={project}"], "status": ["running"]})
     return {each["Names"][0] for each in found}
 
 
 def bring_up(projects: Projects, name: str) -> str:
-    """Start a project and wait until it can be tested; returns its compose name."""
+    """Start a project, wait until it can be tested, and return its Compose name."""
     file, variables = PROJECTS[name]
     os.environ.update(variables)
     project, deadline = projects.up(TOP / file), time.monotonic() + READY_S
@@ -118,7 +119,7 @@ def bring_up(projects: Projects, name: str) -> str:
 
 
 def run_case(case: Case, project: str, store: str, samples: list[tuple[float, int]], old: set[str]) -> dict[str, Any]:
-    """One run, and whether its outcome is allowed. old: leftovers from before this proof."""
+    """Make one run, and return its figures. `old` holds the leftovers from before this validation, which are ignored."""
     running, start = list_running(project), time.monotonic()
     words = [*shlex.split(case.arguments), "--compose", project, "--store", store, "--seed", "7", "--json", "--no-html"]
     code, output, _ = splitbrain("run", *words, timeout_s=RUN_LIMIT_S)
@@ -147,8 +148,8 @@ def run_case(case: Case, project: str, store: str, samples: list[tuple[float, in
 
 
 def main() -> int:
-    """All cases, or those named."""
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # projects are taken down then, too
+    """Run the cases that the command line names, or all of them."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the projects are taken down
     proof, chosen, burners = Proof("busy"), named(CASES), number("burners", 24)
     if splitbrain("prepare", "quorum_store", "--cluster", "docker")[0]:
         sys.exit("the fault agent's image could not be built; `splitbrain doctor` says why")

@@ -1,7 +1,9 @@
-"""Tests `splitbrain fault` on existing containers with unchanged images: each effect is measured from outside, and gone afterwards.
+"""Tests `splitbrain fault` on existing containers with unchanged images. Each effect is measured from outside, and must end afterwards.
 
-./dev prove by_hand [redis|two-networks|bare]: three Redis of a compose project; the same on two networks, one of them IPv6; and a static
-program in an image FROM scratch, no root, read-only, without any capability.
+    ./dev prove by_hand [redis|two-networks|bare]
+
+The cases are a Compose project with three Redis servers; the same on two networks, one of them IPv6; and a static program in a read-only
+image FROM scratch, without root or capabilities.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ from pathlib import Path
 from proof import TOP, Proof
 from prove_compose import describe, project
 
-LASTS = "60s"  # ended by Ctrl-C when it has been looked at
+LASTS = "60s"  # the fault is ended earlier, with SIGINT, once it has been measured
 BARE = """FROM debian:bookworm-slim AS made
 RUN apt-get -qq update && apt-get -qq install -y --no-install-recommends busybox-static
 FROM scratch
@@ -31,7 +33,7 @@ ENTRYPOINT ["/busybox", "httpd", "-f", "-p", "7000", "-h", "/www"]
 
 
 def run(*argv: str, limit_s: float = 10.0) -> tuple[int, str]:
-    """A command's exit code and what it printed."""
+    """Run a command, and return its exit code (124 after a timeout) and its output."""
     try:
         done = subprocess.run(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=limit_s)
     except subprocess.TimeoutExpired:
@@ -40,35 +42,35 @@ def run(*argv: str, limit_s: float = 10.0) -> tuple[int, str]:
 
 
 def state_of(container: str) -> dict[str, object]:
-    """docker inspect, the container's state."""
+    """Return the container's state from `docker inspect`."""
     found: dict[str, object] = json.loads(run("docker", "inspect", container)[1])[0]["State"]
     return found
 
 
 class Redis:
-    """The shop's three Redis, by container name."""
+    """Probes the three Redis containers of the example shop."""
 
     def __init__(self, name: str) -> None:
         self.primary, self.replica = f"{name}_primary_1", f"{name}_replica1_1"
         self.choice = ["--compose", name]
 
     def reaches(self) -> bool:
-        """The replica's container reaches the primary's program."""
+        """Return whether the replica's container can reach the primary's server."""
         return "PONG" in run("docker", "exec", self.replica, "timeout", "1", "redis-cli", "-h", "primary", "ping")[1]
 
     def offset_s(self) -> float:
-        """The primary's clock against ours."""
+        """Return the offset of the primary's clock from ours."""
         seconds, micros = run("docker", "exec", self.primary, "redis-cli", "time")[1].split()
         return int(seconds) + int(micros) / 1e6 - time.time()
 
     def round_trip_ms(self) -> float:
-        """From the replica's container to the primary's program, the mean of a second and a half."""
+        """Return the mean round trip time from the replica's container to the primary's server, over 1.5 s."""
         said = run("docker", "exec", self.replica, "timeout", "1.5", "redis-cli", "-h", "primary", "--raw", "--latency")[1]
         return float(said.replace("\r", "\n").split()[2]) if len(said.split()) > 2 else float("nan")
 
 
 class Bare:
-    """Two containers FROM scratch."""
+    """Probes two containers FROM scratch that run a web server."""
 
     def __init__(self, primary: str, replica: str, address: str) -> None:
         self.primary, self.replica, self.address = primary, replica, address
@@ -76,7 +78,8 @@ class Bare:
 
     def _get(self) -> tuple[str, float]:
         start = time.monotonic()
-        argv = ["docker", "exec", "-i", self.replica, "/busybox", "nc", "-w", "2", self.address, "7000"]  # its wget needs libc's files
+        # busybox's wget needs libc's files
+        argv = ["docker", "exec", "-i", self.replica, "/busybox", "nc", "-w", "2", self.address, "7000"]
         try:
             done = subprocess.run(argv, input="GET /page HTTP/1.0\r\n\r\n", capture_output=True, text=True, timeout=5)
         except subprocess.TimeoutExpired:
@@ -96,7 +99,7 @@ class Bare:
 
 
 def while_broken(choice: list[str], kind: str, more: list[str], look: Callable[[], object]) -> tuple[object, int, str]:
-    """Break by hand, look while it lasts, Ctrl-C: (what was seen, exit code, what was said)."""
+    """Inject a fault, call `look` while it lasts, then send SIGINT. Return the result of `look`, the exit code and the output."""
     argv = [sys.executable, "-P", "-m", "splitbrain", "fault", kind, *choice, "--for", LASTS, "--quiet", *more]
     process = subprocess.Popen(argv, cwd=TOP, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     assert process.stdout is not None
@@ -112,7 +115,7 @@ def while_broken(choice: list[str], kind: str, more: list[str], look: Callable[[
 
 
 def all_kinds(system: Redis | Bare) -> dict[str, object]:
-    """Partition, pause, skew, delay, kill: seen while they last, gone afterwards."""
+    """Check that a partition, pause, clock skew, delay and kill each take effect, and end afterwards."""
     struck = ["--nodes", system.primary]
     rows: dict[str, object] = {}
     right = system.reaches()
@@ -135,7 +138,7 @@ def all_kinds(system: Redis | Bare) -> dict[str, object]:
     note("partition", "partition", [], system.reaches, lambda seen: seen is False)
     note("pause", "pause", [], lambda: (system.reaches(), stopped(system.primary)), lambda seen: seen == (False, True))
     note("skew", "clock", ["-p", "offset=-100s"], lambda: round(system.offset_s(), 2), lambda seen: -101.5 < float(str(seen)) < -98.5)
-    # A round trip of Redis's is delayed twice; a connection made anew (bare) has two or three round trips.
+    # A Redis round trip is delayed twice. The `bare` case opens a new connection, which takes two or three round trips.
     wanted = ["-p", "delay=100ms", "-p", "jitter=0ms"]
     note("delay", "delay", wanted, lambda: round(system.round_trip_ms() - before_ms, 1), lambda seen: 180 < float(str(seen)) < 700)
     note("kill", "kill", [], lambda: state_of(system.primary)["Running"], lambda seen: seen is False)
@@ -145,13 +148,13 @@ def all_kinds(system: Redis | Bare) -> dict[str, object]:
 
 
 def stopped(container: str) -> bool:
-    """Every thread of its first process stands still."""
+    """Return whether every thread of the container's first process is stopped."""
     pid = state_of(container)["Pid"]
     return all(task.read_text().rpartition(")")[2].split()[0] == "T" for task in Path(f"/proc/{pid}/task").glob("*/stat"))
 
 
 def on_redis(kind: str) -> dict[str, object]:
-    """The compose project: the effects, and the project as it was."""
+    """Check all faults on the Redis project, and that the project is unchanged afterwards."""
     with project(kind) as name:
         before = describe(name)
         figures = all_kinds(Redis(name))
@@ -161,7 +164,7 @@ def on_redis(kind: str) -> dict[str, object]:
 
 @contextmanager
 def bare() -> Iterator[Bare]:
-    """Two containers that give nothing away."""
+    """Start two containers without root, capabilities or a writable file system, and yield their probe."""
     tag, network, names = "splitbrain-proof-bare", "splitbrain-proof-bare", ("proof-bare-1", "proof-bare-2")
     with tempfile.TemporaryDirectory() as folder:
         (Path(folder) / "Dockerfile").write_text(BARE)
@@ -180,13 +183,13 @@ def bare() -> Iterator[Bare]:
 
 
 def on_bare() -> dict[str, object]:
-    """FROM scratch, no root, read-only, no capability."""
+    """Check all faults on the containers FROM scratch."""
     with bare() as system:
         return all_kinds(system)
 
 
 def main() -> int:
-    """All, or those named."""
+    """Run the cases that the command line names, or all of them."""
     proof = Proof("by_hand")
     cases: dict[str, Callable[[], dict[str, object]]] = {
         "redis": lambda: on_redis("plain"),

@@ -1,8 +1,9 @@
-"""Tests an existing compose project: a Redis primary with two replicas, with unchanged images, attached with a single user file.
+"""Tests an existing Compose project, a Redis primary with two replicas and unchanged images, attached through one user-written file.
 
-./dev prove compose [plain|blocked|two-networks]: each project is broken twice in a row; the second run must find no leftovers of the first.
-`blocked` forbids the route from the host to the containers' addresses; `two-networks` has the services on two shared networks, one
-of them IPv6.
+    ./dev prove compose [plain|blocked|two-networks]
+
+Each project is tested twice in a row, and the second run must find no leftovers of the first. `blocked` drops traffic from the host to the
+containers' addresses. `two-networks` puts the services on two shared networks, one of them IPv6.
 """
 
 from __future__ import annotations
@@ -12,7 +13,6 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
 from proof import TOP, Proof, splitbrain
 
@@ -22,7 +22,7 @@ FILES = {"plain": "shop-compose.yml", "blocked": "shop-compose.yml", "two-networ
 
 @contextmanager
 def project(kind: str) -> Iterator[str]:
-    """The compose project, up; taken down afterwards."""
+    """Start the Compose project, yield its name, and take it down afterwards."""
     name = f"shop{kind.replace('-', '')}"
     file = TOP / "examples" / FILES[kind]
     compose = ["docker-compose", "-p", name, "-f", str(file)]
@@ -35,7 +35,7 @@ def project(kind: str) -> Iterator[str]:
 
 @contextmanager
 def blocked_route(name: str) -> Iterator[None]:
-    """Drop what this host sends to the project's own subnets (a table of ours, removed afterwards)."""
+    """Drop this host's traffic to the project's subnet, with an nft table that is removed afterwards."""
     networks = json.loads(
         subprocess.run(["docker", "network", "inspect", f"{name}_default"], capture_output=True, text=True, check=True).stdout
     )
@@ -49,7 +49,7 @@ def blocked_route(name: str) -> Iterator[None]:
 
 
 def describe(name: str) -> str:
-    """What must be the same before and after: containers' ids, images, networks, restart counts of the project."""
+    """Return what must be the same before and after a run: each container's id, image, networks, and running and paused state."""
     ids = subprocess.run(
         ["docker", "ps", "-aq", "--filter", f"label=com.docker.compose.project={name}"], capture_output=True, text=True
     ).stdout.split()
@@ -59,7 +59,7 @@ def describe(name: str) -> str:
 
 
 def twice(kind: str) -> dict[str, object]:
-    """Two runs on one project: each invalid with lost-write or valid with its coverage; the project itself untouched."""
+    """Make two runs on one project. Each must exercise all faults and get a verdict, and the project must be unchanged."""
     runs = []
     with project(kind) as name:
         before = describe(name)
@@ -90,11 +90,11 @@ def twice(kind: str) -> dict[str, object]:
 
 
 def main() -> int:
-    """All kinds of projects, or those named."""
+    """Run the cases that the command line names, or all of them."""
     proof = Proof("compose")
     for kind in [kind for kind in FILES if kind in sys.argv[1:]] or list(FILES):
         proof.case(kind, lambda k=kind: twice(k))
-    assert Path(TARGET).is_file()
+    assert TARGET.is_file()
     return proof.finish()
 
 

@@ -1,7 +1,7 @@
-"""Crash safety of quorum_store: 50 kills and power losses of all nodes at once, under load, with constant compaction.
+"""Tests quorum_store's crash safety with 50 kills and power losses of all nodes at once, under load and with constant compaction.
 
-./dev prove crashes: no acknowledged write is lost with fsync on. The control is the same with fsync off: power loss loses some, which is
-found; a kill loses none, since the kernel has what was written.
+`./dev prove crashes` passes if no acknowledged write is lost with fsync on. The control has fsync off: a power loss must lose writes, and
+the run must find that; a kill must lose none, since Linux still has the written data.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ RUNS = (("set", 1), ("events", 2), ("set", 3), ("events", 4), ("set", 5))
 
 
 def schedule(faults: tuple[str, ...], cycles: int) -> Path:
-    """A file in which all nodes go at once, by each of the faults in turn."""
+    """Write a schedule that crashes all nodes at once with each of the faults in turn, and return its path."""
     lines = []
     for turn, fault in enumerate(faults):
         when = f'every = "{len(faults) * CYCLE_S}s"\nfrom = "{turn * CYCLE_S + 1}s"'
@@ -31,7 +31,7 @@ def schedule(faults: tuple[str, ...], cycles: int) -> Path:
 
 
 def crashed(load: str, seed: int, faults: tuple[str, ...], cycles: int, fsync: str) -> dict[str, Any]:
-    """A run: its verdict, how often each fault struck, what was acknowledged and what was lost."""
+    """Make one run. Return its exit code, how often each fault was exercised, and the numbers of acknowledged and lost writes."""
     command = (
         f"run quorum_store {LOADS[load]} -o fsync={fsync} -o compaction=0.3 --schedule {schedule(faults, cycles)} --seed {seed} --healthy 1"
         f" --time-limit {cycles * CYCLE_S + 1} --quiet --json --store {TOP / 'store' / 'crashes'}"
@@ -46,12 +46,12 @@ def crashed(load: str, seed: int, faults: tuple[str, ...], cycles: int, fsync: s
 
 
 def safe(figures: dict[str, Any], cycles: int) -> dict[str, Any]:
-    """It passes if every cycle struck and nothing was lost."""
+    """Return the figures with "passed", which is true if the run is valid and every crash was exercised."""
     return {"passed": figures["exit"] == 0 and sum(figures["cycles"].values()) >= cycles, **figures}
 
 
 def main() -> int:
-    """The cycles, then the control."""
+    """Run the cases with fsync on, then the controls."""
     proof = Proof("crashes")
     for load, seed in RUNS:
         proof.case(f"{load}, seed {seed}", lambda w=load, s=seed: safe(crashed(w, s, ("kill", "power"), CYCLES, "always"), CYCLES))

@@ -1,9 +1,9 @@
-"""Every recorded history and a real run, checked with three hash seeds, must give byte-identical results.
+"""Checks that every recorded history and a real run give byte-identical results under three hash seeds.
 
-    bench/prove_determinism.py [--again]
+    ./dev prove determinism [--again]
 
-Cases: recorded histories of other projects by format; a run of quorum_store that loses writes, whose results.json is compared with a new
-`check`.
+The cases are other projects' recorded histories, grouped by repository, and an invalid run of quorum_store whose results.json is compared
+with a new `check`.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ FOLDERS = {"rubis-10000", "twitter-10000", "cock-G2", "yuga-G2-a"}
 
 
 def recorded() -> dict[str, list[Path]]:
-    """Paths that `check` takes, by the repository they come from."""
+    """Return the paths of the recorded histories, by the repository they come from."""
     found: dict[str, list[Path]] = {}
     if not CORPORA.is_dir():
         return found
@@ -36,7 +36,7 @@ def recorded() -> dict[str, list[Path]]:
 
 
 def answers(paths: list[Path], seed: str, *options: str) -> bytes:
-    """What `check --json` prints of all paths, one object a line."""
+    """Return the output of `check --json` for the paths under a hash seed, one object per line."""
     ended = subprocess.run(
         [sys.executable, "-P", "-m", "splitbrain", "check", "--json", *options, *map(str, paths)],
         stdout=subprocess.PIPE,
@@ -49,7 +49,7 @@ def answers(paths: list[Path], seed: str, *options: str) -> bytes:
 
 
 def compared(paths: list[Path], *options: str) -> dict[str, Any]:
-    """Figures of a case: how many results, and whether they are the same bytes each time (twice with the first seed)."""
+    """Check the paths under each seed, twice under the first, and return whether all outputs are identical."""
     first, *others = [answers(paths, seed, *options) for seed in (SEEDS[0], *SEEDS)]
     lines = first.splitlines()
     differ = [number for other in others for number, (a, b) in enumerate(zip(lines, other.splitlines(), strict=False)) if a != b]
@@ -65,7 +65,7 @@ def compared(paths: list[Path], *options: str) -> dict[str, Any]:
 
 
 def run_again() -> dict[str, Any]:
-    """A real run's results.json against what three checks of the folder say."""
+    """Make a real run, and compare its results.json with a check of its folder under each seed."""
     with tempfile.TemporaryDirectory() as store:
         load = "run quorum_store --workload register --nemesis partition --time-limit 8 --seed 7 --quiet -o mode=lww -o r=1 -o w=1"
         code, _, _ = splitbrain(*load.split(), "--store", store)

@@ -1,6 +1,8 @@
-"""Tests etcd on both clusters: stale serializable reads are found and explained; linearizable reads are valid under four faults at once.
+"""Tests etcd on both clusters: stale serializable reads are found and explained, and linearizable reads are valid under four faults.
 
-./dev prove etcd [docker|local] [--again]: the commands of the README, five valid runs of five each, and list-append over transactions.
+    ./dev prove etcd [docker|local] [--again]
+
+It runs the README's commands, the valid one five times, and list-append over transactions.
 """
 
 from __future__ import annotations
@@ -11,19 +13,19 @@ from proof import Proof
 
 
 def explained(code: int, output: str) -> dict[str, object]:
-    """An invalid run must name the anomaly and tell the story."""
+    """Pass if the run is invalid and its output names the stale read."""
     return {"passed": code == 1 and "nonlinearizable (stale-read)" in output}
 
 
 def all_kinds(code: int, output: str) -> dict[str, object]:
-    """A valid run must have had every kind of fault in place and exercised."""
+    """Pass if the run is valid and exercised every kind of fault."""
     lines = {line.split()[0].rstrip(":"): line for line in output.splitlines() if " exercised" in line}
     kinds = {kind: kind in lines and ", 0 exercised" not in lines[kind] for kind in ("partition", "kill", "pause", "clock")}
     return {"passed": code == 0 and all(kinds.values()), **{k: v for k, v in kinds.items() if not v}}
 
 
 def main() -> int:
-    """Both clusters, or the one named."""
+    """Run the cases on the named cluster, or on both."""
     clusters = [name for name in ("docker", "local") if name in sys.argv[1:]] or ["docker", "local"]
     proof = Proof("etcd")
     for cluster in clusters:

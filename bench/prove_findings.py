@@ -1,6 +1,8 @@
-"""Known findings about real systems: the risky setting shows the anomaly, the safe one does not. Three runs each.
+"""Reproduces known findings about real systems: the risky setting must show the anomaly, and the safe one must not.
 
-./dev prove findings [SYSTEM | SYSTEM/FINDING]... [--seeds=1,2,3]: the findings of `splitbrain track`, whose figures this adds to, too.
+    ./dev prove findings [SYSTEM | SYSTEM/FINDING]... [--seeds=1,2,3]
+
+These are the findings of `splitbrain track`. Each setting runs once per seed, and the results are also added to the track record.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ SEEDS = "1,2,3"
 
 
 def run(finding: Finding, side: str, seed: int) -> dict[str, Any]:
-    """One run, and what to read if it was not right."""
+    """Make one run, and return its figures. If the outcome is not the expected one, they include the run's name and message."""
     row = try_side(finding, side, seed, "", "store")
     if row.exit_code == EXIT_INTERRUPTED:
         sys.exit("interrupted; the cases before this one are stored")
@@ -39,7 +41,7 @@ def run(finding: Finding, side: str, seed: int) -> dict[str, Any]:
 
 
 def main() -> int:
-    """All findings, or those named; with --seeds only these runs."""
+    """Run the findings that the command line names, or all of them."""
     proof, asked = Proof("findings"), [word for word in sys.argv[1:] if not word.startswith("-")]
     seeds = next((word.partition("=")[2] for word in sys.argv if word.startswith("--seeds=")), SEEDS)
     for finding in findings_of(FINDINGS, asked):

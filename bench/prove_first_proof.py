@@ -1,4 +1,4 @@
-"""`--stop-on-anomaly` ends a run of two minutes at its first proof, for each kind of anomaly that a running load can prove.
+"""Checks that `--stop-on-anomaly` ends a two-minute run early, for each kind of anomaly that can be detected during the load.
 
 ./dev prove first_proof [KIND]...
 """
@@ -27,7 +27,7 @@ KINDS = {
 
 
 def stopped(line: str) -> dict[str, Any]:
-    """Whether the run was proved wrong while its load went on, and then healed, read and judged."""
+    """Make one run. Pass if the anomaly was detected during the load, and the run then healed, made its final reads and was checked."""
     with tempfile.TemporaryDirectory(prefix="splitbrain-") as store:
         limits = f"--healthy 1 --time-limit {LIMIT_S} --seed 1 --stop-on-anomaly --quiet --json"
         code, said, _ = splitbrain("run", *line.split(), *limits.split(), "--store", store)
@@ -48,7 +48,7 @@ def stopped(line: str) -> dict[str, Any]:
 
 
 def main() -> int:
-    """All kinds, or those named."""
+    """Run the cases that the command line names, or all of them."""
     proof = Proof("first_proof")
     for name in named(KINDS):
         proof.case(name, partial(stopped, KINDS[name]))

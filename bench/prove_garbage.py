@@ -1,10 +1,10 @@
-"""Bad input: 10,000 invalid or almost valid files; each must get a verdict or a clear message in time, and never a traceback.
+"""Checks that each of 10,000 invalid or almost valid files gets a verdict or a clear message in time, and never a traceback.
 
-    bench/prove_garbage.py [--again]
+    ./dev prove garbage [--again]
 
-For each file `splitbrain check FILE --json` is called in this process (its checkers still run in children under their budget). It must
-end with 0, 1, 2 or 254 within the budget and give one JSON object; no reason may be that a checker raised something; an error has a way
-out. Files that can be read are also converted with `convert`, and must get the same verdict again.
+For each file, `splitbrain check FILE --json` is called in this process; its checkers still run in child processes under their budget. It
+must exit with 0, 1, 2 or 254 within the budget and print one JSON object. No checker may raise an exception, and an error message must
+include a hint. A readable file is also converted to our format, and must then get the same verdict.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ EACH, BATCHES, BUDGET_S = 500, 20, 20.0
 
 
 def judged(path: Path) -> tuple[int, dict[str, Any], str]:
-    """(exit code, the JSON object, stderr) of one check."""
+    """Check one file. Return the exit code, the JSON object and stderr."""
     from splitbrain.harness.cli.app import main
 
     class Out(io.StringIO):
@@ -48,11 +48,11 @@ def judged(path: Path) -> tuple[int, dict[str, Any], str]:
 
 
 def wrong(path: Path, ends: Counter[str]) -> str:
-    """What is wrong with how a file was treated, or ""."""
+    """Check one file, and return what is wrong with the outcome, or "". `ends` counts the outcomes."""
     start = time.monotonic()
     try:
         code, results, err = judged(path)
-    except BaseException as error:  # whatever it is, a user would have seen it
+    except BaseException as error:  # a user would have seen any exception as a traceback
         return f"{type(error).__name__}: {error}"
     seconds = time.monotonic() - start
     ends[{0: "valid", 1: "invalid", 2: "unknown", 254: "refused"}.get(code, "odd")] += 1
@@ -69,7 +69,7 @@ def wrong(path: Path, ends: Counter[str]) -> str:
 
 
 def _again(path: Path, results: dict[str, Any]) -> str:
-    """A history that was understood gets the same verdict when it is written in our format."""
+    """Convert a readable history to our format and check it again. Return a message if the verdict changes, else ""."""
     from splitbrain.harness.history.read import read_history
     from splitbrain.harness.history.write import write_history
 

@@ -1,8 +1,11 @@
-"""Whichever process is killed, at any moment, no fault must remain, except those that docs/faults.md leaves to `splitbrain heal`.
+"""Checks that no fault remains, whichever process is killed and whenever, except those that docs/faults.md leaves to `splitbrain heal`.
 
-./dev prove kill9 [local|docker] [harness|helper|both|engine] [NUMBERS]. 25 random moments of the harness's death on each cluster, with
-every kind of fault in turn, several at once; the agent's death; agent's and watchdog's together; the Docker API lost (a socket between,
-which is closed).
+    ./dev prove kill9 [local|docker] [harness|helper|both|engine] [NUMBERS]
+
+harness  kills the harness at 25 random moments on each cluster, with several faults active, every kind in turn
+helper   kills the agent
+both     kills the agent and its watchdog together
+engine   loses the Docker API, by closing a proxy socket in front of it
 """
 
 from __future__ import annotations
@@ -25,9 +28,9 @@ from proof import TOP, Proof, splitbrain
 
 MOMENTS = 25
 LIMIT_S = 10.0
-AT_ONCE = 7  # faults of the first moment; the rest follow, one each STEP_S
+AT_ONCE = 7  # faults that start together; the rest follow, one every STEP_S
 STEP_S = 0.6
-LINES = (  # fault, target, parameters
+LINES = (  # fault, selector, parameters
     ("partition", "minority", 'shape = "split"'),
     ("pause", "n2", ""),
     ("clock", "all", 'shape = "bump"\noffset = "700ms"'),
@@ -50,7 +53,10 @@ LINES = (  # fault, target, parameters
 
 
 def schedule(turn: int, only: tuple[str, ...] = ()) -> Path:
-    """A file in which every kind strikes: AT_ONCE of them, beginning with the turn's, at once. With `only`: these, all at once."""
+    """Write a schedule that injects every kind of fault, in an order that depends on `turn`, and return its path.
+
+    With `only`, it injects just these kinds, all at once.
+    """
     lines = [line for line in LINES if line[0] in only] if only else [LINES[(turn * 5 + i) % len(LINES)] for i in range(len(LINES))]
     text = ""
     for place, (fault, target, params) in enumerate(lines):
@@ -62,7 +68,7 @@ def schedule(turn: int, only: tuple[str, ...] = ()) -> Path:
 
 
 class Run:
-    """A run in its fault phase; `folder` is None if it never came so far."""
+    """A run that has been started and has reached its fault phase. `folder` is None if it did not get that far."""
 
     def __init__(self, cluster: str, file: Path, time_limit: int, env: dict[str, str] | None = None) -> None:
         store = TOP / "store" / f"kill9-{cluster}"
@@ -89,27 +95,27 @@ class Run:
 
     @property
     def id(self) -> str:
-        """The run's name in labels and tables."""
+        """The run's id, as used in Docker labels and nft tables."""
         assert self.folder is not None
         return self.folder.name.rpartition("-")[2]
 
     @property
     def said(self) -> str:
-        """What it printed."""
+        """The run's output so far."""
         return self.said_path.read_text(errors="replace")
 
     def agents(self) -> list[int]:
-        """Agent, watchdog and their helpers."""
+        """Return the pids of the agent, its watchdog and their children."""
         return agents(self.id, self.process.pid)
 
     def failed(self) -> dict[str, Any]:
-        """Figures of a run that never came to its faults."""
+        """Kill a run that did not reach its fault phase, and return the figures of a failed case."""
         self.process.kill()
         self.process.wait()
         return {"passed": False, "why": f"the run never reached its fault phase: {self.said[-400:]}"}
 
     def injected(self) -> list[str]:
-        """Kinds that the history shows as proved in place."""
+        """Return the kinds of fault that the history records as injected and verified."""
         assert self.folder is not None
         found = set()
         for line in (self.folder / "history.jsonl").read_text().splitlines():
@@ -119,7 +125,7 @@ class Run:
 
 
 def gone(run: Run, allowed: set[str] = frozenset(), limit_s: float = LIMIT_S) -> tuple[list[str], float]:  # type: ignore[assignment]
-    """Wait until nothing but the allowed kinds is in effect: (what is left beyond those, seconds)."""
+    """Wait until only traces of the allowed kinds remain. Return the other traces that are left, and the seconds waited."""
     start = time.monotonic()
     while True:
         left = [line for line in traces(run.id) if line.partition(":")[0] not in allowed]
@@ -130,7 +136,7 @@ def gone(run: Run, allowed: set[str] = frozenset(), limit_s: float = LIMIT_S) ->
 
 
 def healed(run: Run) -> dict[str, Any]:
-    """`splitbrain heal`, twice, and what remains then."""
+    """Run `splitbrain heal` twice, and return what remained before and after."""
     kept = sorted(kinds(remains(run.id)))
     code, said, _ = splitbrain("heal")
     again, said_again, _ = splitbrain("heal")
@@ -140,7 +146,7 @@ def healed(run: Run) -> dict[str, Any]:
 
 
 def harness(cluster: str, number: int) -> dict[str, Any]:
-    """The harness is killed at a random moment; its history can be judged."""
+    """Kill the harness at a random moment. Its faults must end, and its history must still be checkable."""
     run = Run(cluster, schedule(number), 60)
     if run.folder is None:
         return run.failed()
@@ -158,11 +164,11 @@ def harness(cluster: str, number: int) -> dict[str, Any]:
 
 
 HELD = ("partition", "pause", "clock", "slow_cpu", "delay", "disk_slow", "scheduling", "fds", "memory", "flap")
-READY_S = 25.0  # until all of these are in place on a loaded machine
+READY_S = 25.0  # time for all of these to take effect on a loaded machine
 
 
 def held(cluster: str, time_limit: int) -> tuple[Run, set[str]]:
-    """A run in which all of HELD are in place, and the kinds of traces that they show."""
+    """Start a run and wait until all of LASTING_FAULTS are active. Return the run and the kinds of its traces."""
     run = Run(cluster, schedule(0, HELD), time_limit)
     deadline = time.monotonic() + READY_S
     while run.folder is not None and len(run.injected()) < len(HELD) and time.monotonic() < deadline and run.process.poll() is None:
@@ -171,14 +177,14 @@ def held(cluster: str, time_limit: int) -> tuple[Run, set[str]]:
 
 
 def tree(run: Run) -> tuple[int, int, list[int]]:
-    """(watchdog, agent, all of them)."""
+    """Return the pids of the watchdog, of the agent, and of all their processes."""
     every = run.agents()
     watchdog = next(pid for pid in every if parent(pid) not in every)
     return watchdog, next(pid for pid in every if parent(pid) == watchdog), every
 
 
 def ended(run: Run) -> dict[str, Any]:
-    """How the run ended by itself."""
+    """Wait for the run to end by itself, and return how it ended."""
     try:
         code = run.process.wait(150)
     except subprocess.TimeoutExpired:
@@ -189,7 +195,7 @@ def ended(run: Run) -> dict[str, Any]:
 
 
 def helper(cluster: str) -> dict[str, Any]:
-    """The agent is killed: its watchdog heals, the harness says so and goes on with a new one, or ends as failed."""
+    """Kill the agent. Its watchdog must heal, and the harness must notice and either continue with a new agent or end as failed."""
     run, active = held(cluster, 40)
     if run.folder is None:
         return run.failed()
@@ -207,7 +213,10 @@ def helper(cluster: str) -> dict[str, Any]:
 
 
 def both(cluster: str, with_harness: bool) -> dict[str, Any]:
-    """Agent, watchdog, what carries frames (and the harness) at once: leases end links; the rest is the list, and goes by `heal`."""
+    """Kill the agent, its watchdog and their children at once, and optionally the harness.
+
+    Link faults must end when their leases expire. Only the kinds in `ONLY_HEAL` may remain, and `splitbrain heal` must remove them.
+    """
     run, active = held(cluster, 40)
     if run.folder is None:
         return run.failed()
@@ -234,7 +243,7 @@ def both(cluster: str, with_harness: bool) -> dict[str, Any]:
 
 
 class Proxy:
-    """A unix socket in front of the Docker API that can be closed, with all that goes through it, and opened again."""
+    """A Unix socket in front of the Docker API that can be closed, with all its connections, and opened again."""
 
     def __init__(self) -> None:
         self.path = tempfile.mkdtemp(prefix="kill9-") + "/docker.sock"
@@ -242,20 +251,20 @@ class Proxy:
         self._listener: socket.socket | None = None
 
     def open(self) -> None:
-        """Listen."""
+        """Start listening."""
         self._listener = socket.socket(socket.AF_UNIX)
         self._listener.bind(self.path)
         self._listener.listen(64)
         threading.Thread(target=self._accept, args=(self._listener,), daemon=True).start()
 
     def close(self) -> None:
-        """As an Engine that is gone: no socket, and every connection ends."""
+        """Remove the socket and end every connection, as if the Docker Engine had stopped."""
         os.unlink(self.path)
         for each in [*([self._listener] if self._listener else []), *self._open]:
             try:
                 each.shutdown(socket.SHUT_RDWR)
             except OSError:
-                continue  # it had ended by itself
+                continue  # already closed
         self._open.clear()
 
     def _accept(self, listener: socket.socket) -> None:
@@ -280,7 +289,7 @@ class Proxy:
 
 
 def engine(back_after_s: float) -> dict[str, Any]:
-    """The Docker API is lost in the fault phase; it comes back after so long (0: when the run has ended)."""
+    """Disconnect the Docker API during the fault phase. It returns after `back_after_s`, or after the run if that is 0."""
     proxy = Proxy()
     proxy.open()
     run = Run("docker", schedule(0, HELD), 25, {"DOCKER_HOST": f"unix://{proxy.path}"})
@@ -302,7 +311,7 @@ def engine(back_after_s: float) -> dict[str, Any]:
 
 
 def main() -> int:
-    """What is named on the command line, else all."""
+    """Run the cases that the command line names, or all of them."""
     proof = Proof("kill9")
     words = [word for word in sys.argv[1:] if not word.startswith("-")]
     numbers = [int(word) for word in words if word.isdigit()] or list(range(1, MOMENTS + 1))

@@ -1,9 +1,11 @@
-"""Ten minutes at full rate: how much memory the harness takes, and how soon the verdict comes after the load.
+"""Measures ten-minute runs at full rate: the harness's memory, and how soon after the load the verdict comes.
 
-./dev prove long_runs [SYSTEM]... [--minutes=10]: a case is one run on Docker whose clients are never idle. `memory_mb` is the sum of the
-harness's processes (proportional set size: shared pages count once) so many minutes after the load began; `peak_mb` includes the checkers.
-`verdict_s` is the time from the last minute's end to the verdict: healing, settling, final reads, the removal of the cluster, and judging.
-For this time root gives the run priority over other programs, so that the figure is of the run, not of what else a shared machine does.
+    ./dev prove long_runs [SYSTEM]... [--minutes=10]
+
+A case is one run on Docker whose clients are never idle. `memory_mb` is the total of the harness's processes (proportional set size, so
+shared pages count once) at three times during the load; `peak_mb` includes the checkers. `verdict_s` is the time from the end of the load
+to the verdict: healing, settling, final reads, removing the cluster, and checking. As root, the run gets priority for that time, so that
+other programs on a shared machine do not distort the figure.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ from typing import Any
 from proof import TOP, Proof
 
 HEALTHY_S, VERDICT_S, EVERY_S, PRIORITY = 2, 30, 5.0, -10
-MARKS = (0.1, 0.5, 1.0)  # parts of the time: after 1, 5 and 10 minutes
+MARKS = (0.1, 0.5, 1.0)  # fractions of the load time: after 1, 5 and 10 minutes
 RUNS = {
     "postgres": "run postgres --cluster docker -o isolation=serializable",
     "redis": "run redis --cluster docker",
@@ -32,7 +34,7 @@ RUNS = {
 
 
 def main() -> int:
-    """All systems, or those named."""
+    """Run the systems that the command line names, or all of them."""
     minutes = float(next((word.partition("=")[2] for word in sys.argv if word.startswith("--minutes=")), "10"))
     proof = Proof("long_runs")
     for system in [name for name in RUNS if name in sys.argv[1:]] or list(RUNS):
@@ -41,7 +43,7 @@ def main() -> int:
 
 
 def run(line: str, minutes: float) -> dict[str, Any]:
-    """One run, measured from outside."""
+    """Make one run, and measure it from outside."""
     load_s = round(60 * minutes) - HEALTHY_S
     with tempfile.TemporaryFile("w+") as output:
         command = f"{line} --rate 1000000 --healthy {HEALTHY_S} --time-limit {load_s} --seed 1 --json"
@@ -49,7 +51,7 @@ def run(line: str, minutes: float) -> dict[str, Any]:
         process = subprocess.Popen(
             [sys.executable, "-P", "-m", "splitbrain", *shlex.split(command)], cwd=TOP, stdout=output, stderr=subprocess.STDOUT
         )
-        samples, first = list[tuple[float, int]](), False  # (wall clock, MB); whether it has priority
+        samples, first = list[tuple[float, int]](), False  # (wall clock, MB); whether the priority was raised
         while process.poll() is None:
             ours = processes(process.pid)
             samples.append((time.time(), sum(map(_kb, ours)) >> 10))
@@ -84,13 +86,13 @@ def run(line: str, minutes: float) -> dict[str, Any]:
 
 
 def _is_healing(since: float) -> bool:
-    """Whether the load of the run that began then has ended."""
+    """Return whether the run that started at `since` has finished its load."""
     events = TOP / "store" / "latest" / "events.jsonl"
     return events.is_file() and events.stat().st_mtime > since and '"phase":"heal"' in events.read_text()
 
 
 def processes(pid: int) -> set[int]:
-    """This one and all below it, and the fault agents, which belong to containers."""
+    """Return the pids of this process, of the fault agents in containers, and of all their descendants."""
     agents = set()
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # it has ended
@@ -100,7 +102,7 @@ def processes(pid: int) -> set[int]:
 
 
 def below(pids: set[int]) -> set[int]:
-    """These processes and their descendants."""
+    """Return the given pids and those of their descendants."""
     ours, parents = set(pids), {}
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # it has ended
@@ -119,7 +121,7 @@ def _kb(pid: int) -> int:
 
 
 def _phases(path: Path) -> tuple[float, float]:
-    """When the load began, and when the heal began, by the wall clock."""
+    """Return the wall-clock times at which the load and the heal phase began."""
     events = [json.loads(line) for line in path.read_text().splitlines()]
     origin = events[0]["wall_ns"] - events[0]["time"]
     begun, healed = ((origin + event["time"]) / 1e9 for event in events if event.get("phase") in ("healthy", "heal"))

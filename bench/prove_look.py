@@ -1,7 +1,9 @@
-"""Projects that nobody prepared (bench/projects): one command, no code, the right verdict, and the project as it was afterwards.
+"""Tests the unprepared Redis project in bench/projects with one command and no code. The verdict must be right, and the project unchanged.
 
-./dev prove look [CASE]...: lost-1 to lost-3 must find acknowledged writes that a failover loses; `wait` is the control, whose writes are
-acknowledged only when a replica has them; `killed` ends the harness by SIGKILL, and `heal` must remove what it wrote.
+    ./dev prove look [CASE]...
+
+lost-1 to lost-3 must find acknowledged writes that a failover loses. `wait` is the control, whose writes are acknowledged only once a
+replica has them. `killed` ends the harness with SIGKILL, and `splitbrain heal` must remove what it wrote.
 """
 
 from __future__ import annotations
@@ -24,13 +26,13 @@ READY_S = 60.0
 
 
 def compose(*words: str) -> None:
-    """docker-compose, in the project's folder."""
+    """Run docker-compose in the project's folder."""
     subprocess.run(["docker-compose", "-p", NAME, *words], cwd=PROJECT, check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 
 @contextmanager
 def project() -> Iterator[None]:
-    """The project, up and whole; taken down afterwards."""
+    """Start the project, wait until it can be tested, and take it down afterwards."""
     try:
         compose("up", "-d", "--build")
         deadline = time.monotonic() + READY_S
@@ -42,19 +44,19 @@ def project() -> Iterator[None]:
 
 
 def cli(container: str, *words: str) -> str:
-    """What redis-cli says in a container of the project; the password is in its environment."""
+    """Run redis-cli in one of the project's containers, and return its output."""
     command = ["docker", "exec", "-e", f"REDISCLI_AUTH={password()}", f"{NAME}_{container}_1", "redis-cli", *words]
     return subprocess.run(command, capture_output=True, text=True).stdout
 
 
 def password() -> str:
-    """As the project's .env has it."""
+    """Return the password from the project's .env file."""
     lines = (PROJECT / ".env").read_text().splitlines()
     return next(line.partition("=")[2] for line in lines if line.startswith("REDIS_PASSWORD="))
 
 
 def state() -> dict[str, Any]:
-    """What must be the same before and after: containers, images, networks, restarts, and all that is stored."""
+    """Return what must be the same before and after a run: containers, images, networks, restart counts and all stored data."""
     ids = subprocess.run(["docker", "ps", "-aq", "--filter", f"label=com.docker.compose.project={NAME}"], capture_output=True, text=True)
     shown = json.loads(subprocess.run(["docker", "inspect", *ids.stdout.split()], capture_output=True, text=True, check=True).stdout)
     containers = sorted([c["Name"], c["Id"], c["Image"], c["RestartCount"], *_stands(c)] for c in shown)
@@ -68,7 +70,7 @@ def _stands(container: dict[str, Any]) -> list[Any]:
 
 
 def run(want: int, *arguments: str) -> dict[str, Any]:
-    """One run on a fresh project: its verdict, how long it took from the command on, and whether all is as it was."""
+    """Make one run on a fresh project. Return its verdict, its total time, and whether the project is unchanged."""
     with project():
         before = state()
         code, output, seconds = splitbrain("run", *arguments, "--compose", NAME, "--time-limit", str(LIMIT_S), "--json", timeout_s=300)
@@ -87,7 +89,7 @@ def run(want: int, *arguments: str) -> dict[str, Any]:
 
 
 def killed() -> dict[str, Any]:
-    """The harness dies in the middle of a run; `heal` removes what it had written."""
+    """Kill the harness during a run, and check that `splitbrain heal` removes what it wrote."""
     with project():
         before = state()
         command = [sys.executable, "-P", "-m", "splitbrain", "run", "--compose", NAME, "--quiet", "--time-limit", "60"]
@@ -112,7 +114,7 @@ CASES: dict[str, Callable[[], dict[str, Any]]] = {
 
 
 def main() -> int:
-    """All cases, or those named."""
+    """Run the cases that the command line names, or all of them."""
     proof = Proof("look")
     for name in [name for name in CASES if name in sys.argv[1:]] or list(CASES):
         proof.case(name, CASES[name])

@@ -1,4 +1,4 @@
-"""Series on a Dask cluster of two workers on loopback, each with a folder of its own; one is killed during a run. Nothing may be missing.
+"""Runs series on a Dask cluster of two loopback workers with separate folders, and kills one worker during a run. No run may be missing.
 
 ./dev prove machines [track|matrix|search|track-with-tls]...
 """
@@ -29,18 +29,18 @@ risky = "run {LAX} --healthy 1 --time-limit 3"
 safe = "run quorum_store --workload register -o mode=abd --nemesis partition --healthy 1 --time-limit 3"
 finds = ["nonlinearizable"]
 """
-SERIES = {  # name -> its command, its file of figures, how many runs that must have (a search: at least, and without a gap)
+SERIES = {  # name -> command, file of figures, expected number of runs (for a search: the minimum, numbered without gaps)
     "track": ("track --findings . --repeat 1", "track.jsonl", 2),
     "matrix": ("matrix quorum_store --pattern durability --sides off,near", "matrix*.jsonl", 2),
     "search": (f"search {LAX} --time-limit 3 --for 40s --no-shrink", "search-*/runs.jsonl", 3),
     "track-with-tls": ("track --findings . --repeat 1", "track.jsonl", 2),
 }
 WAIT_S = 120
-DASHBOARD = ("--dashboard-address", "127.0.0.1:0")  # else Dask serves HTTP on all interfaces, whatever --host says
+DASHBOARD = ("--dashboard-address", "127.0.0.1:0")  # otherwise Dask serves HTTP on all interfaces, regardless of --host
 
 
 def wait_for(done: Callable[[], Any], what: str) -> None:
-    """TimeoutError if it does not happen."""
+    """Wait until `done()` is true. Raise TimeoutError after WAIT_S."""
     until = time.monotonic() + WAIT_S
     while not done():
         if time.monotonic() > until:
@@ -49,7 +49,7 @@ def wait_for(done: Callable[[], Any], what: str) -> None:
 
 
 def certificates(place: Path) -> dict[str, str]:
-    """Dask's settings for TLS with one certificate that all sides have and demand."""
+    """Create one certificate that all sides present and require, and return Dask's TLS settings for it."""
     key, certificate = str(place / "key.pem"), str(place / "certificate.pem")
     making = "openssl req -x509 -newkey rsa:2048 -nodes -days 1 -subj /CN=splitbrain"
     subprocess.run([*making.split(), "-keyout", key, "-out", certificate], check=True, capture_output=True)
@@ -61,7 +61,7 @@ def certificates(place: Path) -> dict[str, str]:
 
 @contextlib.contextmanager
 def cluster(place: Path, tls: dict[str, str]) -> Iterator[tuple[str, list[psutil.Popen]]]:
-    """The scheduler's address; the scheduler and two workers."""
+    """Start a scheduler and two workers. Yield the scheduler's address and the three processes."""
     processes: list[psutil.Popen] = []
 
     def begin(name: str, *words: str) -> None:
@@ -115,7 +115,7 @@ def series(name: str) -> dict[str, Any]:
 
 
 def main() -> int:
-    """All series, or those named."""
+    """Run the series that the command line names, or all of them."""
     proof = Proof("machines")
     for name in named(SERIES):
         proof.case(name, partial(series, name))

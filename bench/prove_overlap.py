@@ -1,8 +1,9 @@
-"""Three harnesses break one attached compose project at once with all kinds of faults, and one is killed each minute; afterwards the
-project must be unchanged.
+"""Checks that an attached Compose project is unchanged after three harnesses inject faults into it at once, one being killed each minute.
 
-./dev prove overlap [SECONDS] [SEED]: for so long (600). What is compared, by code that knows nothing of the harness: overlap_state.py. What
-differs is printed, and the exit code is 1; so it is if a harness says that it could not heal, or fails by itself.
+    ./dev prove overlap [SECONDS] [SEED]
+
+The default is 600 seconds. overlap_state.py, which knows nothing of the harness, reads the state that is compared. Differences are printed
+and give exit code 1, as does a harness that cannot heal or that fails by itself.
 """
 
 from __future__ import annotations
@@ -26,8 +27,8 @@ from proof import TOP, Proof
 from splitbrain.harness.registry import names
 
 AT_ONCE, KILL_EVERY_S, SETTLE_S, END_S = 3, 60.0, 90.0, 180.0
-DAMAGE = {"bit_flip", "truncate", "chunks"}  # what they do stays: on the one node whose files nobody needs
-REFUSED = {"power", "disk_full", "disk_eio", "upgrade", "membership"}  # on attached containers: seldom tried
+DAMAGE = {"bit_flip", "truncate", "chunks"}  # permanent damage, so used only on the node whose files are not needed
+REFUSED = {"power", "disk_full", "disk_eio", "upgrade", "membership"}  # refused on attached containers, so chosen rarely
 REDIS = "redis-server --protected-mode no --repl-timeout 15 --repl-ping-replica-period 5"
 COMPOSE = f"""version: "2.4"
 services:
@@ -65,21 +66,21 @@ volumes: {{first: {{}}, second: {{}}, third: {{}}, written: {{}}}}
 
 @contextmanager
 def project() -> Iterator[str]:
-    """The compose project, up and settled."""
+    """Start the Compose project, wait until it has settled, and yield its name."""
     name = "overlap"
     with tempfile.TemporaryDirectory() as folder:
         (Path(folder) / "docker-compose.yml").write_text(COMPOSE)
         compose = ["docker-compose", "-p", name, "-f", f"{folder}/docker-compose.yml"]
         subprocess.run([*compose, "up", "-d", "--build"], check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         try:
-            time.sleep(5)  # processes that are older than a moment are compared
+            time.sleep(5)  # very young processes are left out of the comparison
             yield name
         finally:
             subprocess.run([*compose, "down", "-v", "-t", "1"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 
 class Harnesses:
-    """So many at once, each with one random fault after the other."""
+    """Several concurrent `splitbrain fault` commands, each followed by another with a random fault."""
 
     def __init__(self, project: str, until: float, seed: int) -> None:
         self.project, self.until, self.seed = project, until, seed
@@ -89,7 +90,7 @@ class Harnesses:
         self.killed = 0
 
     def run(self) -> None:
-        """Until the time is over and all have ended; one is killed each minute."""
+        """Inject faults until the time is over and all commands have ended. Kill one command each minute."""
         threads = [threading.Thread(target=self._one_after_the_other, args=(number,)) for number in range(AT_ONCE)]
         for thread in threads:
             thread.start()
@@ -138,12 +139,12 @@ class Harnesses:
 
 
 def overlap(seconds: float, seed: int) -> dict[str, object]:
-    """Before, during, after."""
+    """Read the project's state, inject the faults, and return whether the state is restored."""
     with project() as name:
         before = state(name)
         harnesses = Harnesses(name, time.monotonic() + seconds, seed)
         harnesses.run()
-        deadline = time.monotonic() + SETTLE_S  # of one that was killed last: its agent heals, its containers are started
+        deadline = time.monotonic() + SETTLE_S  # the agent of the last killed harness needs time to heal
         while (differs := differences(before, state(name))) and time.monotonic() < deadline:
             time.sleep(2)
         for line in [*differs, *harnesses.wrong]:
@@ -155,7 +156,7 @@ def overlap(seconds: float, seed: int) -> dict[str, object]:
 
 
 def main() -> int:
-    """Once, for as long as is given."""
+    """Run one case with the given duration and seed."""
     proof = Proof("overlap")
     numbers = [int(text) for text in sys.argv[1:] if text.isdigit()]
     seconds, seed = [*numbers, *(600, 1)[len(numbers) :]][:2]

@@ -1,7 +1,9 @@
-"""Runs' pages in a real browser: nothing of the data runs, no error, linked plots, and the time until 100,000 operations are drawn.
+"""Tests run reports in a real browser: no script in the data runs, there are no errors, and plots are linked. Also times the rendering.
 
-./dev prove pages [RUN]...: needs Chromium with its driver (Debian: chromium-driver) and `pip install selenium`. With folders of runs only
-their pages are looked at. Pictures of each page go to the folder that PICTURES names, if it is set.
+    ./dev prove pages [RUN]...
+
+It needs Chromium with its driver (Debian: chromium-driver) and `pip install selenium`. Given run folders, it tests only their pages. If
+$PICTURES names a folder, screenshots are saved there.
 """
 
 from __future__ import annotations
@@ -33,14 +35,14 @@ LOOKS = {"light": (1280, "light"), "dark": (1280, "dark"), "narrow": (400, "ligh
 
 
 def browser(width: int, scheme: str) -> Any:
-    """A headless Chromium."""
+    """Start a headless Chromium with this window width and colour scheme."""
     from selenium import webdriver
 
     options = webdriver.ChromeOptions()
     for argument in ("--headless=new", "--no-sandbox", f"--window-size={width},1600", "--enable-unsafe-swiftshader"):
         options.add_argument(argument)
     options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
-    driver = shutil.which("chromedriver")  # given, selenium asks no server for one
+    driver = shutil.which("chromedriver")  # with an explicit driver, selenium does not download one
     if driver is None:
         sys.exit("chromedriver is not there. Way out: apt-get install chromium-driver")
     made = webdriver.Chrome(options=options, service=webdriver.ChromeService(driver))
@@ -51,7 +53,7 @@ def browser(width: int, scheme: str) -> Any:
 
 
 def look(folder: Path, width: int, scheme: str) -> dict[str, Any]:
-    """Open a run's page, and use it: a finding's moment on the time axis, zoom, hover, steps, a hidden line."""
+    """Open a run's page and exercise it: zoom, hover, jump to a finding's time, step through a witness, and check accessible names."""
     from selenium.webdriver.common.keys import Keys
 
     start = time.perf_counter()
@@ -94,14 +96,14 @@ def look(folder: Path, width: int, scheme: str) -> dict[str, Any]:
 
 
 def _picture(driver: Any, name: str) -> None:
-    """The whole page as a picture, if somebody wants to look at it."""
+    """Save a screenshot of the whole page if $PICTURES is set."""
     if pictures := os.environ.get("PICTURES"):
         shot = driver.execute_cdp_cmd("Page.captureScreenshot", {"captureBeyondViewport": True})
         Path(pictures, f"{name}.png").write_bytes(base64.b64decode(shot["data"]))
 
 
 def _named(driver: Any) -> bool:
-    """Whether a screen reader has a name for all that can be used, and headings to go by."""
+    """Return whether every control has a name for screen readers, and the page has headings to navigate by."""
     nodes = driver.execute_cdp_cmd("Accessibility.getFullAXTree", {})["nodes"]
     told = [(node.get("role", {}).get("value"), node.get("name", {}).get("value")) for node in nodes if not node.get("ignored")]
     usable = [name for role, name in told if role in ("button", "link", "checkbox", "searchbox", "combobox")]
@@ -109,7 +111,7 @@ def _named(driver: Any) -> bool:
 
 
 def _plot(driver: Any) -> Any:
-    """The canvas of the first plot."""
+    """Scroll to the first plot, and return its canvas."""
     found = driver.execute_script(
         "const inner = (root) => { for (const each of root.querySelectorAll('*')) { if (each.matches('.bk-Canvas')) return each;"
         " const deep = each.shadowRoot && inner(each.shadowRoot); if (deep) return deep } }; return inner(document)"
@@ -119,7 +121,7 @@ def _plot(driver: Any) -> Any:
 
 
 def _zooms(driver: Any) -> bool:
-    """Whether Ctrl and the wheel over one plot change the time axis of all, and so does the button."""
+    """Return whether Ctrl with the mouse wheel over one plot, and the zoom button, both narrow the shared time axis."""
     from selenium.webdriver.common.action_chains import ActionChains
     from selenium.webdriver.common.actions.wheel_input import ScrollOrigin
     from selenium.webdriver.common.keys import Keys
@@ -136,7 +138,7 @@ def _zooms(driver: Any) -> bool:
 
 
 def _hovers(driver: Any) -> bool:
-    """Whether the mouse over a phase shows its name."""
+    """Return whether hovering over a phase shows a tooltip."""
     from selenium.webdriver.common.action_chains import ActionChains
 
     plot = _plot(driver)
@@ -144,7 +146,7 @@ def _hovers(driver: Any) -> bool:
         "const all = (root) => [...root.querySelectorAll('*')].flatMap(each => [each, ...(each.shadowRoot ? all(each.shadowRoot) : [])]);"
         "return all(document).some(each => each.matches('.bk-Tooltip') && each.shadowRoot.textContent.trim() !== '')"
     )
-    for right in (0, 60, -60):  # between two phases there may be nothing
+    for right in (0, 60, -60):  # one position may fall between two phases
         ActionChains(driver).move_to_element_with_offset(plot, right, -plot.size["height"] // 2 + 34).perform()
         time.sleep(0.3)
         if driver.execute_script(shown):
@@ -153,13 +155,13 @@ def _hovers(driver: Any) -> bool:
 
 
 def made(count: int, width: int, scheme: str) -> dict[str, Any]:
-    """The page of a run with so many operations and hostile names."""
+    """Test the page of a generated run with `count` operations and hostile names."""
     with tempfile.TemporaryDirectory() as store:
         return look(stored(Path(store) / f"20260101T000000-{count}-abcdef", count), width, scheme)
 
 
 def killed(width: int, scheme: str) -> dict[str, Any]:
-    """A real run whose command is killed while a fault is in place."""
+    """Test the page of a real run whose command is killed while a fault is active."""
     with tempfile.TemporaryDirectory() as store:
         run = subprocess.Popen([*COMMAND, "run", *RUN, "--store", store], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=TOP)
         try:
@@ -181,7 +183,7 @@ def _until(true: Callable[[], bool]) -> None:
 
 
 def browse(count: int) -> dict[str, Any]:
-    """`splitbrain serve` with so many runs: search, filter, sort, compare; and a real run that is followed to its end."""
+    """Test `splitbrain serve` with `count` runs: search, filter, sort and compare them, and follow a real run to its end."""
     with tempfile.TemporaryDirectory() as store:
         first = stored(Path(store) / "20260101T000000-x-000000", 400)
         subprocess.run([*COMMAND, "show", str(first), "--json"], stdout=subprocess.DEVNULL, cwd=TOP)
@@ -242,7 +244,7 @@ def browse(count: int) -> dict[str, Any]:
 
 
 def main() -> int:
-    """A small run in each look, a large one, one that was killed, a store of 200 runs; and the pages of the runs that are named."""
+    """Test the named runs' pages. Without names, test a small run in each style, a large run, a killed run, and a store of 200 runs."""
     proof = Proof("pages")
     named = [Path(word).resolve() for word in sys.argv[1:] if not word.startswith("-")]
     for name, (width, scheme) in LOOKS.items():

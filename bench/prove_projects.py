@@ -1,20 +1,24 @@
-"""Compose projects that nobody prepared: one command, no code, the right verdict, and the project as it was afterwards.
+"""Tests unprepared Compose projects with one command and no code. The verdict must be right, and the project unchanged afterwards.
 
-./dev prove projects [SYSTEM]... [control|left|tested|refused]: a project is a folder of bench/projects with a case.toml:
-arguments  of `splitbrain run --compose PROJECT`; {project} stands for its name
-exit       the exit code that must come out; `finds` lists the anomalies that its results must count
-may_find   anomalies that the system shows in some runs: then exit code 1 is right, too
-secret     the variable of .env that may appear nowhere in output and run folder
-state      [service, shell command] pairs, whose output must be the same before and after
+    ./dev prove projects [SYSTEM]... [control|left|tested|refused]
+
+A project is a folder in bench/projects with a case.toml, which has these keys:
+
+arguments  arguments of `splitbrain run --compose PROJECT`; {project} is replaced by the project's name
+exit       the expected exit code
+finds      the anomalies that the results must include
+may_find   anomalies that appear only in some runs; with these, exit code 1 is also accepted
+secret     the variable in .env whose value must not appear in the output or the run folder
+state      [service, shell command] pairs whose output must be the same before and after
 down       containers without which the system is broken
-silent     the service that is stopped to see what is said of a port that nothing answers on; the first of `state` by default
-logins     false: it knows no wrong password
-control    a shell command that sets what prevents the anomalies, and one that takes it back: in between a run must be valid
+silent     the service that is paused to test the message about an unresponsive port; by default the first in `state`
+logins     false if the system has no password that could be wrong
+control    two shell commands that apply and revert a safe setting; with that setting a run must be valid
 
-`left`: what a killed run wrote is removed by `heal`, and what a run with --keep-data wrote stays.
+The part `left` checks that `splitbrain heal` removes what a killed run wrote, and keeps what a run with --keep-data wrote.
 
-Then what no run may begin with is tried (`refused`): each must give exit code 254 and one sentence, and change nothing. [[refused]]
-adds cases: `what` it is, `before` and `after` as shell commands, `arguments` of the run.
+The part `refused` tries runs that must not start: each must exit with 254 and one sentence, and change nothing. A [[refused]] table adds
+such a case: its name `what`, the shell commands `before` and `after`, and the run's `arguments`.
 """
 
 from __future__ import annotations
@@ -41,36 +45,36 @@ REFUSED = 254
 
 
 class Project(NamedTuple):
-    """One folder, and the name under which it runs."""
+    """A project's folder, its Compose name, and the contents of its case.toml."""
 
     folder: Path
     name: str
     case: dict[str, Any]
 
     def compose(self, *words: str) -> None:
-        """docker-compose, in the project's folder."""
+        """Run docker-compose in the project's folder."""
         command = ["docker-compose", "-p", self.name, *words]
         done = subprocess.run(command, cwd=self.folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         if done.returncode:
             sys.exit(f"{' '.join(command)}: {done.stdout[-1500:]}")
 
     def shell(self, command: str) -> None:
-        """A command of its owner's on this machine."""
+        """Run a shell command from case.toml on this machine."""
         subprocess.run(["sh", "-ec", command.replace("{project}", self.name)], check=True, stdout=subprocess.DEVNULL)
 
     def secret(self) -> str:
-        """The value that may appear nowhere."""
+        """Return the value that must not appear anywhere."""
         settings = dict(line.split("=", 1) for line in (self.folder / ".env").read_text().splitlines() if "=" in line)
         return settings[self.case["secret"]]
 
     def containers(self) -> list[Any]:
-        """Which run, since when, and at which addresses."""
+        """Return each container's name, id, restart count, state and addresses."""
         ids = subprocess.run(["docker", "ps", "-aq", "--filter", f"label=com.docker.compose.project={self.name}"], capture_output=True)
         shown = json.loads(subprocess.run(["docker", "inspect", *ids.stdout.decode().split()], capture_output=True, check=True).stdout)
         return sorted(map(_container, shown))
 
     def state(self) -> dict[str, Any]:
-        """What must be the same before and after: containers, restarts, addresses, and all that is stored."""
+        """Return what must be the same before and after a run: the containers and all stored data."""
         data = {f"{service}: {command}": self._said(service, command) for service, command in self.case["state"]}
         return {"containers": self.containers(), "data": data}
 
@@ -80,7 +84,7 @@ class Project(NamedTuple):
         return ended.stdout if ended.returncode == 0 else f"exit {ended.returncode}: {ended.stderr[-200:]}"
 
     def settled(self) -> dict[str, Any]:
-        """Its state once it is whole: its system can be tested, its one-off jobs have filled it, and nothing changes any more."""
+        """Wait until the system can be tested, its one-off jobs have filled it, and its state no longer changes. Return that state."""
         deadline, before = time.monotonic() + READY_S, self.state()
         while time.monotonic() < deadline:
             time.sleep(1)
@@ -101,7 +105,7 @@ def _answered(state: dict[str, Any]) -> bool:
 
 
 def test(project: Project) -> dict[str, Any]:
-    """Test it with one command."""
+    """Test the project with one command."""
     case, before = project.case, project.settled()
     arguments = shlex.split(case["arguments"].format(project=project.name))
     code, output, seconds = splitbrain("run", "--compose", project.name, *arguments, "--json", timeout_s=250)
@@ -124,14 +128,14 @@ def test(project: Project) -> dict[str, Any]:
 
 
 def control(project: Project) -> dict[str, Any]:
-    """Test it with the safe setting."""
+    """Test the project with the safe setting."""
     project.settled()
     with _meanwhile(*(partial(project.shell, command) for command in project.case["control"])):
         return test(project._replace(case={**project.case, "exit": 0, "finds": []}))
 
 
 def left(project: Project) -> dict[str, Any]:
-    """Kill a run that has written, and heal; then keep a run's data."""
+    """Kill a run that has written data, and heal. Then make a run that keeps its data."""
     before, words = project.settled(), ["run", "--compose", project.name, "--nemesis", "pause"]
     deadline = time.monotonic() + READY_S
     with subprocess.Popen([sys.executable, "-P", "-m", "splitbrain", *words, "--quiet"], cwd=TOP) as run:
@@ -153,7 +157,7 @@ def _difference(before: dict[str, Any], after: dict[str, Any]) -> str:
 
 
 def refuse(project: Project) -> dict[str, Any]:
-    """Ask for runs that cannot begin."""
+    """Try runs that must be refused."""
     case, said, before = project.case, {}, project.settled()
     if case.get("logins", True):
         said["wrong password"] = _refused(project, "-o password=env:WRONG")
@@ -174,7 +178,7 @@ def refuse(project: Project) -> dict[str, Any]:
 
 
 def _refused(project: Project, arguments: str) -> str:
-    """What the product says; it begins with "refused: " if that is as it must be."""
+    """Try a run that must be refused, and return its message. The message starts with "refused: " if the refusal was correct."""
     before = project.containers()
     words = ["run", "--compose", project.name, *shlex.split(arguments), "--time-limit", "5"]
     try:
@@ -197,7 +201,7 @@ def _meanwhile(begin: Callable[[], None], end: Callable[[], None]) -> Iterator[N
 
 
 def _signal(container: str, number: signal.Signals) -> None:
-    """To all processes of a container of the project."""
+    """Send a signal to all processes of a container."""
     listed = subprocess.run(["docker", "top", container, "-eo", "pid"], capture_output=True, text=True, check=True)
     for pid in listed.stdout.split()[1:]:
         os.kill(int(pid), number)
@@ -207,8 +211,8 @@ PARTS: dict[str, Callable[[Project], dict[str, Any]]] = {"control": control, "te
 
 
 def main() -> int:
-    """All projects, or those named."""
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # projects are taken down then, too
+    """Test the projects that the command line names, or all of them."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the projects are taken down
     proof, asked = Proof("projects"), [word for word in sys.argv[1:] if not word.startswith("-")]
     for path in sorted((TOP / "bench" / "projects").glob("*/case.toml")):
         folder = path.parent

@@ -1,7 +1,9 @@
-"""Runs random schedules against correct systems: no false alarm, no remaining fault, no run beyond its deadline.
+"""Runs random schedules against correct systems. There must be no false alarm, no remaining fault, and no run past its deadline.
 
-./dev prove random [quorum_store|etcd] [RUNS]: RUNS seeds for each system (50), 20 s of faults each; an interrupted call is continued by the
-next one. Every other seed uses the default mix, the others named kinds. Unknown is not an alarm.
+    ./dev prove random [quorum_store|etcd] [RUNS]
+
+Each system gets RUNS seeds (default 50), with 20 s of faults each. An interrupted call is continued by the next one. Odd seeds use the
+default mix of faults, even seeds named kinds. An unknown verdict is not an alarm.
 """
 
 from __future__ import annotations
@@ -20,11 +22,11 @@ SYSTEMS = {
     "etcd": "etcd --cluster docker --workload register",
 }
 KINDS = ("partition,kill,pause", "clock,pause,restart", "partition,delay,loss", "kill,slow_cpu,partition", "stop,clock,partition")
-DEADLINE_S = 20 + LIMIT_S + 15 + 60  # up and prepare; healthy, settle and final reads; what a loaded machine takes
+DEADLINE_S = 20 + LIMIT_S + 15 + 60  # setup + faults + healthy phase, settling and final reads + slack for a loaded machine
 
 
 def left() -> list[str]:
-    """What of ours is still there: tables, containers, networks, marked processes, loop devices."""
+    """Return the latest run's leftovers: nft tables, containers, networks, volumes and processes."""
     found = [line.strip() for line in _said("nft", "list", "tables").splitlines() if f"splitbrain_{_run_id()}" in line]
     for kind in (["ps", "-aq"], ["network", "ls", "-q"], ["volume", "ls", "-q"]):
         found += [f"docker {kind[0]} {line}" for line in _said("docker", *kind, "--filter", f"label=splitbrain.run={_run_id()}").split()]
@@ -55,7 +57,7 @@ def _run_id() -> str:
 
 
 def once(system: str, seed: int) -> dict[str, object]:
-    """One run: its verdict, what it left, how long it took."""
+    """Make one run. Return its exit code, its leftovers and its duration."""
     faults = "default" if seed % 2 else KINDS[seed // 2 % len(KINDS)]
     arguments = f"run {SYSTEMS[system]} --nemesis {faults} --interval 5 --seed {seed} --healthy 3 --time-limit {LIMIT_S}"
     start = time.monotonic()
@@ -80,7 +82,7 @@ def once(system: str, seed: int) -> dict[str, object]:
 
 
 def main() -> int:
-    """So many seeds of each system."""
+    """Run the seeds of each system."""
     proof = Proof("random")
     runs = next((int(text) for text in sys.argv[1:] if text.isdigit()), RUNS)
     for system in [name for name in SYSTEMS if name in sys.argv[1:]] or list(SYSTEMS):

@@ -1,7 +1,9 @@
-"""A replayed schedule must make the same faults in the same order on the same nodes, within 50 ms of the recorded times.
+"""Checks that a replayed schedule injects the same faults in the same order on the same nodes, within 50 ms of the recorded times.
 
-./dev prove replay [local|docker] [RUNS]: on quorum_store in the local cluster and on etcd in Docker, each seed twice: once drawn from names
-(every third: written, with conditions), once as `--schedule RUN/schedule.toml` says.
+    ./dev prove replay [local|docker] [RUNS]
+
+It uses quorum_store on the local cluster and etcd on Docker. Each seed runs twice: first with random faults (every third seed with a
+written schedule that has conditions), then with `--schedule RUN/schedule.toml`.
 """
 
 from __future__ import annotations
@@ -42,13 +44,13 @@ for = "500ms..1s"
 
 
 def seconds(text: str) -> float:
-    """What a recorded schedule writes."""
+    """Parse a duration in a recorded schedule, and return seconds."""
     unit = "ms" if text.endswith("ms") else "s"
     return float(text.removesuffix(unit)) * UNITS[unit]
 
 
 def recorded(store: Path) -> tuple[Path, list[dict[str, Any]]]:
-    """The last run of a store, and what really happened in it."""
+    """Return the folder of a store's last run, and the lines of its recorded schedule."""
     folder = sorted(path for path in store.iterdir() if not path.is_symlink())[-1]
     return folder, tomllib.loads((folder / "schedule.toml").read_text()).get("line", [])
 
@@ -59,7 +61,7 @@ def run(arguments: str, store: Path) -> tuple[int, str]:
 
 
 def differences(first: list[dict[str, Any]], again: list[dict[str, Any]]) -> list[str]:
-    """Where the replay was another one, in words; none: it was the same."""
+    """Describe how the replay's faults differ from the original's, ignoring times. The list is empty if they are the same."""
     found = []
     if [line["fault"] for line in first] != [line["fault"] for line in again]:
         found.append(f"faults {[line['fault'] for line in first]} became {[line['fault'] for line in again]}")
@@ -71,7 +73,7 @@ def differences(first: list[dict[str, Any]], again: list[dict[str, Any]]) -> lis
 
 
 def offsets(first: list[dict[str, Any]], again: list[dict[str, Any]]) -> list[float]:
-    """How far each beginning and each end was from its record, in seconds; ends by the run's end are left out."""
+    """Return how many seconds each fault's start and end deviate from the record. Faults that last until the time limit have no end."""
     found = []
     for a, b in zip(first, again, strict=False):
         found.append(abs(seconds(a["at"]) - seconds(b["at"])))
@@ -81,7 +83,7 @@ def offsets(first: list[dict[str, Any]], again: list[dict[str, Any]]) -> list[fl
 
 
 def twice(cluster: str, seed: int) -> dict[str, object]:
-    """A run and its replay."""
+    """Make a run and replay it, and return how they differ."""
     store = TOP / "store" / f"replay-{cluster}"
     store.mkdir(parents=True, exist_ok=True)
     script = store.parent / "replay-waiting.toml"
@@ -105,7 +107,7 @@ def twice(cluster: str, seed: int) -> dict[str, object]:
 
 
 def main() -> int:
-    """So many runs on each cluster."""
+    """Run the seeds on each cluster."""
     proof = Proof("replay")
     runs = next((int(text) for text in sys.argv[1:] if text.isdigit()), RUNS)
     for cluster in [name for name in SYSTEMS if name in sys.argv[1:]] or list(SYSTEMS):

@@ -1,9 +1,11 @@
-"""Runs quorum_store and order_service with all patterns on, under random schedules of all faults: there must be no alarm.
+"""Runs quorum_store and order_service with all patterns on, under random schedules of all faults. There must be no alarm.
 
-./dev prove safe [RUNS]: RUNS short runs (100), two at once; an interrupted call is continued by the next one. The settings rotate. Every
-other seed uses the default mix, the others two named kinds. Unknown is not an alarm.
+    ./dev prove safe [RUNS]
 
-Faults that no setting is meant to survive are left out: damaged files, other versions, membership changes, and DNS (the store uses
+It makes RUNS short runs (default 100), two at a time, rotating through the settings. An interrupted call is continued by the next one. Odd
+seeds use the default mix of faults, even seeds two named kinds. An unknown verdict is not an alarm.
+
+Faults that no setting is meant to survive are left out: damaged files, other versions, membership changes, and DNS (quorum_store uses
 addresses).
 """
 
@@ -22,7 +24,7 @@ from proof import TOP, Proof, splitbrain
 from splitbrain.harness.registry import names
 
 RUNS, AT_ONCE, LIMIT_S = 100, 2, 6
-DEADLINE_S = 1 + LIMIT_S + 4 + 180  # healthy, faults, settling; up, final reads, checks on a loaded machine
+DEADLINE_S = 1 + LIMIT_S + 4 + 180  # healthy phase + faults + settling + setup, final reads and checks on a loaded machine
 UNPROMISED = {"bit_flip", "chunks", "truncate", "upgrade", "membership", "dns", "command"}
 CURED = "-o mode=lww -o r=2 -o w=2 -o read_repair=blocking -o hints=true -o repair=0.7 -o compaction=0.5"
 SHOP = "a shop"
@@ -45,7 +47,7 @@ SAFE = {
     "watched clocks": f"--workload register -w ops_per_key=400 {CURED} -o uncertainty=0.02 -o skew_bound=0.02 -o skew_refuse=true",
     SHOP: "--workload orders --nodes 5 --concurrency 12",
 }
-SPARED = {  # where clocks may differ by less than a margin; where a majority must be right when an instance starts
+SPARED = {  # the locks assume bounded clock skew; the shop needs a majority of correct clocks when an instance starts
     "locks with a margin": {"clock"},
     "fencing tokens": {"clock"},
     SHOP: {"clock"},
@@ -53,14 +55,14 @@ SPARED = {  # where clocks may differ by less than a margin; where a majority mu
 
 
 def faults(setting: str, seed: int) -> str:
-    """The nemesis of a seed."""
+    """Return the value of --nemesis for a setting and seed."""
     spared = SPARED.get(setting, set())
     kinds = [name for name in names("faults") if name not in UNPROMISED | spared]
     return "default" if seed % 2 and not spared else ",".join(Random(seed).sample(kinds, 2))
 
 
 def once(setting: str, seed: int) -> dict[str, object]:
-    """One run: its verdict and what it met."""
+    """Make one run. Return its exit code and the faults it exercised."""
     target = "order_service" if setting == SHOP else "quorum_store"
     nemesis = f"--nemesis {faults(setting, seed)} --interval 2 --seed {seed}"
     line = f"run {target} {SAFE[setting]} {nemesis} --healthy 1 --time-limit {LIMIT_S}"
@@ -81,14 +83,14 @@ def once(setting: str, seed: int) -> dict[str, object]:
 
 
 def main() -> int:
-    """All runs, and how they came out."""
+    """Make all runs, and print a summary."""
     proof = Proof("safe")
     runs = next((int(text) for text in sys.argv[1:] if text.isdigit()), RUNS)
     settings = list(SAFE)
     with ThreadPoolExecutor(AT_ONCE) as pool:
-        cases = [(settings[seed // 2 % len(settings)], seed) for seed in range(1, runs + 1)]  # each meets the mix as often as kinds by name
+        cases = [(settings[seed // 2 % len(settings)], seed) for seed in range(1, runs + 1)]  # each setting gets an odd and an even seed
         for _ in pool.map(lambda case: proof.case(f"{case[0]}, seed {case[1]}", lambda: once(*case)), cases):
-            pass  # an error of ours ends the proof
+            pass  # iterating raises any exception of a case
     exits = Counter(row["exit"] for row in proof.rows)
     struck = Counter(kind for row in proof.rows for kind, times in row["exercised"].items() if times)
     print(f"{exits[0]} valid, {exits[2]} unknown, {exits[1]} alarms; runs in which each kind struck: {dict(struck.most_common())}")

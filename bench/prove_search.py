@@ -1,11 +1,12 @@
-"""The search against random faults of the same tool: how soon each finds an anomaly that needs more than luck, and how much it sees.
+"""Compares `splitbrain search` with random faults: how soon each finds an anomaly that is hard to hit, and how many behaviours it sees.
 
-./dev prove search [FINDING]... [--trials=10] [--cap=600] [--behaviours=1800] [--jobs=7] [--for=SECONDS]
+    ./dev prove search [FINDING]... [--trials=10] [--cap=600] [--behaviours=1800] [--jobs=7] [--for=SECONDS]
 
-Both sides get the default mix of faults: neither is told which fault matters. A trial ends at that anomaly, after `cap` seconds, or
-when it has lasted too long to change its side's median. The first trial goes on for `behaviours` seconds, and counts them.
-All trials advance in turns of a minute, `jobs` at once, so both sides meet the same load. `for` ends the whole early; the same command
-continues it, from store/prove-search.
+Both sides get the default mix of faults; neither is told which fault matters. A trial ends at the anomaly, after `cap` seconds, or once it
+has lasted too long to change its side's median. The first trial continues for `behaviours` seconds, to count behaviours.
+
+All trials advance in one-minute turns, `jobs` at a time, so that both sides run under the same load. `--for` stops the comparison early;
+the same command continues it from store/prove-search.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ QUORUMS = {"mode": "lww", "r": 2, "w": 2, "read_repair": "blocking"}
 
 
 def store(workload: str, options: dict[str, Any], **more: Any) -> Plan:
-    """A short run of quorum_store."""
+    """Return the plan of a short run of quorum_store."""
     return Plan("quorum_store", workload=workload, target_options=options, **{"time_limit": 8.0, "rate": 60.0, **more})
 
 
@@ -64,7 +65,7 @@ FINDINGS = {
 
 
 class Trial:
-    """One search from nothing."""
+    """One search that starts from scratch. `how` is its side, "search" or "random"."""
 
     def __init__(self, name: str, how: str, trial: int) -> None:
         self.name, self.how, self.trial, self.busy, self.said = name, how, trial, False, ""
@@ -76,12 +77,12 @@ class Trial:
         self.first = next((run for run in self.runs if self.shows(run)), None)
 
     def shows(self, run: Tried) -> bool:
-        """Whether a run has the finding's own anomaly. Others, such as a server that crashes, do not count."""
+        """Return whether a run has the finding's own anomaly. Others, such as a server crash, do not count."""
         return ("lost-write" if FINDINGS[self.name].workload == "set" else "nonlinearizable") in run.broken
 
     def go_on(self, for_s: float) -> None:
-        """Take a turn. `said` has the end of the output if the search failed."""
-        seed = list(FINDINGS).index(self.name) * 1_000_000 + self.trial * 10_000  # else all findings would share a trial's luck
+        """Continue the search for `for_s` seconds. If it fails, keep the end of its output in `error`."""
+        seed = list(FINDINGS).index(self.name) * 1_000_000 + self.trial * 10_000  # separate seeds for each finding
         words = [f"{PLACE / self.name}/plan.toml", "--for", f"{for_s:.0f}s", "--seed", str(seed), *SIDES[self.how]]
         words += ["--name", f"{self.how}-{self.trial}", "--store", str(PLACE / self.name), "--no-shrink"]
         words += [] if any(run.broken for run in self.runs) else ["--stop-on-anomaly"]
@@ -98,13 +99,13 @@ class Side:
         self.cap_s, self.behaviours_s = number("cap", 600), number("behaviours", 1800)
 
     def left_s(self, trial: Trial) -> float:
-        """How much longer a trial must be searched."""
+        """Return how many more seconds a trial must run."""
         firsts = sorted(each.first.at_s if each.first else math.inf for each in self.trials)
         until_s = 0.0 if trial.first else min(self.cap_s, firsts[len(firsts) // 2])
         return 0.0 if trial.said else max(until_s, self.behaviours_s * (trial.trial == 1)) - trial.searched_s
 
     def figures(self) -> dict[str, Any]:
-        """Of each trial the time of its first anomaly, if any, and how long it was searched; of the first, behaviours after each minute."""
+        """Return each trial's time to its first anomaly and its total time, and the first trial's behaviour count after each minute."""
         one, runs = self.trials[0], [run for trial in self.trials for run in trial.runs]
         minutes = range(1, int(one.searched_s // 60) + 1)
         return {
@@ -123,7 +124,7 @@ class Side:
 
 
 def take_turns(sides: list[Side], until: float, lock: threading.Lock) -> None:
-    """Again and again, let the trial go on that has had the least time."""
+    """Repeatedly continue the trial that has had the least time, until none is due or the time is over."""
     while time.monotonic() < until:
         with lock:
             due = [(trial, left_s) for side in sides for trial in side.trials if not trial.busy and (left_s := side.left_s(trial)) > 0]
@@ -144,7 +145,7 @@ def main() -> int:
     sides = {f"{name}, {how}": Side(name, how) for name in named(FINDINGS) for how in SIDES}
     with ThreadPoolExecutor(jobs) as pool:
         list(pool.map(partial(take_turns, list(sides.values()), until), [lock] * jobs))
-    proof.again = True  # the trials' own folders say what is done
+    proof.again = True  # progress is kept in the trials' folders, so never reuse a stored row
     for case, side in sides.items():
         proof.case(case, side.figures)
     return proof.finish()

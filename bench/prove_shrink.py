@@ -1,6 +1,8 @@
-"""Invalid runs under many faults, shrunk by `splitbrain shrink`; each result is then replayed with the command that it prints.
+"""Shrinks invalid runs with many faults, and replays each result with the command that `splitbrain shrink` prints.
 
-./dev prove shrink [CASE]... [--for=600] [--jobs=2]: seconds for each case, and runs at once.
+    ./dev prove shrink [CASE]... [--for=600] [--jobs=2]
+
+`--for` is the seconds per case, and `--jobs` the number of runs at once.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ from proof import Proof, named, number, splitbrain
 from splitbrain.harness.store.toml_file import load_toml
 
 ALL = "--interval 4 --healthy 1 --time-limit 8 --rate 60 --nemesis"
-CASES = {  # name -> the anomaly, and a run that has it
+CASES = {  # name -> the anomaly, and the arguments of a run that shows it
     "stale-reads": ("nonlinearizable", f"quorum_store --workload register -o mode=lww -o r=1 -o w=1 {ALL} partition,pause,kill"),
     "dropped-tombstones": (
         "resurrected",
@@ -36,14 +38,14 @@ SEEDS, REPLAYS = 5, 3
 
 
 def shows(anomaly: str, store: str, *words: str) -> Path | None:
-    """The folder of a run, if it shows the anomaly."""
+    """Make a run. Return its folder if it shows the anomaly, else None."""
     _, said, _ = splitbrain("run", *words, "--store", store, "--quiet", "--json")
     results = json.loads(next((line for line in said.splitlines() if line.startswith("{")), "{}"))
     return Path(results["path"]) if anomaly in results.get("broken", ()) else None
 
 
 def shrink(anomaly: str, line: str) -> dict[str, Any]:
-    """Find an invalid run, shrink it, replay the result."""
+    """Find an invalid run, shrink it, and replay the result."""
     jobs, limit_s = number("jobs", 2), number("for", 600)
     with tempfile.TemporaryDirectory(prefix="splitbrain-") as store:
         run = next(filter(None, (shows(anomaly, store, *line.split(), "--seed", str(seed)) for seed in range(1, SEEDS + 1))), None)
@@ -71,7 +73,7 @@ def shrink(anomaly: str, line: str) -> dict[str, Any]:
 
 
 def main() -> int:
-    """All cases, or those named."""
+    """Run the cases that the command line names, or all of them."""
     proof = Proof("shrink")
     for name in named(CASES):
         proof.case(name, partial(shrink, *CASES[name]))

@@ -1,8 +1,9 @@
-"""Every counterexample of the specs must also happen on real nodes, and the pattern must prevent it, with the specs' own constants and with
-others.
+"""Checks that each counterexample of the TLA+ specs also occurs on real nodes, and that the pattern prevents it.
 
-./dev prove specs [SPEC]: the positions as TLC must find them, then each counterexample on the local cluster, without the pattern and with
-it.
+    ./dev prove specs [SPEC]
+
+First TLC must give the expected result for every position of the specs. Then each counterexample is replayed on the local cluster, without
+the pattern and with it, using the spec's own constants and others.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from typing import Any
 from proof import TOP, Proof
 
 FIVE = "-c 'Nodes={a, b, c, d, e}'"
-OTHERS = {  # worlds that the tables were not written with
+OTHERS = {  # constants that differ from those in the specs' own tables
     "QuorumRegister": (FIVE, "-c 'Nodes={n1, n2}' -c 'Readers={r}' --position 'R + W <= N'"),
     "AtomicRegister": (FIVE, "-c 'Writers={1, 2, 3}' -c Clocks=3"),
     "HintedHandoff": (f"{FIVE} -c W=3", "-c 'Nodes={x, y}'"),
@@ -25,7 +26,7 @@ OTHERS = {  # worlds that the tables were not written with
 
 
 def came(code: int, output: str) -> dict[str, Any]:
-    """What a replay says: the anomalies that came out, and how many steps TLC needed."""
+    """Return the anomalies that a replay reported, and how many counterexamples were impossible with the pattern."""
     return {
         "anomalies": sorted(set(re.findall(r"real nodes: invalid, ([\w-]+)", output))),
         "not_possible_with_cure": len(re.findall(r"not possible there", output)),
@@ -33,7 +34,7 @@ def came(code: int, output: str) -> dict[str, Any]:
 
 
 def main() -> int:
-    """All specs, or one."""
+    """Check the named spec, or all of them."""
     proof = Proof("specs")
     wanted = next((name for name in sys.argv[1:] if name in OTHERS), "")
     if not wanted:

@@ -1,8 +1,8 @@
-"""The tutorial followed in a clean container: Debian's Python and the wheel are there, and only what the page shows is typed.
+"""Follows the tutorial in a clean container that has only Debian's Python and the wheel, typing only what the page shows.
 
     ./dev prove tutorial [--again]
 
-The container has no network. Packages are fetched here before, and pip is pointed at them. Its user is not root.
+The container has no network, and its user is not root. The packages are downloaded beforehand, and pip is pointed at them.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ DOCKERFILE = "FROM debian:bookworm-slim\nRUN apt-get update && apt-get install -
 
 
 def pip(*words: str) -> None:
-    """This environment's pip."""
+    """Run this environment's pip."""
     subprocess.run([sys.executable, "-m", "pip", *words, "-q", "--disable-pip-version-check"], check=True)
 
 
 def followed() -> dict[str, Any]:
-    """Build the wheel, fetch what it needs, follow the page."""
+    """Build the wheel, download its dependencies, and run the page's commands."""
     wanted = [*steps("tutorial.md")]
-    splitbrain("prepare", "quorum_store", "--cluster", "docker")  # makes the base image where none can be pulled
+    splitbrain("prepare", "quorum_store", "--cluster", "docker")  # builds the base image if it cannot be pulled
     subprocess.run(["docker", "build", "-q", "-t", IMAGE, "-"], input=DOCKERFILE, text=True, check=True)
     with tempfile.TemporaryDirectory() as name:
         folder, wheels = Path(name, "guests"), Path(name, "wheels")
@@ -51,7 +51,7 @@ def followed() -> dict[str, Any]:
 
 
 def main() -> int:
-    """One case."""
+    """Run the only case."""
     proof = Proof("tutorial")
     proof.case("in a clean container", followed)
     return proof.finish()

@@ -1,9 +1,10 @@
-"""Proof: with default options, each workload catches its broken twin on 1, 3 and 5 nodes, and passes the correct one.
+"""Checks that with default options each workload catches its broken twin on 1, 3 and 5 nodes, and passes the correct one.
 
-    bench/prove_twins.py [NAME ...]      rows of testkit/twins/table.py; default: all
+    ./dev prove twins [NAME ...]
 
-The twins are small systems in memory. Generators, pacing, interpreter, checkers and coverage are the real ones, in simulated time. It
-passes if every correct twin is valid, and every broken one is caught, or else is unknown or has a line on what was not exercised.
+The names are rows of testkit/twins/table.py; the default is all. The twins are small in-memory systems. Generators, pacing, interpreter,
+checkers and coverage are the real ones, in simulated time. Every correct twin must be valid. Every broken twin must be caught, or be
+unknown, or have a line that says what was not exercised.
 """
 
 from __future__ import annotations

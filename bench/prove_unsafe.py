@@ -1,6 +1,6 @@
-"""Shows for each pattern that is off how often and how soon its anomaly appears, from the matrix's stored figures.
+"""Shows how often and how soon each pattern's anomaly appears when the pattern is off, from the matrix's stored figures.
 
-./dev prove unsafe: needs five runs of each, twenty if fewer than five of five found it. For missing runs it prints the command.
+`./dev prove unsafe` needs five runs per pattern, or twenty if not all five found the anomaly. It prints the commands for missing runs.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ FEW, MANY, GOAL_S = 5, 20, 15.0
 
 
 def main() -> int:
-    """The table; 0 if every anomaly was found, half of the time within the goal, in as many runs as it takes."""
+    """Print the table. Return 0 if every pattern has enough runs, and a median time to its anomaly below GOAL_S."""
     good = True
     for target, (rows, figures) in matrices().items():
         for row in rows:

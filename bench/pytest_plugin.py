@@ -1,9 +1,9 @@
-"""What the pytest plugin costs a project that does not use it: runs of pytest in an empty folder, in turn with the plugin and without.
+"""Measures what the pytest plugin costs a project that does not use it, by running pytest in an empty folder with and without it.
 
     ./dev bench pytest_plugin
 
-The fixtures' code is imported when a test uses them, so this is the import of one file. A run with the plugin and the one after it without
-are a pair; the figure is the median of the pairs' differences.
+The fixtures' code is imported only when a test uses them, so the cost is the import of one file. Runs with and without the plugin
+alternate, and the figure is the median of the differences within each pair.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ PAIRS, LIMIT_MS = 60, 30.0
 
 
 def once(folder: str, *more: str) -> float:
-    """Milliseconds of one pytest."""
+    """Run pytest once, and return the milliseconds it took."""
     start = time.perf_counter()
     ended = subprocess.run([sys.executable, "-P", "-m", "pytest", "-q", *more], cwd=folder, capture_output=True, text=True)
     took = (time.perf_counter() - start) * 1000
@@ -31,7 +31,7 @@ def once(folder: str, *more: str) -> float:
 
 
 def main() -> int:
-    """Measure, print and store; 1 if it costs too much."""
+    """Measure, print and store the cost. Return 1 if it is too high."""
     os.environ["PYTHONDONTWRITEBYTECODE"] = ""
     with tempfile.TemporaryDirectory() as folder:
         once(folder)

@@ -1,6 +1,6 @@
-"""Writes the tables of docs/track-record.md and docs/search.md from the stored figures, each between its two marks.
+"""Writes the tables of docs/track-record.md and docs/search.md from the stored figures, each between its two markers.
 
-./dev bench series_pages: nothing is measured here. `./dev bench page` does this too.
+`./dev bench series_pages` measures nothing. `./dev bench page` also writes these tables.
 """
 
 from __future__ import annotations
@@ -28,26 +28,26 @@ Row = dict[str, Any]
 
 
 def rows(name: str) -> list[Row]:
-    """The newest row of each case."""
+    """Return the newest row of each case in bench/figures/NAME.jsonl."""
     path = FIGURES / f"{name}.jsonl"
     return list({row["case"]: row for row in map(json.loads, path.read_text().splitlines() if path.is_file() else ())}.values())
 
 
 def table(columns: str, lines: Iterable[Sequence[object]]) -> Iterator[str]:
-    """Markdown."""
+    """Yield the lines of a Markdown table."""
     yield f"| {columns} |"
     yield "|---" * (columns.count("|") + 1) + "|"
     yield from ("| " + " | ".join(map(str, line)) + " |" for line in lines)
 
 
 def track() -> Iterator[str]:
-    """Known findings."""
+    """Return the table of known findings."""
     findings = findings_of(FINDINGS)
     return page(findings, stored(FIGURES / "track.jsonl", findings))
 
 
 def published() -> Iterator[str]:
-    """Published findings that are not in the record."""
+    """Return the table of published findings that are not in the track record."""
     lines = []
     for name, (about, source, line) in PUBLISHED.items():
         if mine := [row for row in rows("hunt") if (row.get("published"), row.get("line")) == (name, line)]:
@@ -61,7 +61,7 @@ def published() -> Iterator[str]:
 
 
 def searches() -> Iterator[str]:
-    """Searches under safe settings."""
+    """Return the table of searches under safe settings."""
     newest = {row["search"]: row for row in rows("hunt") if row.get("line") == SEARCHES.get(row.get("search", ""), "")}
     lines = (
         (
@@ -77,20 +77,20 @@ def searches() -> Iterator[str]:
 
 
 def _median(side: Row) -> tuple[float, bool]:
-    """The median time to the first anomaly, and whether it is exact. If it is not, the true one is greater."""
+    """Return the median time to the first anomaly, and whether it is exact. If it is not, it is a lower bound."""
     trials = list(zip(side["first_s"], side["searched_s"], strict=True))
     least = statistics.median(searched_s if first_s is None else first_s for first_s, searched_s in trials)
     return least, least == statistics.median(math.inf if first_s is None else first_s for first_s, _ in trials)
 
 
 def _speed(ours: tuple[float, bool], drawn: tuple[float, bool]) -> str:
-    """How many times as fast the search was."""
+    """Return how many times as fast the search was as random faults, given the `_median` of each."""
     bound = {(True, True): "", (True, False): "over ", (False, True): "under "}.get((ours[1], drawn[1]))
     return "-" if bound is None else f"{bound}{drawn[0] / ours[0]:.1f}"
 
 
 def comparison() -> Iterator[str]:
-    """The search against random faults."""
+    """Yield the table that compares the search with random faults, and a summary."""
     sides = {row["case"]: row for row in rows("search") if row["passed"]}
     lines, speeds, seen = [], [], []
     for name in SEARCHED:
@@ -117,7 +117,7 @@ def comparison() -> Iterator[str]:
 
 
 def shrunk() -> Iterator[str]:
-    """Runs before and after shrinking."""
+    """Return the table of runs before and after shrinking."""
     lines = (
         (
             f"{row['case']} ({row['anomaly']})",
@@ -134,7 +134,7 @@ def shrunk() -> Iterator[str]:
 
 
 def write_series() -> None:
-    """Write each marked place anew."""
+    """Regenerate every marked block. A block's marker holds the name of the function that generates it."""
     blocks = {make.__name__: make for make in (track, published, searches, comparison, shrunk)}
     for path in (TOP / "docs" / "track-record.md", TOP / "docs" / "search.md"):
         path.write_text(BLOCK.sub(lambda match: match[1] + "\n".join(blocks[match[2]]()) + "\n" + match[3], path.read_text()))

@@ -1,4 +1,4 @@
-"""The same history as other tools write it: each function rewrites a file of compact JSON lines."""
+"""Rewrites a history of compact JSON lines the way other tools would write it. Each function returns the new file."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ GRUDGE = '[:isolated {"n1" #{"n2" "n3"}, "n2" #{"n1"}, "n3" #{"n1"}}]'
 
 
 def dumped(path: Path) -> Path:
-    """As Python's json.dumps writes it."""
+    """Rewrite the history as Python's json.dumps writes it."""
     made = path.with_name("dumped.jsonl")
     with made.open("w", buffering=1 << 20) as file:
         file.writelines(json.dumps(op) + "\n" for op in _ops(path))
@@ -20,7 +20,7 @@ def dumped(path: Path) -> Path:
 
 
 def foreign(path: Path) -> Path:
-    """By json.dumps too, with sorted fields, one more field, a nemesis, CRLF, and no line end after the last line."""
+    """Rewrite the history with json.dumps, sorted fields, an extra field, a nemesis, CRLF, and no line ending after the last line."""
     made = path.with_name("foreign.jsonl")
     with made.open("w", buffering=1 << 20, newline="") as file:
         for op in _with_nemesis(path):
@@ -29,7 +29,7 @@ def foreign(path: Path) -> Path:
 
 
 def of_jepsen(path: Path) -> Path:
-    """As history.edn of Jepsen since 2022: records, a nemesis, and an error for each operation that did not succeed."""
+    """Rewrite the history as Jepsen's history.edn since 2022: records, a nemesis, and an error for each unsuccessful operation."""
     made = path.with_name("history.edn")
     with made.open("w", buffering=1 << 20) as file:
         for op in _with_nemesis(path):
@@ -47,7 +47,7 @@ def _ops(path: Path) -> Iterator[dict[str, Any]]:
 
 
 def _with_nemesis(path: Path) -> Iterator[dict[str, Any]]:
-    """Jepsen's nemesis has two lines for each fault, both of type info."""
+    """Yield the operations with nemesis operations inserted. As in Jepsen, each fault has two lines, both of type info."""
     index = 0
     for number, op in enumerate(_ops(path)):
         for value in (None, ["isolated", {"n1": ["n2", "n3"]}]) if number % NEMESIS_EVERY == 0 else ():

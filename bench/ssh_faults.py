@@ -1,6 +1,7 @@
-"""Measures link faults between ssh hosts from outside: rows for the table of faults.
+"""Measures link faults between ssh hosts from outside, and adds rows to the table of faults.
 
-./dev bench ssh_faults: three containers with sshd, each with its own fault agent. Needs root: it enters the hosts' network namespaces.
+`./dev bench ssh_faults` starts three containers with sshd, each with its own fault agent. It needs root, because it enters the hosts'
+network namespaces.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ IDLE = 20
 
 
 async def links(cluster: SshCluster, hosts: Hosts) -> None:
-    """Every kind of link, between two hosts."""
+    """Measure every kind of link fault between two hosts."""
     plane, address = cluster.plane, hosts.addresses["n2"]
     near, far = (hosts.enter(name) for name in ("n1", "n2"))
     rows = LinkRows("ssh", plane, near, address)
@@ -48,7 +49,7 @@ async def links(cluster: SshCluster, hosts: Hosts) -> None:
 
 
 async def carried(plane: Any, near: list[str], address: str) -> None:
-    """What a link that passes through our process still carries."""
+    """Measure the forwarding overhead: the throughput of a link that passes through our process without a real fault."""
     fast = (await asyncio.to_thread(ask, near, address, "bulk", 200_000_000))["kbit"] / 1e6
     assert (await plane.shape("1", BOTH, delay_ms=0.001))["in_place"]
     slow = (await asyncio.to_thread(ask, near, address, "bulk", 30_000_000))["kbit"] / 1e6
@@ -57,7 +58,7 @@ async def carried(plane: Any, near: list[str], address: str) -> None:
 
 
 async def resets(plane: Any, near: list[str], address: str, whole: Any) -> None:
-    """Idle connections between two hosts."""
+    """Reset idle connections between two hosts, and measure how soon they fail. `whole()` describes the healed link."""
     command = [*near, sys.executable, "-I", "-c", TALK.format(address, 9100)]
     talkers = [await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE) for _ in range(IDLE)]
     for talker in talkers:
@@ -72,7 +73,7 @@ async def resets(plane: Any, near: list[str], address: str, whole: Any) -> None:
 
 
 async def measure() -> None:
-    """Everything, on three hosts of its own."""
+    """Start three hosts, and run all measurements on them."""
     with tempfile.TemporaryDirectory() as made:
         hosts = Hosts(Path(made) / "home")
         os.environ.update(hosts.env)

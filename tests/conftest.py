@@ -1,10 +1,10 @@
-"""What runs beside what, and what a quick run leaves out (tests/ci/plugin.py).
+"""Configures which tests run in parallel, and which a quick run leaves out (see tests/ci/plugin.py).
 
-Tests marked `cluster` or `docker` measure time, take ports and look for what others left: they run one after the other, in one process.
-What only computes runs beside them, file by file, so that what a file prepares is prepared once.
+Tests marked `cluster` or `docker` measure time, use ports and look for leftovers, so they run one after the other in one process. Tests
+that only compute run in parallel with them, grouped by file so that a file's fixtures are set up once.
 
-`./dev test` leaves out the slow tests: those in tests/durations.tsv, and those marked `slow`. `./dev test --all` runs everything; so does
-naming a file or a test.
+`./dev test` leaves out the slow tests: those in tests/durations.tsv and those marked `slow`. `./dev test --all` runs everything, and naming
+a file or a test runs all of it.
 """
 
 import atexit
@@ -28,6 +28,6 @@ atexit.register(shutil.rmtree, _state, ignore_errors=True)
 
 @pytest.fixture(autouse=True)
 def _fix_time_limits(request, monkeypatch):
-    """Time limits grow with the machine's load. Without a cluster nothing needs that, and messages that quote a limit stay the same."""
+    """Stop time limits from growing with the machine's load in tests without a cluster, so messages that quote a limit are stable."""
     if not is_cluster(request.node):
         monkeypatch.setenv("SPLITBRAIN_SLOWDOWN", "1")

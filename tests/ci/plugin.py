@@ -1,4 +1,4 @@
-"""The pytest side of choosing, timing and retrying tests. With xdist, workers collect and run; the controller sees only their reports."""
+"""The pytest plugin that selects, times and retries tests. With xdist, workers collect and run tests; the controller sees only reports."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ import pytest
 
 from tests.ci import durations, retries, selection, skips
 
-FAILURES = "splitbrain/failures"  # in pytest's cache, for --retry
-PLAN = "splitbrain/share"  # likewise, from a worker to the controller
-UNMEASURED_S = 30.0  # a case that is marked `slow` and has no stored time
+FAILURES = "splitbrain/failures"  # key in pytest's cache: the failures of the last run, for --retry
+PLAN = "splitbrain/share"  # key in pytest's cache: the selection of --share, passed from a worker to the controller
+UNMEASURED_S = 30.0  # assumed time of a case that is marked `slow` and has no stored time
 OUT_OF_TIME = "out of time"
 STARTED = pytest.StashKey[float]()
 
@@ -41,7 +41,7 @@ def read_failures(config):
 
 
 class Runner:
-    """Selects tests, and adds to their reports what Summary needs."""
+    """Selects the tests, and adds the data that Summary needs to their reports."""
 
     def __init__(self, config):
         self.config = config
@@ -133,7 +133,7 @@ def is_cluster(item):
 
 
 class Summary:
-    """Stores failures and times, and says what was retried and what was left out."""
+    """Stores failures and times, and reports what was retried and what was left out."""
 
     def __init__(self, config):
         self.config = config
@@ -144,7 +144,7 @@ class Summary:
     @pytest.hookimpl(tryfirst=True)
     def pytest_sessionstart(self):
         if not self.config.option.retry:
-            self._store_failures()  # none: a run that dies must not leave those of an earlier one
+            self._store_failures()  # clears them, so that a run that crashes does not leave those of an earlier run
             return
         refused = [f"not retried: {name}: {why}" for name, failure in self.earlier.items() if (why := retries.refuse_retry(failure))]
         if refused or not self.earlier:
@@ -156,7 +156,7 @@ class Summary:
 
     def pytest_runtest_logreport(self, report):
         known = dict(report.user_properties)
-        nodeid = known.get("id", report.nodeid)  # a report of a crashed worker has none
+        nodeid = known.get("id", report.nodeid)  # the report of a crashed worker has no id
         if report.failed:
             failure = retries.Failure(*getattr(report, "failure", [nodeid]))
             if nodeid not in self.failures or retries.refuse_retry(failure):

@@ -1,8 +1,7 @@
-"""Decides whether a failed test gets a second try, and whether that try forgives the first. A wrong verdict is never forgiven.
+"""Decides whether a failed test is retried, and whether a passing retry excuses the failure. A wrong verdict is never excused.
 
-A failure does not say which verdict is the wrong one, so there are two guards. A test is not retried if it failed at a statement about a
-verdict, unless one of its runs was unknown. And a second try that passes shows the right verdicts: the first try must have had the same
-ones, or unknown.
+A failure does not say which verdict was wrong, so there are two guards. A test that failed at a statement about a verdict is not retried,
+unless one of its runs was unknown. And a passing retry shows the right verdicts, so the first try must have had the same ones, or unknown.
 """
 
 from __future__ import annotations
@@ -18,11 +17,17 @@ UNKNOWN = "unknown"
 
 
 class WrongVerdict(AssertionError):
-    """Raised by a test that knows a verdict to be wrong, whatever else happened."""
+    """Raised by a test that knows a verdict is wrong. Such a test is never retried."""
 
 
 class Failure(NamedTuple):
-    """A failed try. statement: the source that failed; verdicts: `valid` of each run that the test stored, oldest first."""
+    """A failed try of a test.
+
+    timing     the test is marked `timing`
+    wrong      it raised WrongVerdict
+    statement  the source of the statement that failed
+    verdicts   `valid` of each run that the test stored, oldest first
+    """
 
     id: str
     timing: bool = False
@@ -32,7 +37,7 @@ class Failure(NamedTuple):
 
 
 def refuse_retry(failure: Failure) -> str:
-    """Why there is no second try; "" if there is one."""
+    """Return why the test may not be retried, or "" if it may."""
     if not failure.timing:
         return "it is not marked `timing`"
     if failure.wrong or (ABOUT_A_VERDICT.search(failure.statement) and UNKNOWN not in failure.verdicts):
@@ -41,7 +46,7 @@ def refuse_retry(failure: Failure) -> str:
 
 
 def find_wrong_verdict(first: Sequence[bool | str], passed: Sequence[bool | str]) -> str:
-    """The verdict of the first try that the passing try contradicts; "" if there is none."""
+    """Return a message about the first try's verdict that the passing try contradicts, or "" if there is none."""
     for number, verdict in enumerate(first):
         right = passed[number : number + 1] or passed  # a test may repeat a run that was unknown
         if verdict != UNKNOWN and verdict not in right:
@@ -50,7 +55,7 @@ def find_wrong_verdict(first: Sequence[bool | str], passed: Sequence[bool | str]
 
 
 def read_verdicts(folder: Path, since: float) -> list[bool | str]:
-    """The verdicts of the runs below a folder that were stored since a time, oldest first."""
+    """Return the verdicts of the runs stored below a folder since a given time, oldest first."""
     stored = sorted((path.lstat().st_mtime, path) for path in folder.rglob("results.json"))
     verdicts = []
     for path in (path for changed, path in stored if changed >= since):

@@ -1,4 +1,4 @@
-"""Chooses the slow tests that fit into CI's time: smoke tests, those of what recent commits touched, a rotating share of the rest."""
+"""Chooses the slow tests that fit into CI's time: smoke tests, tests affected by recent commits, and a rotating share of the rest."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 TOP = Path(__file__).resolve().parents[2]
-RECENT_S = 3 * 3600  # commits made this long before the newest one count as recent
-TOUCHED_SHARE = 0.8  # of a lane's time at most, so that the rotation never stops
+RECENT_S = 3 * 3600  # commits up to this much older than the newest one count as recent
+TOUCHED_SHARE = 0.8  # affected tests get at most this share of a lane's time, so that the rotation never stops
 
 
 class Case(NamedTuple):
-    """A test case. Cluster tests and the others each have a process, a lane, of their own."""
+    """A test case. Cluster tests and the other tests run in two separate processes, called lanes."""
 
     id: str
     seconds: float
@@ -27,7 +27,7 @@ class Case(NamedTuple):
 
 
 def choose(cases: Sequence[Case], touched: Collection[str], commit: str, budget_s: float) -> dict[str, str]:
-    """Case id -> why it runs: smoke, touched or rotation. `touched`: test files."""
+    """Return the ids of the chosen cases, each with the reason: smoke, touched or rotation. `touched` holds test files."""
     chosen = {case.id: "smoke" for case in cases if case.smoke}
     for cluster in (True, False):
         lane = [case for case in cases if case.cluster is cluster]
@@ -42,13 +42,13 @@ def choose(cases: Sequence[Case], touched: Collection[str], commit: str, budget_
 
 
 def _rotate(cases: Sequence[Case], commit: str) -> list[Case]:
-    """The same order, from a start that the commit's hash decides. Neighbours stay together, since they share fixtures."""
+    """Rotate the cases to a start that the commit's hash determines. Neighbours stay together, since they share fixtures."""
     start = int(commit, 16) % len(cases) if cases else 0
     return [*cases[start:], *cases[:start]]
 
 
 def read_recent_changes(top: Path = TOP) -> tuple[str, set[str]]:
-    """The newest commit's hash, and the files that recent commits changed."""
+    """Return the newest commit's hash, and the files that recent commits changed."""
 
     def git(*words: str) -> list[str]:
         return subprocess.run(["git", *words], cwd=top, capture_output=True, text=True, check=True).stdout.split()
@@ -58,7 +58,7 @@ def read_recent_changes(top: Path = TOP) -> tuple[str, set[str]]:
 
 
 def find_touched(files: Iterable[str], changed: Collection[str], top: Path = TOP) -> set[str]:
-    """The test files that changed, import a changed module, or name a changed target, fault, workload, cluster or command."""
+    """Return the test files that changed, import a changed module, or name a changed target, fault, workload, cluster or command."""
     modules = {name.removesuffix(".py").removesuffix("/__init__").replace("/", ".") for name in changed if name.endswith(".py")}
     subjects = {subject for name in changed if (subject := _name_subject(name))}
     found = set()
@@ -86,7 +86,10 @@ def _find_imports(file: str, top: Path) -> set[str]:
 
 
 def _name_subject(path: str) -> str:
-    """`redis` for targets/redis/client.py, `ssh` for harness/clusters/ssh/login.py: tests that run the command import none of these."""
+    """Return the name by which tests refer to a source file, such as `redis` for targets/redis/client.py, or "".
+
+    Tests that run the command line name such a subject without importing it.
+    """
     found = re.match(
         r"(?:targets|nemeses|nemeses/agent|workloads|harness/clusters)/([a-z_]+)(?:/|\.py)|harness/cli/(\w+)_command\.py", path
     )

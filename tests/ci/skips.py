@@ -1,4 +1,4 @@
-"""The skips that CI accepts: those that no installation would prevent. Any other skip fails: it would hide a test."""
+"""Lists the skips that CI accepts: those that no installation would prevent. Any other skip fails, because it would hide a test."""
 
 from __future__ import annotations
 
@@ -20,5 +20,5 @@ ACCEPTED = (
 
 
 def is_accepted(reason: str) -> bool:
-    """Whether CI may skip a test for this reason."""
+    """Return whether CI may skip a test for this reason."""
     return any(re.search(pattern, reason) for pattern in ACCEPTED)

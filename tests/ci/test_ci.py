@@ -1,4 +1,4 @@
-"""CI's own rules, on small suites in a folder of their own: what is retried, which skips fail, which slow tests run."""
+"""Tests CI's own rules on small temporary suites: which tests are retried, which skips fail, and which slow tests run."""
 
 import os
 import re

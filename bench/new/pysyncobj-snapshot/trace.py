@@ -1,4 +1,4 @@
-"""The cause, without a network: PySyncObj acknowledges a command that no other node has seen, when a piece of a snapshot arrives.
+"""Reproduces the cause without a network: when part of a snapshot arrives, PySyncObj acknowledges a command that no other node has seen.
 
 pip install pysyncobj==0.3.17; python trace.py
 """
@@ -11,25 +11,25 @@ from pysyncobj.transport import Transport
 
 
 class Nowhere(Transport):
-    """Nothing that is sent arrives."""
+    """A transport that drops every message."""
 
     ready = True
 
     def send(self, node: Any, message: Any) -> bool:
-        """Lose it."""
+        """Drop the message."""
         return True
 
 
 class Store(SyncObj):
-    """One command."""
+    """A replicated object with one command."""
 
     @replicated
     def add(self) -> None:
-        """Nothing but its acknowledgement matters."""
+        """Do nothing; only the acknowledgement matters."""
 
 
 def main() -> None:
-    """A leader gets a command, and then the first piece of its successor's snapshot."""
+    """Give a leader a command, and then the first part of its successor's snapshot."""
     other, network = TCPNode("127.0.0.1:2"), Nowhere(None, None, None)
     store = Store("127.0.0.1:1", ["127.0.0.1:2", "127.0.0.1:3"], SyncObjConf(autoTick=False), transport=network)
     network._onNodeConnected(other)
