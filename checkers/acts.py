@@ -63,8 +63,7 @@ def acts_by_key(history: History) -> dict[Hashable, list[Act]]:
     """Return the operations of each key in order of invocation, in O(n). A history without keys has the single key None.
 
     Keys come from values of the form {"key": k, "value": v}. Jepsen's independent keys, [k, v], are recognised if every operation that
-    requests
-    a value is invoked with [k, null].
+    requests a value is invoked with [k, null].
     """
     tuples = keyed_by_tuples(history.ops, ASKING)
     objects: dict[Hashable, list[Act]] = {}

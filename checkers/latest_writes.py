@@ -1,8 +1,7 @@
 """Checks whether each key's latest acknowledged write is still there at the end, and on which nodes.
 
 In a verdict on linearizability, a lost write and a late one both appear as a stale read. The final reads tell them apart. This builds on
-the
-staleness measured by the `staleness` checker: a final read misses the latest write only if an acknowledged write is certainly newer.
+the staleness measured by the `staleness` checker: a final read misses the latest write only if an acknowledged write is certainly newer.
 """
 
 from __future__ import annotations

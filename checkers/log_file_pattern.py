@@ -2,8 +2,7 @@
 
 Like Jepsen's log-file-pattern, it reports each line that matches a Python regular expression (a panic, a failed assertion) as the anomaly
 `log-pattern`, which rules out no consistency model. The verdict is `unknown` if there are no logs, or none with the requested name. A
-history
-file without a run has no logs.
+history file without a run has no logs.
 """
 
 from __future__ import annotations

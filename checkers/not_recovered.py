@@ -1,9 +1,8 @@
 """Not recovered: a node did not come back after everything was healed.
 
 At its end a run heals, resumes and restarts all nodes, and waits up to the plan's timeout until each serves again. Its events name the
-nodes
-that do not. Each is reported as `not-recovered`, an anomaly of availability that rules out no consistency model. A node whose files a fault
-damaged may refuse to start: that is no anomaly, though it does not show recovery either.
+nodes that do not. Each is reported as `not-recovered`, an anomaly of availability that rules out no consistency model. A node whose files a
+fault damaged may refuse to start: that is no anomaly, though it does not show recovery either.
 
 The verdict is `unknown` if the final heal did not complete or left faults behind, because a node that is still affected by a fault, or that
 could not be started, need not serve.

@@ -1,8 +1,7 @@
 """Measures whether a run's faults provoked what they are meant to: a failover, a recovery, progress, an interrupted operation.
 
 A partition that is healed before the election counts as verified and exercised, yet cannot show a stale leader. The evidence used here is
-the
-faults' intervals, the observed changes of primary, and the history's outline.
+the faults' intervals, the observed changes of primary, and the history's outline.
 """
 
 from __future__ import annotations

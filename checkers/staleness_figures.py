@@ -1,8 +1,7 @@
 """The distribution of staleness: how many reads were how far behind, on which node and during which fault.
 
 One stale read only shows that a database can be stale. A decision needs how often, by how much, where and under which fault. A read counts
-as
-behind only if it certainly was, whatever order overlapping writes took effect in.
+as behind only if it certainly was, whatever order overlapping writes took effect in.
 """
 
 from __future__ import annotations

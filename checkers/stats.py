@@ -2,8 +2,7 @@
 
 This decides nothing about consistency. But a function that never succeeded observed nothing, so every promise about it holds vacuously, and
 other tools call that valid or invalid. The verdict here is `unknown` if a history has no client operation, if a function never succeeded in
-a
-run, or if no other checker can check a file (`unproved`).
+a run, or if no other checker can check a file (`unproved`).
 
 Source: Jepsen's stats checker, whose documentation says unknown in this case and whose code says false.
 """

@@ -1,10 +1,8 @@
 """Unexpected exit: a node's service ended without being stopped.
 
 Each such exit (a panic, a failed assertion, an out-of-memory kill) is reported as `unexpected-exit`, which rules out no consistency model.
-A
-process that a fault or the teardown killed does not count, since the cluster records the exits that it caused. Nor does one that exited
-while
-its disk was dead or full, or after its files were damaged, because a careful service stops then. The verdict is never `unknown`.
+A process that a fault or the teardown killed does not count, since the cluster records the exits that it caused. Nor does one that exited
+while its disk was dead or full, or after its files were damaged, because a careful service stops then. The verdict is never `unknown`.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Workloads: the operations to generate, the capability they need, the checkers that judge them, and the final phase."""
+"""Workloads. Each defines the operations to generate, the capability that they need, the final phase, and the checkers to run."""

@@ -2,9 +2,9 @@
 
 Ops        transfer {"from", "to", "amount"}; read null -> {account: balance}
 Values     accounts begin with 0 and may be overdrawn, so the total is 0 and nothing has to be prepared
-Load       two transfers to a read, over few accounts
+Load       two transfers per read, over a few accounts
 Final      all accounts are read on every node
-Judged by  bank: another total than 0 is a read skew or a lost update
+Checker    bank: any total other than 0 shows read skew or a lost update
 Needs      Bank; with interactive=true InteractiveTransactions
 """
 
@@ -25,11 +25,11 @@ from splitbrain.workloads.final_reads import insist, on_every_node
 from splitbrain.workloads.interactive import Steps, as_called
 
 MOST = 5
-READ_OF = 3  # one op of so many is a read
+READ_OF = 3  # one op in this many is a read
 
 
 class BankWorkload(Workload):
-    """A bank whose money stays the same."""
+    """Transfers between accounts whose total must stay the same."""
 
     name: ClassVar[str] = "bank"
     title: ClassVar[str] = "transfers between accounts: every read finds the same total; snapshot isolation"
@@ -47,11 +47,11 @@ class BankWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Bank; with interactive=true InteractiveTransactions."""
+        """Return the capability Bank, or InteractiveTransactions with interactive=true."""
         return InteractiveTransactions if options.get("interactive") else Bank
 
     def load(self) -> Any:
-        """Transfers with reads between them, for ever."""
+        """Generate transfers and reads without end."""
         return Drawn(self.context.seed, self._draw)
 
     def _draw(self, dice: Dice, n: int) -> Mapping[str, Any]:
@@ -62,11 +62,11 @@ class BankWorkload(Workload):
         return {"f": "transfer", "value": {"from": self.accounts[source], "to": target, "amount": 1 + dice.below(MOST)}}
 
     def final(self) -> Any:
-        """All accounts on every node, insisted on."""
+        """Read all accounts on every node, with retries."""
         return on_every_node(self.context.nodes, self.context.concurrency, lambda node: [insist({"f": "read", "node": node})])
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         if self.interactive:
             return client.transaction(lambda txn: as_called(self._steps(txn, op)), ext=op.ext)
         if op.f == "read":
@@ -83,17 +83,17 @@ class BankWorkload(Workload):
         return balances
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """A read's balances; accounts that were never used hold 0."""
+        """Return the completion. In a read, accounts that were never used hold 0."""
         return Completion(value={**dict.fromkeys(self.accounts, 0), **answer} if op.f == "read" else op.value)
 
     def judges(self) -> list[CheckerSpec]:
-        """The total of each read."""
+        """Check the total of each read."""
         return [CheckerSpec("bank", {"total": 0, "accounts": self.accounts, "negative": True})]
 
     def requires(self) -> list[Require]:
-        """Transfers and reads under load, a final read on every node."""
+        """Require transfers and reads under load, and a final read on every node."""
         return [Require("transfer"), Require("read"), Require("read", where="final")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Transfers must have competed for an account, and reads must have run beside them."""
+        """Expect transfers to compete for an account, and reads to overlap them."""
         return [Overlap(["transfer"], keys=["from", "to"], essential=True), Overlap(["read"], ["transfer"], keys=[])]

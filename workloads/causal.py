@@ -5,7 +5,7 @@ Values     each key is written once; null means that its line is not there yet
 Load       a process that reads the newest line of a conversation writes the next one; if another process already did, it reads the previous
            line. A conversation has up to six lines and about two threads per node, so an answer is often written and read while its
            question is still on its way to the reader. After sixty ops a new conversation replaces it
-Judged by  causal-register over all keys (`noncausal`); with another --consistency the register checker for that model
+Checker    causal-register over all keys (`noncausal`); with another --consistency the register checker for that model
 Needs      Register
 """
 
@@ -23,7 +23,7 @@ from splitbrain.harness.options import Option
 from splitbrain.harness.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.register import group_size, judge_of
 
-LINES, OPS = 6, 60  # sixty ops: at 200 ops/s a conversation lasts 0.3 s, longer than most link delays
+LINES, OPS = 6, 60  # at 200 ops/s a conversation of 60 ops lasts 0.3 s, longer than most link delays
 
 
 class CausalWorkload(Workload):
@@ -42,39 +42,39 @@ class CausalWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Register."""
+        """Return the capability Register."""
         return Register
 
     def load(self) -> Any:
-        """An endless series of conversations."""
+        """Generate conversations without end."""
         live = self.context.concurrency // group_size(len(self.context.nodes), self.context.concurrency)
         return _Talks(self.rules, tuple(_Talk(number) for number in range(live)), {})
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         if op.f == "read":
             return client.read(op.value["key"], ext=op.ext)
         return client.write(op.value["key"], op.value["value"], ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """A read's value."""
+        """Return the completion, with the value of a read."""
         return Completion(OK, {"key": op.value["key"], "value": answer} if op.f == "read" else op.value)
 
     def judges(self) -> list[CheckerSpec]:
-        """Causal memory over all keys."""
+        """Check the promised model, by default causal memory, over all keys."""
         return [judge_of(self.context.consistency)]
 
     def requires(self) -> list[Require]:
-        """Reads and writes must have succeeded."""
+        """Require successful reads and writes."""
         return [Require("read"), Require("write")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Lines must have been read on other nodes than they were written on."""
+        """Expect lines to be read on other nodes than they were written on."""
         return [ReadAfterWrite(["write"], ["read"], essential=True)]
 
 
 class _Rules(NamedTuple):
-    """Settings shared by all conversations of a run; `nodes`: the nodes that ops may go to, if sessions move."""
+    """Settings shared by all conversations. `nodes` are the nodes that operations may go to; empty if processes stay on their own."""
 
     seed: int
     prefix: str
@@ -90,7 +90,10 @@ class _Talk(NamedTuple):
 
 
 class _Talks(Generator):
-    """Live conversations; `at`: process -> (conversation, line, seen) that it is reading, or has read and not yet answered."""
+    """Generates the operations of the live conversations.
+
+    `at` maps each process to (conversation, line, whether it has seen it): the line that it is reading, or has read and not yet answered.
+    """
 
     __slots__ = ("at", "n", "rules", "talks")
 
@@ -109,7 +112,7 @@ class _Talks(Generator):
         return op, self._after(slot, talk, line, process, writing)
 
     def _next(self, process: Any, dice: Dice) -> tuple[int, int, bool]:
-        """The process's next step: (index of a conversation, line, whether it writes it)."""
+        """Return the process's next step: (index of a conversation, line, whether to write it)."""
         number, line, seen = self.at.get(process, (-1, 0, False))
         slot = next((i for i, talk in enumerate(self.talks) if seen and talk.number == number), -1)
         if slot >= 0 and line + 1 == self.talks[slot].lines < LINES:

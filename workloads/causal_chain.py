@@ -1,10 +1,10 @@
 """Causal chain: one client writes a key and reads it back, each time on another node, and must always find what it did last.
 
 Ops        read-init, write 1, read, write 2, read on {"key", "value"}
-Values     unwritten is 0; a completion may have ext {"position", "link"}: where the op stands in its chain, and what it follows
+Values     unwritten is 0; a completion may have ext {"position", "link"}: the op's position in its chain, and its predecessor
 Load       each thread has a chain of its own
-Judged by  causal
-Needs      Register. A client that has to carry something from node to node keeps it in `access.session`
+Checker    causal
+Needs      Register. A client that carries session state from node to node keeps it in `access.session`
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ CHAIN = (("read-init", None), ("write", 1), ("read", None), ("write", 2), ("read
 
 
 class CausalChainWorkload(Workload):
-    """Sessions that follow themselves from node to node."""
+    """Sessions that move from node to node and must see their own earlier operations."""
 
     name: ClassVar[str] = "causal-chain"
     title: ClassVar[str] = "a client goes from node to node and finds on each what it did before; causal"
@@ -32,11 +32,11 @@ class CausalChainWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Register."""
+        """Return the capability Register."""
         return Register
 
     def load(self) -> Any:
-        """Chains, for ever."""
+        """Generate chains without end."""
         return concurrent_keys(1, lambda number: f"{self.context.prefix}c{number}", self._chain)
 
     def _chain(self, key: str) -> Generator:
@@ -44,23 +44,23 @@ class CausalChainWorkload(Workload):
         return lift([{"f": f, "value": value, "node": nodes[(first + i) % len(nodes)]} for i, (f, value) in enumerate(CHAIN)])
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         if op.f == "write":
             return client.write(op.value["key"], op.value["value"], ext=op.ext)
         return client.read(op.value["key"], ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """A read's value, 0 where nothing was written."""
+        """Return the completion. A read of an unwritten key returns 0."""
         return Completion(value=op.value if op.f == "write" else {"key": op.value["key"], "value": answer or 0})
 
     def judges(self) -> list[CheckerSpec]:
-        """Each chain as one register."""
+        """Check each chain as one register."""
         return [CheckerSpec("causal")]
 
     def requires(self) -> list[Require]:
-        """Reads and writes must have succeeded."""
+        """Require successful reads and writes."""
         return [Require("read"), Require("write")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """A chain must have read its write on another node."""
+        """Expect a chain to read its write on another node."""
         return [ReadAfterWrite(["write"], ["read"], essential=True)]

@@ -1,10 +1,10 @@
-"""Causal reverse: rows are inserted one after the other; a read of the table that has one has all that were there before it.
+"""Causal reverse: rows are inserted one after the other; a read that sees one row must see all rows inserted before it.
 
 Ops        write {"key": table, "value": n}, read {"key": table, "value": null -> [n, ..]}
 Values     rows are numbered through the whole run
-Load       three inserts to a read; after 100 ops another table takes its place, since each read takes all rows
-Judged by  causal-reverse: a row without one that was acknowledged before it was begun breaks strict serializability
-Needs      Set: a table is one
+Load       three inserts per read; after 100 ops a new table replaces the old one, since each read returns all rows
+Checker    causal-reverse: a read of a row without one acknowledged before its insert began violates strict serializability
+Needs      Set: each table is a set
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from splitbrain.harness.op import Op
 from splitbrain.harness.options import Option
 from splitbrain.harness.workload import Completion, Workload
 
-READ_OF = 4  # one op of so many is a read
+READ_OF = 4  # one op in this many is a read
 
 
 class CausalReverseWorkload(Workload):
@@ -35,11 +35,11 @@ class CausalReverseWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Set."""
+        """Return the capability Set."""
         return Set
 
     def load(self) -> Any:
-        """Inserts with reads between them, for ever."""
+        """Generate inserts and reads without end."""
         ops = max(2, int(self.context.options.get("table", 100)))
 
         def draw(dice: Dice, n: int) -> Mapping[str, Any]:
@@ -50,22 +50,22 @@ class CausalReverseWorkload(Workload):
         return Drawn(self.context.seed, draw)
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         table, row = op.value["key"], op.value["value"]
         return client.elements(table, ext=op.ext) if op.f == "read" else client.add(table, row, ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """A read's rows."""
+        """Return the completion, with the rows of a read."""
         return Completion(value={"key": op.value["key"], "value": list(answer)} if op.f == "read" else op.value)
 
     def judges(self) -> list[CheckerSpec]:
-        """Rows that are there without those before them."""
+        """Check for rows that are visible without their predecessors."""
         return [CheckerSpec("causal-reverse")]
 
     def requires(self) -> list[Require]:
-        """Inserts and reads must have succeeded."""
+        """Require successful inserts and reads."""
         return [Require("write"), Require("read")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Tables must have been read after inserts on other nodes, and during inserts."""
+        """Expect tables to be read after inserts on other nodes, and during inserts."""
         return [ReadAfterWrite(["write"], ["read"], essential=True), Overlap(["read"], ["write"])]

@@ -2,9 +2,9 @@
 
 Ops        add n; read null -> value
 Values     n from 1 to 5: since nothing is subtracted, reads are also compared with each other; with subtract=true also from -5 to -1
-Load       four adds for each read, or as reads=0.5 says
+Load       four adds for each read, unless the option `reads` sets another share
 Final      the value is read on every node
-Judged by  counter: each read lies between what must have been added and what may have been
+Checker    counter: each read lies between what must have been added and what may have been
 Needs      Counter
 """
 
@@ -44,38 +44,38 @@ class CounterWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Counter."""
+        """Return the capability Counter."""
         return Counter
 
     def load(self) -> Any:
-        """An endless series of adds with reads in between."""
+        """Generate adds and reads without end."""
         options = self.context.options
         return _Load(_Rules(self.context.seed, bool(options.get("subtract", False)), float(options.get("reads", 1 / READ_OF))))
 
     def final(self) -> Any:
-        """A read on every node, retried until it succeeds."""
+        """Read the counter on every node, with retries."""
         return on_every_node(self.context.nodes, self.context.concurrency, lambda node: [insist({"f": "read", "node": node})])
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         if op.f == "add":
             return client.add(self.counter_name, op.value, ext=op.ext)
         return client.value(self.counter_name, ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """A read's value."""
+        """Return the completion, with the value of a read."""
         return Completion(OK, answer if op.f == "read" else op.value)
 
     def judges(self) -> list[CheckerSpec]:
-        """Checks the bounds of each read."""
+        """Check the bounds of each read."""
         return [CheckerSpec("counter")]
 
     def requires(self) -> list[Require]:
-        """Adds and reads under load, a final read on every node."""
+        """Require adds and reads under load, and a final read on every node."""
         return [Require("add"), Require("read"), Require("read", where="final")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Concurrent adds show lost updates; reads under load show stale values."""
+        """Expect concurrent adds, which show lost updates, and reads under load, which show stale values."""
         return [Overlap(["add"], keys=[]), ReadAfterWrite(["add"], ["read"], keys=[], under_load=True)]
 
 
@@ -88,7 +88,7 @@ class _Rules(NamedTuple):
 
 
 class _Load(Generator):
-    """Adds of 1 to MOST, with `subtract` half of them negative, and reads."""
+    """Generates reads, and adds of 1 to MAX_AMOUNT. With `subtract`, half of the adds are negative."""
 
     __slots__ = ("n", "rules")
 
@@ -100,7 +100,8 @@ class _Load(Generator):
             return PENDING, self
         rules, process, dice = self.rules, ctx.process_of[ctx.free[0]], Dice(self.rules.seed, self.n)
         following = _Load(rules, self.n + 1)
-        if dice.below(READ_OF) == 0 if rules.reads == 1 / READ_OF else dice.random() < rules.reads:  # by default as always, for old seeds
+        # The default share has its own way of sampling, so that stored seeds give the same operations.
+        if dice.below(READ_OF) == 0 if rules.reads == 1 / READ_OF else dice.random() < rules.reads:
             return Op(-1, ctx.time, process, INVOKE, "read"), following
         amount = 1 + dice.below(MOST)
         sign = -1 if rules.subtract and dice.below(2) else 1

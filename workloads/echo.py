@@ -1,7 +1,7 @@
 """Echo: every client sends texts, and must get each of them back.
 
 Ops        echo text -> text
-Judged by  echo
+Checker    echo
 Needs      Echo
 """
 
@@ -17,11 +17,11 @@ from splitbrain.harness.generators import PENDING, Context, Generator
 from splitbrain.harness.op import INVOKE, Op
 from splitbrain.harness.workload import Completion, Workload
 
-LEAST = 5  # a node that echoes has little to go wrong
+LEAST = 5  # few are enough, since little can go wrong with an echo
 
 
 class EchoWorkload(Workload):
-    """Texts there and back."""
+    """Texts that each node must send back unchanged."""
 
     name: ClassVar[str] = "echo"
     title: ClassVar[str] = "texts that every node must send back as they came"
@@ -29,36 +29,36 @@ class EchoWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Echo."""
+        """Return the capability Echo."""
         return Echo
 
     def load(self) -> Any:
-        """Texts, for ever."""
+        """Generate texts without end."""
         return _Texts()
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         return client.echo(op.value, ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """What came back."""
+        """Return the completion, with the text that came back."""
         return Completion(value=answer)
 
     def judges(self) -> list[CheckerSpec]:
-        """Each text as it was sent."""
+        """Check that each text came back unchanged."""
         return [CheckerSpec("echo")]
 
     def requires(self) -> list[Require]:
-        """Texts that came back."""
+        """Require a few successful echoes."""
         return [Require("echo", min_ok=LEAST)]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """None: a node answers alone, and keeps nothing."""
+        """Return no conditions: a node answers by itself and keeps no state."""
         return []
 
 
 class _Texts(Generator):
-    """A new text each time."""
+    """Generates a new text for each operation."""
 
     __slots__ = ("n",)
 

@@ -6,7 +6,7 @@ Values     n from 0 to 19, each deposited once on an account: written in octal, 
            lost, late or duplicate event shows in the balance itself, whether it comes from the log, a snapshot or a read model
 Load       half deposits, half reads, over a few accounts at a time; an account with all its deposits is replaced by a new one
 Final      every account is read on every node
-Judged by  set-full, account by account: lost, duplicate and late deposits
+Checker    set-full, account by account: lost, duplicate and late deposits
 Needs      Counter
 """
 
@@ -49,16 +49,16 @@ class EventsWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Counter: each account is one."""
+        """Return the capability Counter: each account is a counter."""
         return Counter
 
     def load(self) -> Any:
-        """An endless series of deposits and reads."""
+        """Generate deposits and reads without end."""
         rules = _Rules(self.context.seed, self.context.prefix, tuple(self.context.nodes) if self.hop else ())
         return _Load(rules, tuple((number, 0) for number in range(self.accounts)), self.accounts)
 
     def final(self) -> Any:
-        """Reads all accounts on every node: without a final read a late deposit could not be distinguished from a lost one."""
+        """Read all accounts on every node. Without a final read, a late deposit could not be told from a lost one."""
 
         def reads(node: str) -> list[Generator]:
             return [insist({"f": "read", "value": {"key": key, "value": None}, "node": node}, tries=5) for key in self.used]
@@ -66,37 +66,37 @@ class EventsWorkload(Workload):
         return on_every_node(self.context.nodes, self.context.concurrency, reads) if self.used else None
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         key = op.value["key"]
         self.used.setdefault(key)
         return client.value(key, ext=op.ext) if op.f == "read" else client.add(key, BASE ** op.value["value"], ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """A read's deposits, each as often as the balance includes it."""
+        """Return the completion. A read's value lists each deposit as often as the balance includes it."""
         return Completion(OK, {"key": op.value["key"], "value": deposits_in(answer)} if op.f == "read" else op.value)
 
     def judges(self) -> list[CheckerSpec]:
-        """Lost, late, duplicate and phantom deposits."""
+        """Check for lost, late, duplicate and phantom deposits."""
         return [CheckerSpec("set-full")]
 
     def requires(self) -> list[Require]:
-        """Deposits and reads under load, a final read on every node."""
+        """Require deposits and reads under load, and a final read on every node."""
         return [Require("add"), Require("read"), Require("read", where="final")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Concurrent deposits show lost updates; reads under load show late ones."""
+        """Expect concurrent deposits, which show lost updates, and reads under load, which show late ones."""
         return [Overlap(["add"]), ReadAfterWrite(["add"], ["read"], under_load=True)]
 
 
 def deposits_in(balance: int) -> Sequence[int]:
-    """The deposits in a balance, each as often as it is counted; a negative balance gives an element that nobody added."""
+    """Return the deposits in a balance, each as often as it is counted. A negative balance gives an element that nobody added."""
     if balance < 0:
         return [balance]
     return [n for n, digit in enumerate(reversed(f"{balance:o}")) for _ in range(int(digit))]
 
 
 class _Rules(NamedTuple):
-    """Settings shared by all ops; nodes: the nodes that ops go to, empty if processes stay on their node."""
+    """Settings shared by all operations. `nodes` are the nodes that they may go to; empty if processes stay on their own."""
 
     seed: int
     prefix: str
@@ -104,7 +104,7 @@ class _Rules(NamedTuple):
 
 
 class _Load(Generator):
-    """Ops over live accounts: (number, deposits so far); `fresh` is the next unused number."""
+    """Generates deposits and reads. `live` has (number, deposits so far) of each live account, and `fresh` is the next unused number."""
 
     __slots__ = ("fresh", "live", "n", "rules")
 

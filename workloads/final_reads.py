@@ -1,7 +1,7 @@
 """Final reads on every node: after healing and settling, at least one thread reads from each node, whatever the concurrency is.
 
-Why it exists  a write that is missing on one node is found only by reading from that node, so all final phases are built here.
-Relies on      ops that name their node (the client worker connects to it); a thread already on that node does the read, if there is one.
+A write that is missing on one node is found only by reading from that node, so all final phases are built with these functions. The
+operations name their node, and the client worker connects to it. If a thread is already on that node, it does the read.
 """
 
 from __future__ import annotations
@@ -16,7 +16,10 @@ PHASE_S = 45.0  # below the run's own limit for its final phase, so that reads m
 
 
 def on_every_node(nodes: Sequence[str], concurrency: int, ops_of: Callable[[str], Sequence[Any]]) -> Generator:
-    """The ops of each node, in sequence on one thread per node (with fewer threads than nodes, a thread serves several nodes)."""
+    """Return a generator that runs `ops_of(node)` in sequence for each node, on one thread per node.
+
+    With fewer threads than nodes, a thread serves several nodes.
+    """
     threads = min(len(nodes), concurrency)
     work: list[list[Any]] = [[] for _ in range(threads)]
     for i, node in enumerate(nodes):
@@ -25,7 +28,7 @@ def on_every_node(nodes: Sequence[str], concurrency: int, ops_of: Callable[[str]
 
 
 def insist(fields: dict[str, Any], tries: int = TRIES) -> Generator:
-    """An op that is retried until it is ok, up to a maximum number of tries."""
+    """Return a generator that retries an operation until it succeeds, at most `tries` times."""
     return until_ok(limit(tries, repeat(fields)))
 
 

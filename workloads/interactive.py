@@ -1,7 +1,7 @@
-"""Micro-ops in an open transaction, one after the other: so other transactions come between them.
+"""Runs micro-ops one after the other in an open transaction, so that other transactions can interleave with them.
 
-Why it exists  a database whose client opens transactions, reads and decides is tested as applications use it, with no method more.
-Relies on      the client's own way: what it awaits is awaited, what blocks blocks.
+This tests a database the way applications use it, and needs no extra method in its client. The steps are written once, as a Python
+generator, and work with both blocking and asynchronous clients.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from typing import Any
 
 from splitbrain.harness.capabilities import Answer, MicroOp, OpenTransaction
 
-Steps = Generator[Any, Any, Any]  # yields what a client's method answers, gets the result of it
+Steps = Generator[Any, Any, Any]  # yields what a client's method returns, and is sent its (awaited) result
 
 
 def as_called(steps: Steps, result: Any = None) -> Answer[Any]:
-    """What the steps return: at once with a blocking client, else to be awaited."""
+    """Run the steps and return their result: directly with a blocking client, or as an awaitable with an asynchronous one."""
     while True:
         try:
             answer = steps.send(result)
@@ -33,7 +33,7 @@ async def _awaited(steps: Steps, answer: Awaitable[Any]) -> Any:
 
 
 def in_transaction(client: Any, micro_ops: Sequence[MicroOp], ext: Any) -> Answer[Any]:
-    """The micro-ops, completed, by the capability InteractiveTransactions."""
+    """Run the micro-ops in one transaction of an InteractiveTransactions client, and return them with the values read."""
 
     def steps(txn: OpenTransaction) -> Steps:
         done = []

@@ -4,7 +4,7 @@ Ops        txn [["append", k, e], ["r", k, null -> [e, ..]], ..]
 Values     elements count from 1 within each key, so each is appended once; a read shows the order of all appends before it
 Load       1 to 4 micro-ops over 10 live keys, key i half as often as key i - 1; after 32 appends a key is replaced by a new one
 Final      every key is read on every node
-Judged by  list-append: strict serializability and all weaker models, as Elle does
+Checker    list-append: strict serializability and all weaker models, as Elle does
 Needs      Transactions; with interactive=true InteractiveTransactions
 """
 
@@ -52,16 +52,16 @@ class ListAppendWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Transactions of micro-ops; with interactive=true InteractiveTransactions."""
+        """Return the capability Transactions, or InteractiveTransactions with interactive=true."""
         return InteractiveTransactions if options.get("interactive") else cls.capability
 
     def load(self) -> Any:
-        """An endless series of transactions."""
+        """Generate transactions without end."""
         live = tuple((number, 0) for number in range(self.keys))
         return _Txns(_Shape(self.context.seed, self.context.prefix, self.longest, self.most_writes, self.write), live, self.keys)
 
     def final(self) -> Any:
-        """Every key that was used, read in transactions of several reads on every node."""
+        """Read every key that was used on every node, several keys per transaction."""
         latest = list(self.used)[-FINAL_KEYS:]
         size = max(1, int(self.context.options.get("final_txn_length", KEYS_A_READ)))
         groups = [latest[i : i + size] for i in range(0, len(latest), size)]
@@ -72,30 +72,30 @@ class ListAppendWorkload(Workload):
         return on_every_node(self.context.nodes, self.context.concurrency, reads) if groups else None
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         self.used.update(dict.fromkeys(key for _, key, _ in op.value))
         return self.txn(client, op)
 
     def txn(self, client: Any, op: Op) -> Any:
-        """In one call, or micro-op by micro-op."""
+        """Run the transaction, in one call or interactively."""
         if self.context.options.get("interactive"):
             return in_transaction(client, op.value, op.ext)
         return (client.txn if self.capability is Transactions else client.rw_txn)(op.value, ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """The transaction as the client completed it."""
+        """Return the transaction as the client completed it."""
         return Completion(OK, [list(mop) for mop in answer])
 
     def judges(self) -> list[CheckerSpec]:
-        """Cycles and other anomalies of lists."""
+        """Check for cycles and other anomalies of lists."""
         return [CheckerSpec("list-append")]
 
     def requires(self) -> list[Require]:
-        """Transactions that committed."""
+        """Require committed transactions."""
         return [Require("txn")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Isolation shows only between transactions that overlap on a key."""
+        """Expect transactions to overlap on a key, since only those test isolation, and reads to follow writes."""
         return [
             Overlap([self.write], [self.write, "r"], essential=True),
             ReadAfterWrite([self.write], ["r"], essential=True),
@@ -113,7 +113,7 @@ class _Shape:
 
 
 class _Txns(Generator):
-    """Transactions over live keys: (number, appends so far) in order of frequency; `fresh` is the next unused number."""
+    """Generates transactions. `live` has (number, appends) of each live key, most frequent first; `fresh` is the next unused number."""
 
     __slots__ = ("fresh", "live", "n", "shape")
 
@@ -142,7 +142,7 @@ class _Txns(Generator):
 
 
 def _halving(dice: Dice, n: int) -> int:
-    """0 in half of the draws, 1 in a quarter, and so on up to n - 1."""
+    """Return a geometrically distributed number below n: 0 half of the time, 1 a quarter, and so on."""
     bits = dice.bits()
     at = (bits & -bits).bit_length() - 1 if bits else 63  # trailing zeros
     return at % n

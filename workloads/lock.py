@@ -5,7 +5,7 @@ Ops        acquire {"key", "value": null -> true | false}, holds (true, or it fa
 Values     a lock is a key; the fencing token, if there is one, is in the completion's ext
 Load       groups with one thread per node, and at least two, share a lock each, for 100 to 200 ops or until 10 have crashed; a holder
            sometimes releases the lock, otherwise it keeps it until the lease expires
-Judged by  the model `lease` of `linearizable`: only the last holder may claim to have it. A `mutex` must be released before the next
+Checker    the model `lease` of `linearizable`: only the last holder may claim to have it. A `mutex` must be released before the next
            acquire, which a lock that can expire does not promise
 Needs      LeasedLock (with use=true: GuardedLock)
 """
@@ -24,7 +24,7 @@ from splitbrain.harness.options import Option
 from splitbrain.harness.workload import Completion, Workload, WorkloadContext
 
 OPS = 200
-CRASHES = 10  # a crashed op stays pending for ever
+CRASHES = 10  # per lock, because a crashed op stays pending for ever
 GIVES_BACK = 0.03  # share of a holder's ops
 
 
@@ -44,11 +44,11 @@ class LockWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """LeasedLock; with use=true GuardedLock."""
+        """Return the capability LeasedLock, or GuardedLock with use=true."""
         return GuardedLock if options.get("use") else LeasedLock
 
     def load(self) -> Any:
-        """Endless ops of groups of threads with one lock each; threads that do not fill a whole group stay idle."""
+        """Generate operations without end, one lock per group of threads. Threads that do not fill a whole group stay idle."""
         busy = self.context.concurrency // self.group * self.group
         return on_threads(lambda t: isinstance(t, int) and t < busy, concurrent_keys(self.group, self._lock, self._of_lock))
 
@@ -60,30 +60,30 @@ class LockWorkload(Workload):
         return _LockLoad(seed, self.use, OPS - Dice(seed).below(OPS // 2))
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         return getattr(client, op.f)(op.value["key"], ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """The answer; a release has none. A holder that has lost the lock gets `fail`, as `use` does, since that proves nothing."""
+        """Return the completion. `holds` fails if the lock was lost, as `use` does, since that answer shows nothing."""
         if op.f == "holds" and not answer:
             return Completion(FAIL, op.value, "the lock is not held any more")
         return Completion(OK, {"key": op.value["key"], "value": None if op.f == "release" else answer})
 
     def judges(self) -> list[CheckerSpec]:
-        """One holder at a time, although locks can expire."""
+        """Check that there is one holder at a time, although locks can expire."""
         return [CheckerSpec("linearizable", {"model": "lease"})]
 
     def requires(self) -> list[Require]:
-        """Locks must have been requested, and held."""
+        """Require locks to be acquired and held."""
         return [Require("acquire"), Require("use" if self.use else "holds")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Two clients must have competed for a lock."""
+        """Expect two clients to compete for a lock."""
         return [Overlap(["acquire"], ["acquire", "holds", "use", "release"], essential=True)]
 
 
 class _LockLoad(Generator):
-    """One lock's ops: threads that believe they hold it check or use it; the others try to acquire it."""
+    """Generates one lock's operations. Processes that believe they hold it check or use it, and the others try to acquire it."""
 
     __slots__ = ("crashed", "holders", "left", "seed", "use")
 

@@ -2,11 +2,11 @@
 
 Ops        send [["send", topic, n -> [offset, n]]]; poll [["poll" -> {topic: [[offset, n], ..]}]]; assign [topic, ..], from the beginning;
            with subscribe=true subscribe [topic, ..] instead; with txn=true txn, of up to four of these micro-ops
-Values     count from 0 within each topic; with max_writes_per_key a new topic replaces one that has had so many
+Values     count from 0 within each topic; with max_writes_per_key a new topic replaces one that has had that many
 Load       every client sends and polls. A new client, and one whose last op failed, first selects its topics; now and then others select
            theirs again, which makes a group rebalance
 Final      on every node all topics are polled from the beginning to the end
-Judged by  log: lost, out of nowhere, skipped, in another order, twice
+Checker    log: values that were lost, never sent, skipped, reordered or duplicated
 Needs      Log; with txn=true TransactionalLog
 """
 
@@ -55,18 +55,18 @@ class LogWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Log; with txn=true TransactionalLog."""
+        """Return the capability Log, or TransactionalLog with txn=true."""
         return TransactionalLog if options.get("txn") else Log
 
     def load(self) -> Any:
-        """Sends and polls, for ever."""
+        """Generate sends and polls without end."""
         options, context = self.context.options, self.context
         group = f"{context.prefix}group" if options.get("subscribe") else ""
         rules = _Rules(context.seed, f"{context.prefix}log", group, bool(options.get("txn")), self.most_writes)
         return _Load(rules, tuple((number, 0) for number in range(len(self.topics))))
 
     def final(self) -> Any:
-        """All topics on every node, from the beginning until nothing more comes."""
+        """Poll all topics on every node, from the beginning until nothing more arrives."""
         topics = tuple(self.used)
         size = FINAL_TOPICS if self.most_writes else len(topics)
 
@@ -76,7 +76,7 @@ class LogWorkload(Workload):
         return on_every_node(self.context.nodes, self.context.concurrency, polls)
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         if op.f in ("send", "txn"):
             self.used.update((mop[1], None) for mop in op.value if mop[0] == "send")
         if op.f == "assign":
@@ -88,7 +88,7 @@ class LogWorkload(Workload):
         return client.poll(ext=op.ext) if op.f == "poll" else client.send(op.value[0][1], op.value[0][2], ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """Offsets and the results of polls."""
+        """Return the completion, with the offsets of sends and the results of polls."""
         if op.f == "send":
             _, topic, value = op.value[0]
             return Completion(value=[["send", topic, [answer, value]]])
@@ -97,18 +97,18 @@ class LogWorkload(Workload):
         return Completion(value=[list(mop) for mop in answer] if op.f == "txn" else op.value)
 
     def judges(self) -> list[CheckerSpec]:
-        """Compares polled values with sent ones."""
+        """Compare the polled values with the sent ones."""
         return [CheckerSpec("log")]
 
     def requires(self) -> list[Require]:
-        """Sends and polls under load, polls to the end on every node."""
+        """Require sends and polls under load, and final polls on every node."""
         return [
             *([Require("txn")] if self.context.options.get("txn") else [Require("send"), Require("poll")]),
             Require("poll", where="final"),
         ]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Concurrent sends compete for an offset; polls under load follow them on other nodes."""
+        """Expect concurrent sends, which compete for an offset, and polls under load that follow them on other nodes."""
         return [Overlap(["send"]), ReadAfterWrite(["send"], ["poll"], keys=[], under_load=True)]
 
 
@@ -119,7 +119,7 @@ def _from_start(client: Any, op: Op) -> Steps:
 
 
 class _ToTheEnd(Generator):
-    """Polls until nothing more comes. After a failure it begins anew: the next client has no topics, and would find nothing."""
+    """Polls until nothing more arrives. After a failure it starts over, because the next client has no topics assigned."""
 
     __slots__ = ("assigned", "node", "topics", "tries")
 
@@ -152,7 +152,7 @@ class _Rules(NamedTuple):
 
 
 class _Load(Generator):
-    """`sent`: (number, values sent so far) of each live topic; `reading`: processes that have selected their topics."""
+    """Generates sends and polls. `sent` has (number, values sent) of each live topic; `reading` has the processes with topics."""
 
     __slots__ = ("n", "reading", "rules", "sent")
 

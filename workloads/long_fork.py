@@ -3,7 +3,7 @@
 Ops        txn [["w", k, 1]]; txn of reads of all keys of a group, [["r", k, null -> 1 or null], ..]
 Values     each key is written once
 Load       the keys of a group are written at once, by one thread each, and then read together a dozen times while the writes spread
-Judged by  long-fork: if one read sees a key without the other one, and another read the other way round, no order explains both
+Checker    long-fork: if one read sees only the first write, and another only the second, no order explains both
 Needs      RegisterTransactions; with interactive=true InteractiveTransactions
 """
 
@@ -19,7 +19,7 @@ from splitbrain.harness.op import INVOKE, Op
 from splitbrain.harness.options import Option
 from splitbrain.workloads.rw_register import INTERACTIVE, RwRegisterWorkload
 
-READS = 12  # of each group
+READS = 12
 
 
 class LongForkWorkload(RwRegisterWorkload):
@@ -35,30 +35,30 @@ class LongForkWorkload(RwRegisterWorkload):
     model: ClassVar[str] = "snapshot-isolation"
 
     def load(self) -> Any:
-        """Writes and reads of groups, for ever."""
+        """Generate writes and reads of groups without end."""
         options = {name: option.default for name, option in self.options.items()} | dict(self.context.options)
         group, groups = max(2, int(options["group"])), max(1, int(options["groups"]))
         return _Load(self.context.prefix, group, tuple((number, 0) for number in range(groups)), groups)
 
     def final(self) -> Any:
-        """None: what each read saw is compared with other reads, whenever they were."""
+        """Return no final phase: reads are compared only with each other."""
         return None
 
     def judges(self) -> list[CheckerSpec]:
-        """Forks between reads of a group."""
+        """Check for forks between the reads of a group."""
         return [CheckerSpec("long-fork", {"group": max(2, int(self.context.options.get("group", 2)))})]
 
     def requires(self) -> list[Require]:
-        """Transactions that committed."""
+        """Require committed transactions."""
         return [Require("txn", min_ok=40)]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Groups must have been read on other nodes, and while they were written."""
+        """Expect groups to be read on other nodes, and while they are written."""
         return [ReadAfterWrite(["w"], ["r"], essential=True), Overlap(["w"], ["r"])]
 
 
 class _Load(Generator):
-    """Ops on live groups in turn: (number, ops so far); `fresh` is the next unused number."""
+    """Generates operations on each live group in turn. `live` has (number, ops so far) of each, and `fresh` is the next unused number."""
 
     __slots__ = ("fresh", "live", "n", "prefix", "size")
 

@@ -1,10 +1,10 @@
 """Monotonic: a number that all clients increment, and that never goes back.
 
-Ops        inc null -> what it became; read null -> n
+Ops        inc null -> the new value; read null -> n
 Values     from 1; a timestamp of the database, where it gives one, is in the completion's ext as `ts`
 Load       as many reads as increments, on one number
 Final      the number is read on every node
-Judged by  monotonic: later operations see no less, no two increments give the same, timestamps order values as they grew
+Checker    monotonic: later operations see no smaller value, no two increments return the same one, and timestamps agree
 Needs      Increments
 """
 
@@ -35,11 +35,11 @@ class MonotonicWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Increments."""
+        """Return the capability Increments."""
         return Increments
 
     def load(self) -> Any:
-        """Increments and reads, for ever."""
+        """Generate increments and reads without end."""
         reads = float(self.context.options.get("reads", 0.5))
 
         def draw(dice: Dice, n: int) -> Mapping[str, Any]:
@@ -48,25 +48,25 @@ class MonotonicWorkload(Workload):
         return Drawn(self.context.seed, draw)
 
     def final(self) -> Any:
-        """A read on every node, insisted on."""
+        """Read the number on every node, with retries."""
         return on_every_node(self.context.nodes, self.context.concurrency, lambda node: [insist({"f": "read", "node": node})])
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         return (client.current if op.f == "read" else client.increment)(f"{self.context.prefix}number", ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """The number."""
+        """Return the completion, with the number."""
         return Completion(value=answer)
 
     def judges(self) -> list[CheckerSpec]:
-        """What went back, what came twice."""
+        """Check for values that went back or were returned twice."""
         return [CheckerSpec("monotonic")]
 
     def requires(self) -> list[Require]:
-        """Increments and reads under load, a final read on every node."""
+        """Require increments and reads under load, and a final read on every node."""
         return [Require("inc"), Require("read"), Require("read", where="final")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Concurrent increments show duplicates; reads under load show a number that goes back."""
+        """Expect concurrent increments, which show duplicates, and reads under load, which show a number that goes back."""
         return [Overlap(["inc"], keys=[]), ReadAfterWrite(["inc"], ["read"], keys=[], under_load=True)]

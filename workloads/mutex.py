@@ -4,7 +4,7 @@ Ops        acquire {"key", "value": null -> true | false}, release {"key", "valu
 Values     a lock is a key; the fencing token is in the completion's ext as `token`
 Load       groups with a thread for each node use one lock for `ops` ops. After an op with unknown outcome the lock may be held forever: a
            few more ops show whether two get it, then the group takes the next lock
-Judged by  the models `mutex` and `fenced-mutex` of `linearizable`
+Checker    the models `mutex` and `fenced-mutex` of `linearizable`
 Needs      Lock
 
 A lock that expires is not a mutex: the workload `lock` is for those.
@@ -40,34 +40,34 @@ class MutexWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Lock."""
+        """Return the capability Lock."""
         return Lock
 
     def load(self) -> Any:
-        """Groups of threads with one lock each, without end; threads that are left over stay idle."""
+        """Generate operations without end, one lock per group of threads. Threads that do not fill a whole group stay idle."""
         busy, ops = self.context.concurrency // self.group * self.group, max(2, int(self.context.options.get("ops", 60)))
         keyed = concurrent_keys(self.group, lambda number: f"{self.context.prefix}mutex{number}", lambda _: _MutexLoad(ops))
         return on_threads(lambda t: isinstance(t, int) and t < busy, keyed)
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         return (client.acquire if op.f == "acquire" else client.release)(op.value["key"], ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """Whether it was acquired; a release returns nothing."""
+        """Return the completion: whether the lock was acquired, or no value for a release."""
         got = None if op.f == "release" else answer is not False
         return Completion(value={"key": op.value["key"], "value": got})
 
     def judges(self) -> list[CheckerSpec]:
-        """One holder at a time."""
+        """Check that there is one holder at a time."""
         return [CheckerSpec("linearizable", {"model": self.name})]
 
     def requires(self) -> list[Require]:
-        """Locks must have been acquired and released."""
+        """Require locks to be acquired and released."""
         return [Require("acquire"), Require("release")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Two clients must have competed for a lock."""
+        """Expect two clients to compete for a lock."""
         return [Overlap(["acquire"], ["acquire", "release"], essential=True)]
 
 
@@ -78,13 +78,13 @@ class FencedMutexWorkload(MutexWorkload):
     title: ClassVar[str] = "locks with fencing tokens: never two holders, and each token is greater than all before"
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """The token is in the ext, if the client put it there, or is the answer itself."""
+        """Return the completion. The token is the client's answer, unless the client put it in `ext` itself."""
         token = {"token": answer} if type(answer) is int else None
         return super().complete(op, answer)._replace(ext=token if op.f == "acquire" else None)
 
 
 class _MutexLoad(Generator):
-    """One lock's ops: its holder releases it, the others try to acquire it."""
+    """Generates one lock's operations. Its holder releases it, and the others try to acquire it."""
 
     __slots__ = ("holders", "left")
 

@@ -6,7 +6,7 @@ Values     offers and orders are used once, but a customer who got no answer ret
            change is made after the previous one was acknowledged
 Load       five live offers, some with few units; orders continue until shortly after an offer's end; old offers are read in turn
 Final      every offer is read on every node
-Judged by  orders: no unit sold twice, no order or change lost, no order after the end
+Checker    orders: no unit sold twice, no order or change lost, no order after the end
 Needs      Orders
 
 An offer closes `lasts` seconds after the controller sent it, by the controller's own clock, which counts as true time.
@@ -37,7 +37,7 @@ CHANGEABLE = 40  # number of acknowledged orders kept for later changes
 
 
 class OrdersWorkload(Workload):
-    """A shop."""
+    """Customers who place, change and read the orders of a shop."""
 
     name: ClassVar[str] = "orders"
     title: ClassVar[str] = "a shop's orders: no unit sold twice, no order or change lost, none taken after the offer's end"
@@ -55,17 +55,17 @@ class OrdersWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Orders."""
+        """Return the capability Orders."""
         return Orders
 
     def load(self) -> Any:
-        """An endless series of offers, orders, changes and reads."""
+        """Generate offers, orders, changes and reads without end."""
         context = self.context
         options = {name: option.default for name, option in self.options.items()} | dict(context.options)
         return _Customers(_Rules(context.seed, f"{context.prefix}o", float(options["reads"]), float(options["changes"])))
 
     def final(self) -> Any:
-        """Reads all offers on every node, with retries."""
+        """Read all offers on every node, with retries."""
         offers = list(self.used)
         groups = [offers[i : i + FINAL_AT_ONCE] for i in range(0, len(offers), FINAL_AT_ONCE)]
         context = self.context
@@ -76,7 +76,7 @@ class OrdersWorkload(Workload):
         )
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         value = op.value
         if op.f == "offer":
             self.used[value["offer"]] = None
@@ -88,20 +88,20 @@ class OrdersWorkload(Workload):
         return client.orders(value["offers"], ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """The unit of an order; the result of a read."""
+        """Return the completion, with the unit of an order or the result of a read."""
         found = {"order": "unit", "read": "orders"}.get(op.f)
         return Completion(OK, {**op.value, found: answer} if found else op.value)
 
     def judges(self) -> list[CheckerSpec]:
-        """The rules of the domain."""
+        """Check the shop's business rules."""
         return [CheckerSpec("orders", {"grace": float(self.context.options.get("grace", 0.0))})]
 
     def requires(self) -> list[Require]:
-        """Orders and reads under load, a final read on every node."""
+        """Require orders and reads under load, and a final read on every node."""
         return [Require("order"), Require("read"), Require("read", where="final")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Concurrent orders compete for a unit; reads under load follow them on other nodes."""
+        """Expect concurrent orders, which compete for a unit, and reads under load that follow them on other nodes."""
         return [Overlap(["order"], keys=["offer"]), ReadAfterWrite(["order"], ["read"], keys=["offer", "offers"], under_load=True)]
 
 
@@ -115,7 +115,7 @@ class _Rules(NamedTuple):
 
 
 class _Live(NamedTuple):
-    """An offer that takes orders until a time of the run."""
+    """An offer that customers order from until the run time `until`, in nanoseconds."""
 
     offer: str
     until: int
@@ -130,10 +130,12 @@ class _Text(NamedTuple):
 
 
 class _Customers(Generator):
-    """Decides the customers' next ops.
+    """Generates the customers' operations.
 
-    n: ops so far; offered: offers so far, `opening` of them not yet answered; changeable: orders that may be changed next;
-    unheard: orders (offer, order) with unknown outcome, which are retried next
+    n, offered  the number of operations, and of offers, so far
+    opening     the number of offers that have not been acknowledged yet
+    changeable  the orders that may be changed next
+    unheard     (offer, order) of the orders with an unknown outcome, which are retried next
     """
 
     __slots__ = ("changeable", "live", "n", "offered", "opening", "rules", "unheard")
@@ -190,5 +192,5 @@ class _Customers(Generator):
         if event.f == "order" and event.type == INFO:
             return self._next(unheard=(*self.unheard, (value["offer"], value["order"])))
         if not good or len(self.changeable) >= CHANGEABLE:
-            return self  # after a change with unknown outcome the order of the next one would be unknown
+            return self  # a change after one with an unknown outcome could be overtaken by it
         return self._next(changeable=(*self.changeable, _Text(value["offer"], value["order"], value.get("text", 0))))

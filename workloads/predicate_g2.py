@@ -1,9 +1,9 @@
-"""Predicate G2: several clients want a key; each looks whether any row has it, and inserts one only if there is none.
+"""Predicate G2: several clients each query for a row with the same key, and insert one only if there is none.
 
 Ops        insert {"key": k, "value": [row, null] or [null, row]}: into the first table or into the second
 Values     rows are numbered through the whole run
-Load       all inserts for a key are made at once, by a thread each
-Judged by  predicate-g2: two that succeeded each looked before the other wrote. Snapshot isolation allows it, serializability does not
+Load       all inserts for a key are made at once, each by its own thread
+Checker    predicate-g2: if two succeed, each queried before the other wrote. Snapshot isolation allows that; serializability does not
 Needs      PredicateInserts
 """
 
@@ -23,7 +23,7 @@ from splitbrain.harness.workload import Completion, Workload
 
 
 class PredicateG2Workload(Workload):
-    """Rows that there may be only one of."""
+    """Inserts of rows of which each key may have only one."""
 
     name: ClassVar[str] = "predicate-g2"
     title: ClassVar[str] = "inserts that first look by a query whether there is a row: no key gets two (G2); serializable"
@@ -32,11 +32,11 @@ class PredicateG2Workload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """PredicateInserts."""
+        """Return the capability PredicateInserts."""
         return PredicateInserts
 
     def load(self) -> Any:
-        """Inserts, for ever."""
+        """Generate inserts without end."""
         tries = max(2, int(self.context.options.get("tries", 2)))
 
         def insert(dice: Dice, n: int) -> Mapping[str, Any]:
@@ -48,23 +48,23 @@ class PredicateG2Workload(Workload):
         return Drawn(self.context.seed, insert)
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         first, second = op.value["value"]
         table, row = (0, first) if second is None else (1, second)
         return client.insert_if_none(op.value["key"], table, row, ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """An insert that found a row is `fail`."""
+        """Return the completion. An insert that found a row fails."""
         return Completion(value=op.value) if answer else Completion(FAIL, op.value, "there was a row")
 
     def judges(self) -> list[CheckerSpec]:
-        """One insert a key."""
+        """Check that at most one insert per key succeeded."""
         return [CheckerSpec("predicate-g2")]
 
     def requires(self) -> list[Require]:
-        """Inserts that succeeded."""
+        """Require successful inserts."""
         return [Require("insert")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Two inserts conflict only if each looks before the other has written."""
+        """Expect overlapping inserts: two conflict only if each queries before the other has written."""
         return [Overlap(["insert"], essential=True)]

@@ -1,11 +1,11 @@
 """Queue: many short-lived queues, each filled and emptied by several clients at once; first in, first out.
 
-Ops        enqueue {"key", "value": n}, dequeue {"key", "value": null -> n, or null of an empty queue}
+Ops        enqueue {"key", "value": n}, dequeue {"key", "value": null -> n, or null if the queue is empty}
 Values     count from 1 within each queue
-Load       groups of about two threads a node work on a queue each, half enqueues and half dequeues; after `ops` of them, or 8 crashes, they
-           take out what is left and go to the next queue
+Load       groups of about two threads per node share one queue, half enqueues and half dequeues; after `ops` of them, or 8 crashes, they
+           drain it and go to the next queue
 Final      the latest queues are emptied, from every node
-Judged by  queue: one order of all operations explains what came out, and when there was nothing
+Checker    queue: one order of all operations explains every dequeued value and every empty result
 Needs      Queue
 """
 
@@ -24,9 +24,9 @@ from splitbrain.harness.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.final_reads import on_every_node
 from splitbrain.workloads.register import group_size
 
-CRASHES = 8  # each may have taken any element: the fewer, the more the answers prove
+CRASHES = 8  # per queue; each may have taken any element, so more would weaken the check
 FINAL_KEYS = 10
-MOST_LEFT = 1000  # of a queue that gives elements for ever
+MOST_LEFT = 1000  # in case a queue never becomes empty
 
 
 class QueueWorkload(Workload):
@@ -47,11 +47,11 @@ class QueueWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Queue."""
+        """Return the capability Queue."""
         return cls.capability
 
     def load(self) -> Any:
-        """Groups of threads with a queue each, for ever; threads that no whole group is left for stay idle."""
+        """Generate operations without end, one queue per group of threads. Threads that do not fill a whole group stay idle."""
         busy = self.context.concurrency // self.group * self.group
         return on_threads(lambda t: isinstance(t, int) and t < busy, concurrent_keys(self.group, self._key, self._of_key))
 
@@ -63,11 +63,11 @@ class QueueWorkload(Workload):
         return _KeyLoad(self, self.context.seed * 1_000_003 + number, max(2, int(self.context.options.get("ops", 100))))
 
     def value(self, n: int) -> int:
-        """The n-th value of a queue."""
+        """Return the n-th value to put into a queue."""
         return n
 
     def final(self) -> Any:
-        """The latest queues, each until it is empty, on every node."""
+        """Drain the latest queues on every node."""
 
         def emptied(node: str) -> list[Generator]:
             keys = list(self.used)[-FINAL_KEYS:]
@@ -76,7 +76,7 @@ class QueueWorkload(Workload):
         return on_every_node(self.context.nodes, self.context.concurrency, emptied) if self.used else None
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         key = op.value["key"]
         self.used.setdefault(key)
         if op.f == self.put[0]:
@@ -84,24 +84,24 @@ class QueueWorkload(Workload):
         return getattr(client, self.take[1])(key, ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """What came out."""
+        """Return the completion, with the value that was taken."""
         return Completion(value=op.value if op.f == self.put[0] else {"key": op.value["key"], "value": answer})
 
     def judges(self) -> list[CheckerSpec]:
-        """The order in which elements come out."""
+        """Check the order in which elements come out."""
         return [CheckerSpec(self.name)]
 
     def requires(self) -> list[Require]:
-        """Both must have succeeded; what is left must have been looked for on every node."""
+        """Require successful puts and takes, and a final take on every node."""
         return [Require(self.put[0]), Require(self.take[0]), Require(self.take[0], where="final")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Concurrent consumers compete for an element, which should have come from another node."""
+        """Expect consumers to compete for an element, and to take elements that were put in on another node."""
         return [Overlap([self.take[0]]), ReadAfterWrite([self.put[0]], [self.take[0]])]
 
 
 class _KeyLoad(Generator):
-    """One queue's ops: `left` of both kinds, then those that take until nothing is there."""
+    """Generates one queue's operations: `left` more puts and takes, then only takes until it is empty. `put` counts the puts so far."""
 
     __slots__ = ("crashed", "empty", "left", "put", "seed", "workload")
 
@@ -127,7 +127,7 @@ class _KeyLoad(Generator):
 
 
 def until_empty(fields: dict[str, Any]) -> Generator:
-    """An op asked again and again until it finds nothing: of a queue null, of a log no values."""
+    """Return a generator that repeats an operation until it finds nothing: null from a queue, or no values from a log."""
     return _UntilEmpty(fields)
 
 

@@ -10,7 +10,7 @@ Sessions   with hop=true each thread alternates reads and writes, each on the ne
            node. The last letter repeats, the last part is for all remaining threads, and parts rotate from key to key (then no key lives
            longer than others)
 Final      the latest keys are read on every node
-Judged by  linearizable-register, per key; with a weaker --consistency (sequential, causal, PRAM, a session guarantee) the checker for it
+Checker    linearizable-register, per key; with a weaker --consistency (sequential, causal, PRAM, a session guarantee) the checker for it
 Needs      Register (with cas=true: CasRegister)
 """
 
@@ -31,9 +31,9 @@ from splitbrain.workloads.final_reads import insist, on_every_node
 
 REMEMBERED = 3  # a cas expects one of the last few values: older ones are rarely still current
 CAS_OF_THREE = 2  # two of three changes are cas, as in Jepsen's register tests
-FEW_WRITES = 7
+FEW_WRITES = 7  # successful writes that are required with cas=true
 CRASHES = 14  # each crashed op stays pending for ever and may double the cost of a search, so the key ends after this many
-LONG_EVERY, LONG_TIMES = 8, 8  # a key that lives for seconds sees a fault begin or end
+LONG_EVERY, LONG_TIMES = 8, 8  # some keys live for seconds, so that they see a fault begin or end
 FINAL_KEYS = 100
 NOTHING_PLAYED: Mapping[int, tuple[int, int]] = {}
 SESSION_GUARANTEES = ("monotonic-reads", "monotonic-writes", "read-your-writes", "writes-follow-reads")
@@ -75,11 +75,11 @@ class RegisterWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Register; with cas=true CasRegister."""
+        """Return the capability Register, or CasRegister with cas=true."""
         return CasRegister if options.get("cas") else Register
 
     def load(self) -> Any:
-        """Endless ops of groups of threads with one key each. Threads that do not fill a whole group stay idle."""
+        """Generate operations without end, one key per group of threads. Threads that do not fill a whole group stay idle."""
         busy = self.context.concurrency // self.group * self.group
         keyed = concurrent_keys(self.group, self._key, self._of_key)
         return keyed if busy == self.context.concurrency else on_threads(lambda t: isinstance(t, int) and t < busy, keyed)
@@ -98,7 +98,7 @@ class RegisterWorkload(Workload):
         return _KeyLoad(_KeyRules(seed, self.cas, self.group, readers, tuple(self.context.nodes), cast), ops)
 
     def _cast(self, number: int, ops: int) -> tuple[str, ...]:
-        """What each thread of the group does with a key; parts rotate from key to key, so that each runs on every node."""
+        """Return each thread's script for a key, in the letters of `parts`. Scripts rotate over keys, so each runs on every node."""
         if self.parts:
             return tuple(self.parts[min((place + number) % self.group, len(self.parts) - 1)] for place in range(self.group))
         if not self.hop:
@@ -109,7 +109,7 @@ class RegisterWorkload(Workload):
         return tuple((turn, turn[half:] + turn[:half])[place // 2 % 2] * ops for place in range(self.group))
 
     def final(self) -> Any:
-        """The latest keys on every node, in order of use."""
+        """Read the latest keys on every node, in order of use."""
         latest = list(self.used)[-FINAL_KEYS:]
 
         def reads(node: str) -> list[Generator]:
@@ -118,7 +118,7 @@ class RegisterWorkload(Workload):
         return on_every_node(self.context.nodes, self.context.concurrency, reads) if latest else None
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         key, value = op.value["key"], op.value["value"]
         if key not in self.used:
             self.used[key] = None
@@ -129,7 +129,7 @@ class RegisterWorkload(Workload):
         return client.cas(key, value[0], value[1], ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """A read's value; a cas that found another value is `fail`."""
+        """Return the completion, with the value of a read. A cas that found another value fails."""
         if op.f == "read":
             return Completion(OK, {"key": op.value["key"], "value": answer})
         if op.f == "cas" and not answer:
@@ -137,15 +137,15 @@ class RegisterWorkload(Workload):
         return Completion(OK, op.value)
 
     def judges(self) -> list[CheckerSpec]:
-        """Linearizability per key, or the checker for a weaker model; in addition the staleness of reads."""
+        """Check linearizability per key, or the promised weaker model, and also measure staleness."""
         return [judge_of(self.context.consistency, self.cas), CheckerSpec("staleness", informs=True)]
 
     def requires(self) -> list[Require]:
-        """Reads and writes must have succeeded; a cas may legitimately fail, and leaves one change in three to writes."""
+        """Require successful reads and writes. With cas=true fewer writes are needed, since only one change in three is a write."""
         return [Require("read"), Require("write", min_ok=FEW_WRITES) if self.cas else Require("write")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Reads on other nodes, and concurrent changes of a key: with cas=true the verdict depends on them."""
+        """Expect reads on other nodes, and concurrent changes of a key. With cas=true the verdict depends on the latter."""
         conditions: list[WorkloadCondition] = [ReadAfterWrite(["write", "cas"] if self.cas else ["write"], ["read"], essential=True)]
         if self.cas:
             hint = "give two threads a part with w, or leave -w parts out" if self.parts else ""
@@ -156,20 +156,20 @@ class RegisterWorkload(Workload):
 
 
 def judge_of(consistency: str, cas: bool = False) -> CheckerSpec:
-    """The checker for this model of registers."""
+    """Return the checker for a consistency model of registers."""
     if weaker := WEAKER.get(consistency):
         return CheckerSpec(weaker)
     return CheckerSpec("linearizable-register", {"model": "cas-register" if cas else "register"})
 
 
 def group_size(nodes: int, concurrency: int) -> int:
-    """Threads per key: about two per node, chosen so that as few threads as possible are idle, and no more than there are."""
+    """Return the number of threads per key: about two per node, at most `concurrency`, and leaving as few idle as possible."""
     sizes = range(min(concurrency, max(2, nodes)), min(concurrency, 3 * nodes) + 1) or range(concurrency, concurrency + 1)
     return min(sizes, key=lambda size: (concurrency % size, abs(size - 2 * nodes), size))
 
 
 def parts_of(text: str) -> tuple[str, ...]:
-    """Parses what each thread does with a key. UsageError if the text is invalid."""
+    """Parse the option `parts` into one script per thread. Raise UsageError if it is invalid."""
     parts = tuple(text.split(",")) if text else ()
     if not all(part and set(part) <= set("rwRW") for part in parts):
         raise UsageError(f"parts={text!r} does not say what each thread does", way_out="letters r, w, R, W, a comma between threads: wWr,r")
@@ -179,8 +179,11 @@ def parts_of(text: str) -> tuple[str, ...]:
 
 
 class _KeyRules(NamedTuple):
-    """Settings of a key: the first `readers` threads of a `group` read, the others write; without `readers` all do both; or as
-    `parts` says."""
+    """The settings of one key.
+
+    The first `readers` threads of a `group` read, and the others write; if `readers` is 0, all do both. `cast`, if given, overrides that
+    with a script for each thread.
+    """
 
     seed: int
     cas: bool
@@ -191,7 +194,7 @@ class _KeyRules(NamedTuple):
 
 
 class _KeyLoad(Generator):
-    """One key's ops. One class for speed: limit, process_limit and reserve around plain generators take three times as long."""
+    """Generates one key's operations. It is one class for speed: composing limit, process_limit and reserve takes three times as long."""
 
     __slots__ = ("crashed", "left", "played", "reads", "recent", "rules", "written")
 
@@ -233,7 +236,7 @@ class _KeyLoad(Generator):
         return op, _KeyLoad(rules, self.left - 1, self.written, self.reads + 1, self.crashed, self.recent, played)
 
     def _play(self, thread: int) -> tuple[bool, str, Mapping[int, tuple[int, int]]]:
-        """The next letter of a thread's part: whether it reads, on which node, and the updated positions of all threads."""
+        """Take the next letter of a thread's script. Return whether it reads, on which node, and the new positions of all threads."""
         rules, (done, moves) = self.rules, self.played.get(thread, (0, 0))
         part = rules.cast[thread % rules.group]
         letter = part[min(done, len(part) - 1)]
@@ -242,7 +245,7 @@ class _KeyLoad(Generator):
         return letter in "rR", node, {**self.played, thread: (done + 1, moves)}
 
     def _change(self) -> tuple[str, Any]:
-        """A write of the next value, or a cas to it that expects one of the last values, most often the latest."""
+        """Return a write of the next value, or a cas to it from one of the last values, most often the latest."""
         value = self.written + 1
         if self.rules.cas and self.recent:
             dice = Dice(self.rules.seed, value)

@@ -1,11 +1,11 @@
 """Replicas: keys are written on all nodes at once; at the end, every node must have the same data.
 
 Ops        write {"key", "value": n}; at the end dump null -> {key: value}, for each node
-Values     ints through the whole run
-Load       few keys at a time, so that several nodes write one at once; after 20 writes a key is replaced by the next, since a write with
+Values     integers, unique in the whole run
+Load       few keys at a time, so that several nodes write each at once; after 20 writes a key is replaced by the next, since a write with
            unknown outcome leaves its key undecided
 Final      a dump of each node's own data
-Judged by  replicas
+Checker    replicas
 Needs      ReplicatedRegister: a register and `dump`
 """
 
@@ -39,11 +39,11 @@ class ReplicasWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """ReplicatedRegister."""
+        """Return the capability ReplicatedRegister."""
         return ReplicatedRegister
 
     def load(self) -> Any:
-        """Writes, for ever."""
+        """Generate writes without end."""
         keys = max(1, int(self.context.options.get("keys", 3)))
 
         def write(dice: Dice, n: int) -> Mapping[str, Any]:
@@ -53,27 +53,27 @@ class ReplicasWorkload(Workload):
         return Drawn(self.context.seed, write)
 
     def final(self) -> Any:
-        """A dump of each node, repeated until it succeeds."""
+        """Dump each node's data, with retries."""
         return on_every_node(self.context.nodes, self.context.concurrency, lambda node: [insist({"f": "dump", "node": node})])
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         if op.f == "dump":
             return client.dump(self.context.prefix, ext=op.ext)
         return client.write(op.value["key"], op.value["value"], ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """A node's data."""
+        """Return the completion, with the data of a dump."""
         return Completion(value=dict(answer) if op.f == "dump" else op.value)
 
     def judges(self) -> list[CheckerSpec]:
-        """Whether the nodes differ."""
+        """Check whether the nodes differ."""
         return [CheckerSpec("replicas")]
 
     def requires(self) -> list[Require]:
-        """Writes under load, and a dump of each node at the end."""
+        """Require writes under load, and a final dump of each node."""
         return [Require("write"), Require("dump", where="final")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Replicas diverge when they apply concurrent writes in different orders."""
+        """Expect concurrent writes, since replicas diverge when they apply those in different orders."""
         return [Overlap(["write"])]

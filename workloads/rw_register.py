@@ -1,10 +1,10 @@
 """Rw-register: transactions that read registers and write unique values to them.
 
 Ops        txn [["w", k, v], ["r", k, null -> v], ..]
-Values     count from 1 within each key, so each is written once, and a read names the transaction that it saw
+Values     count from 1 within each key, so each is written once, and a read identifies the transaction that it saw
 Load       as list-append: 1 to 4 micro-ops over 10 live keys, key i half as often as key i - 1
 Final      every key is read on every node
-Judged by  rw-register: strict serializability and everything below
+Checker    rw-register: strict serializability and all weaker models
 Needs      RegisterTransactions; with interactive=true InteractiveTransactions
 """
 
@@ -28,5 +28,5 @@ class RwRegisterWorkload(ListAppendWorkload):
     capability: ClassVar[type] = RegisterTransactions
 
     def judges(self) -> list[CheckerSpec]:
-        """Cycles and phenomena of registers."""
+        """Check for cycles and other anomalies of registers."""
         return [CheckerSpec("rw-register")]

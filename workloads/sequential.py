@@ -2,10 +2,10 @@
 
 Ops        write {"key", "value": 1}, read {"key", "value": null -> 1 or null}
 Values     each key is written once
-Load       of each group one process writes two keys, the second after the first; another one writes the third. Then each of eight reads
-           all three, the second before the first: who finds it without the first, or the two writers the other way round than somebody
-           else did, has proved that there is no single order
-Judged by  sequential-register over all keys; with another --consistency the register checker of that model
+Load       in each group, one process writes two keys in order, and another writes the third. Then eight readers each read all three, the
+           second before the first. There is no single order if a reader finds the second without the first, or if two readers see the two
+           writers in opposite orders
+Checker    sequential-register over all keys; with another --consistency the register checker of that model
 Needs      Register
 """
 
@@ -24,7 +24,7 @@ from splitbrain.harness.workload import Completion, Workload
 from splitbrain.workloads.register import judge_of
 
 WRITERS: tuple[tuple[int, ...], ...] = ((0, 1), (2,))  # the keys that each writes, in order
-ORDERS = ((1, 0, 2), (2, 1, 0), (1, 2, 0))  # of a reader: what was written later goes first
+ORDERS = ((1, 0, 2), (2, 1, 0), (1, 2, 0))  # the orders in which a reader reads the keys: later writes first
 READERS = 8
 
 
@@ -39,39 +39,43 @@ class SequentialWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Register."""
+        """Return the capability Register."""
         return Register
 
     def load(self) -> Any:
-        """Groups of keys, for ever."""
+        """Generate groups of keys without end."""
         groups = max(1, int(self.context.options.get("groups", 2)))
         return _Load(self.context.seed, self.context.prefix, tuple((number, 0) for number in range(groups)), groups, {})
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         if op.f == "read":
             return client.read(op.value["key"], ext=op.ext)
         return client.write(op.value["key"], op.value["value"], ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """A read's value."""
+        """Return the completion, with the value of a read."""
         return Completion(value={"key": op.value["key"], "value": answer} if op.f == "read" else op.value)
 
     def judges(self) -> list[CheckerSpec]:
-        """One order of all operations on all keys."""
+        """Check for one order of all operations on all keys."""
         return [judge_of(self.context.consistency)]
 
     def requires(self) -> list[Require]:
-        """Reads must have succeeded, and writes, of which there are few."""
+        """Require successful reads and writes. There are few writes, so fewer are needed."""
         return [Require("read"), Require("write", min_ok=10)]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Keys must have been read on other nodes than they were written on."""
+        """Expect keys to be read on other nodes than they were written on."""
         return [ReadAfterWrite(["write"], ["read"], essential=True)]
 
 
 class _Load(Generator):
-    """Live groups: (number, parts given out). `doing`: process -> (f, keys) that it still has to write or read."""
+    """Hands out the tasks of each live group, a writer's or a reader's, to processes.
+
+    `live` has (number, tasks handed out) of each group, and `fresh` is the next unused number. `doing` maps a process to (f, its remaining
+    keys).
+    """
 
     __slots__ = ("doing", "fresh", "live", "n", "prefix", "seed")
 
@@ -98,7 +102,7 @@ class _Load(Generator):
         return op, _Load(self.seed, self.prefix, live, fresh, doing, self.n + 1)
 
     def _part(self) -> tuple[str, tuple[str, ...], tuple[tuple[int, int], ...], int]:
-        """The next part in a group: what to do with which keys; then the live groups and the next unused number."""
+        """Return the next task as (f, keys), followed by the new `live` and `fresh`."""
         at, live, fresh = self.n % len(self.live), list(self.live), self.fresh
         number, part = live[at]
         live[at] = (number, part + 1)

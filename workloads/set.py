@@ -4,7 +4,7 @@ Ops        add n; read null -> [n, ..]; with removes=0.2 also remove n
 Values     ints from 0, each added once in the whole run
 Load       adds; with reads=0.02 two of a hundred ops read the whole set (reads grow with the set, so keep them rare)
 Final      the set is read on every node, with retries until it answers
-Judged by  set-full: an acknowledged element that is missing in one node's final read is lost, whatever other nodes return
+Checker    set-full: an acknowledged element that is missing in one node's final read is lost, whatever other nodes return
 Needs      Set (with removes: RemovableSet)
 """
 
@@ -54,19 +54,19 @@ class SetWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Set; with removes RemovableSet."""
+        """Return the capability Set, or RemovableSet with removes."""
         return RemovableSet if float(options.get("removes", 0.0)) else Set
 
     def load(self) -> Any:
-        """Endless adds of 0, 1, 2, .. with reads in between."""
+        """Generate adds of 0, 1, 2, ... without end, with reads and removes in between."""
         return _Adds(self.rules)
 
     def final(self) -> Any:
-        """A read on every node, with retries."""
+        """Read the set on every node, with retries."""
         return on_every_node(self.context.nodes, self.context.concurrency, lambda node: [insist({"f": "read", "node": node})])
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         if op.f == "add":
             return client.add(self.set_name, op.value, ext=op.ext)
         if op.f == "remove":
@@ -74,26 +74,26 @@ class SetWorkload(Workload):
         return client.elements(self.set_name, ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """A read's elements, unchanged: duplicates are anomalies."""
+        """Return the completion. A read's elements are kept as they are, because duplicates are anomalies."""
         return Completion(OK, list(answer) if op.f == "read" else op.value)
 
     def judges(self) -> list[CheckerSpec]:
-        """Lost, stale, never read, duplicate and phantom elements."""
+        """Check for lost, stale, never read, duplicate and phantom elements."""
         return [CheckerSpec("set-full", {} if self.context.options.get("snapshots", True) else {"mode": "elements"})]
 
     def requires(self) -> list[Require]:
-        """Adds under load; a final read on every node."""
+        """Require adds under load, and a final read on every node."""
         return [Require("add"), Require("read", where="final")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Concurrent adds show lost updates. Stale reads show only under load, and matter unless the set is eventually consistent."""
+        """Expect concurrent adds, which show lost updates. Unless the set is eventually consistent, expect reads under load too."""
         hint = "" if self.rules.reads else "-w reads=0.02 adds such reads"
         fresh = ReadAfterWrite(["add"], ["read"], keys=[], under_load=True, hint=hint)
         return [Overlap(["add"], keys=[]), *([] if self.context.consistency.startswith("eventual") else [fresh])]
 
 
 class _Adds(Generator):
-    """Adds of increasing ints, with some reads, and removes of elements acknowledged long enough ago to be on all replicas."""
+    """Generates adds of increasing integers, some reads, and removes of elements acknowledged long enough ago to be on all replicas."""
 
     __slots__ = ("acked", "added", "n", "rules")
 

@@ -3,7 +3,7 @@
 Ops        add, remove -> true | false, contains -> true | false, each on {"key": set, "value": element}
 Values     the same few elements again and again
 Load       groups with about two threads for each node use one set; after `ops` ops they take the next one
-Judged by  set-object: one order of all operations explains every answer
+Checker    set-object: one order of all operations explains every answer
 Needs      ElementSet
 """
 
@@ -37,11 +37,11 @@ class SetObjectWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """ElementSet."""
+        """Return the capability ElementSet."""
         return ElementSet
 
     def load(self) -> Any:
-        """Groups of threads with one set each, without end; threads that are left over stay idle."""
+        """Generate operations without end, one set per group of threads. Threads that do not fill a whole group stay idle."""
         group = group_size(len(self.context.nodes), self.context.concurrency)
         busy = self.context.concurrency // group * group
         keyed = concurrent_keys(group, lambda number: f"{self.context.prefix}set{number}", self._of_set)
@@ -56,22 +56,22 @@ class SetObjectWorkload(Workload):
         return limit(max(2, int(options["ops"])), Drawn(self.context.seed * 1_000_003 + int(name.rpartition("set")[2]), draw))
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         return getattr(client, op.f)(op.value["key"], op.value["value"], ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """The client's answer, or the element if there is none."""
+        """Return the completion, with the client's answer or, if there is none, the element."""
         says = bool(answer) if op.f == "contains" or (op.f == "remove" and answer is not None) else op.value["value"]
         return Completion(value={"key": op.value["key"], "value": says})
 
     def judges(self) -> list[CheckerSpec]:
-        """Every answer."""
+        """Check that one order explains every answer."""
         return [CheckerSpec("set-object")]
 
     def requires(self) -> list[Require]:
-        """Each kind must have succeeded."""
+        """Require each kind of operation to succeed."""
         return [Require("add"), Require("remove"), Require("contains")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Elements must have been looked up after changes on other nodes; concurrent changes show races."""
+        """Expect lookups after changes on other nodes, and concurrent changes, which show races."""
         return [ReadAfterWrite(["add", "remove"], ["contains"], essential=True), Overlap(["add", "remove"])]

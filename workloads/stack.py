@@ -1,7 +1,7 @@
-"""Stacks and priority queues: as the workload `queue`, with another order in which elements come out.
+"""Stacks and priority queues: like the workload `queue`, but elements come out in a different order.
 
 Ops        push, pop; insert, poll (the largest number first)
-Judged by  stack; priority-queue
+Checker    stack; priority-queue
 Needs      Stack; PriorityQueue
 """
 
@@ -12,11 +12,11 @@ from typing import ClassVar
 from splitbrain.harness.capabilities import PriorityQueue, Stack
 from splitbrain.workloads.queue import QueueWorkload
 
-SPREAD = 10_007  # a prime: small numbers times another one are all different below it, and in no order
+SPREAD = 10_007  # a prime, so that multiplying modulo it permutes the numbers below it
 
 
 class StackWorkload(QueueWorkload):
-    """Last in, first out."""
+    """Short-lived stacks: last in, first out."""
 
     name: ClassVar[str] = "stack"
     title: ClassVar[str] = "short-lived stacks, last in, first out; linearizable"
@@ -26,7 +26,7 @@ class StackWorkload(QueueWorkload):
 
 
 class PriorityQueueWorkload(QueueWorkload):
-    """The largest first."""
+    """Short-lived priority queues: the largest number comes out first."""
 
     name: ClassVar[str] = "priority-queue"
     title: ClassVar[str] = "short-lived priority queues, the largest number first; linearizable"
@@ -35,5 +35,5 @@ class PriorityQueueWorkload(QueueWorkload):
     take: ClassVar[tuple[str, str]] = ("poll", "take_largest")
 
     def value(self, n: int) -> int:
-        """Numbers in no order, none twice."""
+        """Return the n-th value: unique, and in scrambled order."""
         return n * 7919 % SPREAD if n < SPREAD else n

@@ -4,8 +4,8 @@ Ops        enqueue n, dequeue null -> n or null; at the end drain null -> [n, ..
 Values     ints from 0, each enqueued once
 Load       as many enqueues as dequeues; with more than `backlog` elements clients only dequeue
 Final      the rest is drained from every node
-Judged by  total-queue: lost, out of nowhere, and, if exactly-once is promised, delivered twice. A dequeue with unknown outcome may have
-           taken an element: with faults, total-queue often cannot decide whether it is lost, but ack-queue can
+Checker    total-queue: elements that are lost, never enqueued or, if exactly-once is promised, delivered twice. A crashed dequeue may
+           have taken an element, so with faults total-queue often cannot decide whether it is lost, but ack-queue can
 Needs      Queue; ack-queue: AckQueue
 
 In ack-queue a delivery does not remove an element: without an acknowledgement it is delivered again. So a dequeue that times out has
@@ -33,7 +33,7 @@ BACKLOG = Option(50, "elements inside, at most about so many")
 
 
 class TotalQueueWorkload(Workload):
-    """One queue."""
+    """One queue from which every element must come out, in any order."""
 
     name: ClassVar[str] = "total-queue"
     title: ClassVar[str] = "one queue: whatever was put in comes out, in any order"
@@ -47,37 +47,37 @@ class TotalQueueWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """Queue."""
+        """Return the capability Queue."""
         return Queue
 
     def load(self) -> Any:
-        """Elements in and out, for ever."""
+        """Generate enqueues and dequeues without end."""
         return _Load(self.context.seed, max(1, int(self.context.options.get("backlog", BACKLOG.default))), self.acks)
 
     def final(self) -> Any:
-        """A drain on every node, insisted on."""
+        """Drain the queue on every node, with retries."""
         return on_every_node(self.context.nodes, self.context.concurrency, lambda node: [insist({"f": "drain", "node": node})])
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         if op.f == "enqueue":
             return client.enqueue(self.queue, op.value, ext=op.ext)
         return (client.drain if op.f == "drain" else client.dequeue)(self.queue, ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """What came out."""
+        """Return the completion, with what was dequeued."""
         return Completion(value=op.value if op.f == "enqueue" else list(answer) if op.f == "drain" else answer)
 
     def judges(self) -> list[CheckerSpec]:
-        """Lost, out of nowhere, twice."""
+        """Check for elements that were lost, never enqueued, or delivered twice."""
         return [CheckerSpec("total-queue", {"delivery": self.context.options.get("delivery", DELIVERY.default)})]
 
     def requires(self) -> list[Require]:
-        """Elements in and out; a drain from every node."""
+        """Require enqueues and dequeues under load, and a final drain on every node."""
         return [Require("enqueue"), Require("dequeue"), Require("drain", where="final")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Concurrent consumers compete for an element, which should have come from another node."""
+        """Expect consumers to compete for an element, and to get elements that were enqueued on another node."""
         return [Overlap(["dequeue"], keys=[]), ReadAfterWrite(["enqueue"], ["dequeue"], keys=[])]
 
 
@@ -97,20 +97,20 @@ class AckQueueWorkload(TotalQueueWorkload):
     def __init__(self, context: WorkloadContext) -> None:
         super().__init__(context)
         self.abandoned = float(context.options.get("abandoned", 0.0))
-        self.in_hand: dict[int, tuple[Any, Any, Any]] = {}  # thread -> its unacknowledged delivery: to which client, element, token
+        self.in_hand: dict[int, tuple[Any, Any, Any]] = {}  # thread -> its unacknowledged delivery: client, element, token
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """AckQueue."""
+        """Return the capability AckQueue."""
         return AckQueue
 
     def final(self) -> Any:
-        """First acknowledges all open deliveries, since other clients would not get these elements."""
+        """Acknowledge all open deliveries, whose elements other clients would not get, and then drain the queue."""
         acks = [on_threads(_is(at), insist({"f": "ack", "value": element}, tries=3)) for at, (_, element, _) in self.in_hand.items()]
         return phases(any_of(*acks), super().final()) if acks else super().final()
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         thread = int(op.process) % self.context.concurrency
         if op.f == "ack":
             holder, _, token = self.in_hand.get(thread, (None, None, None))
@@ -130,7 +130,7 @@ class AckQueueWorkload(TotalQueueWorkload):
         return element
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """The element. An empty delivery proves nothing, since another client may have the element."""
+        """Return the completion. An empty delivery fails: it shows nothing, since another client may hold the element."""
         if op.f == "dequeue" and answer is None:
             return Completion(FAIL, None, "nothing was delivered")
         if op.f != "ack":
@@ -144,7 +144,11 @@ def _is(thread: int) -> Any:
 
 
 class _Load(Generator):
-    """`inside`: elements that are known to be there; `given`: process -> the element that it acknowledges next."""
+    """Generates the queue's operations.
+
+    `put` counts the enqueues, and `inside` the elements known to be in the queue. `given` maps a process to the element that it
+    acknowledges next.
+    """
 
     __slots__ = ("acks", "backlog", "given", "inside", "n", "put", "seed")
 

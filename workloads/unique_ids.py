@@ -1,7 +1,7 @@
 """Unique ids: all clients request ids on all nodes, and no id may be returned twice.
 
 Ops        generate null -> id
-Judged by  unique-ids
+Checker    unique-ids
 Needs      UniqueIds
 """
 
@@ -19,7 +19,7 @@ from splitbrain.harness.workload import Completion, Workload
 
 
 class UniqueIdsWorkload(Workload):
-    """Ids."""
+    """Requests for ids, which must all differ."""
 
     name: ClassVar[str] = "unique-ids"
     title: ClassVar[str] = "ids that are handed out on all nodes: none twice"
@@ -27,29 +27,29 @@ class UniqueIdsWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """UniqueIds."""
+        """Return the capability UniqueIds."""
         return UniqueIds
 
     def load(self) -> Any:
-        """Requests, for ever."""
+        """Generate requests without end."""
         return repeat({"f": "generate"})
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         return client.next_id(ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """The id."""
+        """Return the completion, with the id."""
         return Completion(value=answer)
 
     def judges(self) -> list[CheckerSpec]:
-        """No id twice."""
+        """Check that no id is returned twice."""
         return [CheckerSpec("unique-ids")]
 
     def requires(self) -> list[Require]:
-        """Ids that were given."""
+        """Require successful requests."""
         return [Require("generate")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Concurrent requests compete for an id."""
+        """Expect concurrent requests, which compete for an id."""
         return [Overlap(["generate"], keys=[])]

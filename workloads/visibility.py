@@ -5,7 +5,7 @@ Values     1, 2, 3, ... for each key, one write at a time: their order is known,
 Load       one thread per node writes its own key, all others read random keys. A write with unknown outcome ends its key, because it may
            still take effect after the next one
 Final      the latest keys are read on every node
-Judged by  as for register: linearizable-register, or the checker for a weaker --consistency
+Checker    as for register: linearizable-register, or the checker for a weaker --consistency
 Needs      Register
 """
 
@@ -30,19 +30,19 @@ class VisibilityWorkload(RegisterWorkload):
     options: ClassVar[Mapping[str, Option]] = {}
 
     def load(self) -> Any:
-        """Endless writes and reads; at least one thread reads."""
+        """Generate writes and reads without end. At least one thread reads."""
         if self.context.concurrency < 2:
             raise UsageError("visibility needs a thread that writes and one that reads", way_out="--concurrency 2n")
         writers = min(len(self.context.nodes), self.context.concurrency - 1)
         return _Load(self.context.seed, self._key(0)[:-1], ((0, 0),) * writers)
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Reads on other nodes than the writer's. A key has one writer, so writes need not overlap."""
+        """Expect reads on other nodes than the writer's. A key has one writer, so writes need not overlap."""
         return [ReadAfterWrite(["write"], ["read"], essential=True), FinalRead("read")]
 
 
 class _Load(Generator):
-    """`keys`: for each writing thread the number of its key and the last value written to it; `turn` counts reads."""
+    """Generates writes and reads. `keys` has (key number, last value written) for each writing thread; `turn` counts the reads."""
 
     __slots__ = ("keys", "prefix", "seed", "turn")
 

@@ -2,11 +2,11 @@
 
 Ops        put {"key", "value": n}, delete {"key"}: their completions' ext has the revision;
            watch {"from": revision, "prefix"} -> the events within `seconds`, in order
-Values     ints through the whole run
+Values     integers, unique in the whole run
 Load       one half of the threads writes and deletes few keys; the others watch all of them, from node to node. One watch of
            four starts further back, where events must be repeated. If that is compacted, the next one starts at the oldest revision
 Final      a last write, and on every node a watch that must reach it
-Judged by  watch: events that are missing, twice, in another order, or that never happened
+Checker    watch: events that are missing, duplicated or reordered, or that never happened
 Needs      WatchedKeys
 """
 
@@ -32,11 +32,11 @@ from splitbrain.workloads.interactive import Steps, as_called
 BACK = 50  # how many revisions further back a watch may start
 FINAL_BACK = 2000  # how many revisions the last watches cover
 FINAL_S = 3.0  # how long they wait for the last write
-LAST = "last"  # its value
+LAST = "last"  # the value of the last write
 
 
 class WatchWorkload(Workload):
-    """Keys under watch."""
+    """Keys that some clients write while others watch them."""
 
     name: ClassVar[str] = "watch"
     title: ClassVar[str] = "keys that are written and watched: every change comes once, in order"
@@ -57,17 +57,17 @@ class WatchWorkload(Workload):
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """WatchedKeys."""
+        """Return the capability WatchedKeys."""
         return WatchedKeys
 
     def load(self) -> Any:
-        """Writes and watches, for ever."""
+        """Generate writes and watches without end."""
         context = self.context
         keys, deletes = max(1, int(context.options.get("keys", 5))), float(context.options.get("deletes", 0.1))
         return _Load(_Rules(context.seed, self.prefix, keys, tuple(context.nodes), context.concurrency // 2, deletes))
 
     def final(self) -> Any:
-        """A write, then a watch on every node that must show it."""
+        """Write once more, then run a watch on every node that must show that write."""
         if self.revisions is None:
             return None
         first, highest = self.revisions
@@ -76,7 +76,7 @@ class WatchWorkload(Workload):
         return phases(insist({"f": "put", "value": {"key": f"{self.prefix}0", "value": LAST}}), watches)
 
     def apply(self, client: Any, op: Op) -> Any:
-        """One call of the capability."""
+        """Perform the operation with the client."""
         if op.f != "watch":
             return as_called(self._write(client, op))
         stream = client.watch(self.prefix, op.value["from"])
@@ -94,7 +94,7 @@ class WatchWorkload(Workload):
         return answer
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """The events; for a last watch only if it reached the last write."""
+        """Return the completion, with a watch's events. A final watch succeeds only if it reached the last write."""
         if op.f != "watch":
             return Completion(value=op.value)
         if isinstance(answer, Compacted):
@@ -104,15 +104,15 @@ class WatchWorkload(Workload):
         return Completion(value=answer)
 
     def judges(self) -> list[CheckerSpec]:
-        """Compares the events with the writes."""
+        """Compare the events with the writes."""
         return [CheckerSpec("watch")]
 
     def requires(self) -> list[Require]:
-        """Writes and watches under load, a watch to the end on every node."""
+        """Require writes and watches under load, and a final watch on every node."""
         return [Require("put"), Require("watch", min_ok=5), Require("watch", where="final")]
 
     def conditions(self) -> list[WorkloadCondition]:
-        """Watches must have run beside writes, and caught up with writes on other nodes."""
+        """Expect watches to overlap writes, and to catch up with writes on other nodes."""
         return [Overlap(["watch"], ["put", "delete"], keys=[]), ReadAfterWrite(["put"], ["watch"], keys=[], under_load=True)]
 
 
@@ -122,7 +122,7 @@ def _has(deliveries: Any, value: Any) -> bool:
 
 
 async def _collect(stream: Any, seconds: float, until: Any) -> list[Any] | Compacted:
-    """Collect events for some seconds, or until a value arrives; keeps those of a broken stream."""
+    """Collect events for some seconds, or until a value arrives. If the stream breaks, return the events received so far."""
     came: list[Any] = []
     try:
         async with asyncio.timeout(seconds):
@@ -157,12 +157,12 @@ def _collect_blocking(stream: Iterator[Any], seconds: float, until: Any) -> list
 
 
 def _compacted(event: Op) -> int | None:
-    """The revision after which the next watch can start, if this one failed for that reason."""
+    """Return the revision after which the next watch can start, if this one failed because of compaction; else None."""
     return (event.ext or {}).get("compacted") if event.type == FAIL else None
 
 
 class _Last(Generator):
-    """A node's last watch, again and again."""
+    """Repeats a node's final watch, and moves its start past compacted revisions."""
 
     __slots__ = ("node", "value")
 
@@ -189,7 +189,10 @@ class _Rules(NamedTuple):
 
 
 class _Load(Generator):
-    """`first`: the oldest revision that a watch can start after; `seen`: thread -> the last one that its watches delivered."""
+    """Generates writes and watches.
+
+    `first` is the oldest revision that a watch can start after. `seen` maps each thread to the last revision that its watches delivered.
+    """
 
     __slots__ = ("first", "n", "rules", "seen")
 

@@ -1,10 +1,11 @@
 """Write skew: pairs of registers; each transaction reads both of a pair and writes one of them.
 
-Ops        txn [["r", x, null -> v], ["r", y, null -> v], ["w", x or y, v]]; one of four only reads
+Ops        txn [["r", x, null -> v], ["r", y, null -> v], ["w", x or y, v]]; one in four only reads
 Values     count from 1 within each pair
-Load       few pairs at a time, so that several transactions meet on one; after 20 writes a pair makes way for the next
+Load       few pairs at a time, so that transactions contend for them; after 20 writes a new pair replaces the old one
 Final      every key is read on every node
-Judged by  rw-register. Two that each read what the other one overwrites are G2-item: snapshot isolation allows it, serializability does not
+Checker    rw-register. Two transactions that each read what the other overwrites are G2-item, which snapshot isolation allows and
+           serializability does not
 Needs      RegisterTransactions; with interactive=true InteractiveTransactions
 """
 
@@ -19,7 +20,7 @@ from splitbrain.harness.options import Option
 from splitbrain.workloads.rw_register import INTERACTIVE, RwRegisterWorkload
 
 WRITES = 20
-READS_ONLY = 4  # one transaction of so many
+READS_ONLY = 4  # one transaction in this many only reads
 
 
 class WriteSkewWorkload(RwRegisterWorkload):
@@ -34,13 +35,13 @@ class WriteSkewWorkload(RwRegisterWorkload):
     model: ClassVar[str] = "serializable"
 
     def load(self) -> Any:
-        """Transactions, for ever."""
+        """Generate transactions without end."""
         pairs = max(1, int(self.context.options.get("pairs", 2)))
         return _Load(self.context.seed, self.context.prefix, tuple((number, 0) for number in range(pairs)), pairs)
 
 
 class _Load(Generator):
-    """Transactions on live pairs: (number, writes so far); `fresh` is the next unused number."""
+    """Generates transactions. `live` has (number, writes so far) of each live pair, and `fresh` is the next unused number."""
 
     __slots__ = ("fresh", "live", "n", "prefix", "seed")
 

@@ -7,8 +7,7 @@ reductions follow:
 - Symmetry. Crashed operations with equal function and arguments are one *kind*, with a count.
 - Subsumption. Used counts U are no worse than V if the operations left in U can do everything that those left in V can. A write of b can
   replace a cas from any a to b. By Hall's theorem, U is therefore no worse exactly if, for each b and each set A of old values, U used no
-  more
-  writes of b and cas from A to b together than V did. These sums are bit fields of one integer, so one subtraction compares them all.
+  more writes of b and cas from A to b together than V did. These sums are bit fields of one integer, so one subtraction compares them all.
 - Shortest chains. A chain of crashed operations without a read in between is useless if a single operation does the same: should that
   operation be needed later, the chain can replace it. (A write does more than a cas: pending writes can go unobserved right before it.)
 
@@ -92,8 +91,7 @@ class Crashed:
         """Return (value, uses afterwards, whether a write was used) for each useful chain of crashed operations from the state.
 
         A chain is a cas or a write, followed by any number of cas. `unseen` means that a pending write could take effect unobserved right
-        before a
-        write, so that even a chain back to the same state is useful.
+        before a write, so that even a chain back to the same state is useful.
         """
         left = self.left(used)
 

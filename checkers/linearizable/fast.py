@@ -2,8 +2,7 @@
 
 It checks a million operations in a fraction of a second, where plain Python takes half a minute. It applies the rules of zones.py, without
 cas, but only as a prefilter that finds the values that violate them. The rest of the package explains those, and checks every unusual
-history
-(a value written twice, invocations and completions that do not pair up).
+history (a value written twice, invocations and completions that do not pair up).
 
 The prefilter does not change the result. Each conflict that zones.py finds involves two values or one read, and it reports the first one in
 an order that does not depend on other values. So it finds the same conflict when it sees only the values that are in some conflict.

@@ -6,8 +6,7 @@ reductions:
 
 - A write is applied only right before an operation that observes its value (a read, a cas, a failed cas), or at its own return.
 - Of two configurations with the same state, the one with more operations satisfied, fewer applied and no more crashed ones used subsumes
-  the
-  other.
+  the other.
 - Of pending operations with equal function and arguments that are equally satisfied, the one that returns first is applied first.
 
 Crashed operations are applied one at a time, and their counters are compared kind by kind.
@@ -33,8 +32,7 @@ The working arrays are:
 
 A table of configurations is three arrays. `rows` holds the configurations, linked through NEXT into one list per state. `heads` has the
 first row of each list, and `meta` has SIZE and TRUNCATED. There are two tables: `*_r` has the configurations *reached* while handling a
-return,
-which are still to be expanded, and `*_a` those that have *arrived*, in which the returning operation is satisfied.
+return, which are still to be expanded, and `*_a` those that have *arrived*, in which the returning operation is satisfied.
 
 The compiled code is cached, as in kernels.py.
 """

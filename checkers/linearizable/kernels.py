@@ -4,8 +4,7 @@ Both are loops with state, which numpy cannot express. They are compiled once (`
 in a tenth of a second.
 
 `kind`, `f`, `key`, `value` and `null` are columns with one entry per line of the history. `kind` is 0 for invoke, 1 for ok, 2 for fail and
-3
-for info. `partner` has the line of each invocation's completion, or -1.
+3 for info. `partner` has the line of each invocation's completion, or -1.
 """
 
 from __future__ import annotations
@@ -29,8 +28,7 @@ def gather(kind, f, writes, key, value, null, partner, bits, at, call, ret, keys
     """Copy the relevant operations of each group into the output arrays, in order of invocation.
 
     `writes` is the code of the write function. `at` has the start of each group in the output, and is advanced to its end. The output is
-    `call`,
-    `ret` (NEVER if unknown), `keys` (without the group's bits), `values` and `nulls` (what was written or read), and `write`.
+    `call`, `ret` (NEVER if unknown), `keys` (without the group's bits), `values` and `nulls` (what was written or read), and `write`.
     """
     for i in range(len(kind)):
         if kind[i] != 0:
@@ -66,8 +64,7 @@ def clusters(call, ret, key, value, null, write, writes, table, keys, low, high,
     """Compute the zones of all values that were observed or acknowledged. Return their number, or -1 if a write is null or a duplicate.
 
     The first six arguments are the output of `gather`. Clusters are numbered in the order of their `writes` writes, followed by one cluster
-    for
-    the initial value of each of the `keys` keys. `table` is an empty hash table. The output is:
+    for the initial value of each of the `keys` keys. `table` is an empty hash table. The output is:
 
         low, high, forward, zone_key  zone -> its bounds, whether it is a forward zone, its key
         of_zone                       zone -> its cluster

@@ -26,8 +26,7 @@ class Operation(NamedTuple):
     """One operation on one key.
 
     f          READ, WRITE, CAS or APPEND; NOT is a failed cas, which saw any value but `a`; HELD is a read that starts a window (window.py)
-    and
-               sets the register to the value that it returned
+               and sets the register to the value that it returned
     a          the value read or written, or the old value of a cas
     b          the new value of a cas
     call, ret  the positions between which it took effect
@@ -98,8 +97,7 @@ def by_key(history: History, keyed: str, failed_cas: str, model: str) -> dict[An
     """Return the operations of each key in order of invocation. A history without keys has the single key None.
 
     Reads without a result are dropped. So are failed operations, which had no effect, except for a failed cas if `failed_cas` is
-    "observes".
-    Raises HistoryError for an operation whose value does not fit its function.
+    "observes". Raises HistoryError for an operation whose value does not fit its function.
     """
     keys: dict[Any, list[Operation]] = {}
     tuples = keyed == "tuple" or (keyed == "auto" and keyed_by_tuples(history.ops, ASKING))

@@ -28,7 +28,10 @@ LOST = _Lost()
 
 
 class Stuck(NamedTuple):
-    """The point where the search fails: no order explains the return of `op`. It has the states possible before, and the other pending ops."""
+    """The point where the search fails: no order explains the return of `op`.
+
+    `states` are the states that were possible before that return, and `pending` the other operations that were pending then.
+    """
 
     op: Operation
     states: list[Any]

@@ -4,12 +4,10 @@ The idea is just-in-time linearization. Walk through the calls and returns in re
 call only makes its operation pending. At a return, apply pending operations in every useful order until the returning one is accounted for.
 
 A configuration is the register's state, the pending operations that were *applied* (they changed the state), the pending operations that
-are
-*satisfied* (they could return now), and the crashed operations used (crashed.py). A read or a failed cas is satisfied once the state has
-matched it. A cas or an append is satisfied once it is applied. A write is satisfied once it is applied or could have taken effect
-unobserved:
-right before another write, or while the register held the same value. It may still be applied until it returns, so the search need not
-decide early which writes went unobserved.
+are *satisfied* (they could return now), and the crashed operations used (crashed.py). A read or a failed cas is satisfied once the state
+has matched it. A cas or an append is satisfied once it is applied. A write is satisfied once it is applied or could have taken effect
+unobserved: right before another write, or while the register held the same value. It may still be applied until it returns, so the search
+need not decide early which writes went unobserved.
 
 Invariant: after each return, every legal order of the history so far ends in a configuration that is in the frontier or is subsumed by one
 there. So the history is linearizable exactly if the frontier never becomes empty.
@@ -27,8 +25,7 @@ These reductions lose no solution:
 - A write is applied only right before an operation that needs its value (a read, a cas, a failed cas, an append), or at its own return. If
   another write follows it, it was unobserved, and until its value is needed it can wait. The same holds for a crashed write or cas.
 - Of two configurations with the same state, the one with more operations satisfied, fewer applied and no more crashed ones used subsumes
-  the
-  other: it can do everything that the other can.
+  the other: it can do everything that the other can.
 - Of identical pending operations that are equally satisfied, the one that returns first is applied first.
 - All states that no later operation reads or compares (for strings, not even as a prefix) are merged into one, `LOST`. Only a write leaves
   such a state, and it does so in the same way from each.

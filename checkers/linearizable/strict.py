@@ -57,9 +57,7 @@ class Strict:
         return self._check(noted(history, self.nil))
 
     def _sift(self, history: History) -> tuple[History, int, bool] | None:
-        """Run the fast path. Return (a history of the conflicting ops, the number of keys, whether any read succeeded), or None if it
-        cannot.
-        """
+        """Run the fast path, if it applies. Return (a history of the conflicting ops, the number of keys, whether a read succeeded)."""
         initial = self.initial
         if history.columns is None or not (initial is None or type(initial) is int) or self.keyed == "tuple":
             return None

@@ -44,8 +44,7 @@ class Act(NamedTuple):
     """One operation on a container or a set.
 
     kind    ADD, REMOVE or PEEK of `value`; EMPTY for a remove or peek that found nothing; MISSING for a crashed remove, which may have
-    removed
-            any value; for a set also CONTAINS
+            removed any value; for a set also CONTAINS
     result  for a set, the answer: True if the element was added, removed or present, False if it was not, None if unknown
     index   the index of the invocation
     done    the index of the completion, or -1

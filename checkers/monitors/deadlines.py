@@ -1,8 +1,7 @@
 """Deadlines for values without a known remove: by when each must have left, if the history has an order at all.
 
 Crashed removes may have taken these values. Comparing their invocations with the deadlines decides most histories with crashes: if more
-values
-have a deadline up to some moment than crashed removes were invoked before it, there is no order.
+values have a deadline up to some moment than crashed removes were invoked before it, there is no order.
 
 Only necessary conditions are used. If x was certainly inside and ahead of y when y was removed or seen, x must have left before:
 
@@ -60,8 +59,7 @@ def matching(deadlines: Sequence[int], calls: Sequence[int]) -> tuple[list[int],
     """Match values to crashed removes. Return (the values in order of deadline, how many of them get a remove in time).
 
     `calls` are the invocations of the crashed removes, sorted. The k-th value to leave gets the k-th remove. If that one was invoked too
-    late, the
-    first k values must share k - 1 removes.
+    late, the first k values must share k - 1 removes.
     """
     order = sorted(range(len(deadlines)), key=lambda x: (deadlines[x], x))
     for served, x in enumerate(order):

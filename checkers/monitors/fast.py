@@ -1,9 +1,8 @@
 """The fast path for large histories of integers: the monitors on columns.
 
 It checks a million operations in a fraction of a second, where plain Python takes half a minute. It applies the same rules, compiled, but
-only
-as a prefilter that finds the few operations without an order. The rest of the package, the *plain* path, explains those, and checks every
-unusual history (a value added twice, invocations and completions that do not pair up).
+only as a prefilter that finds the few operations without an order. The rest of the package, the *plain* path, explains those, and checks
+every unusual history (a value added twice, invocations and completions that do not pair up).
 
 In `columns.kind`, 0 is invoke, 1 ok, 2 fail and 3 info. `partner` has the line of each invocation's completion, or -1.
 """

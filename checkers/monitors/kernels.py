@@ -1,8 +1,7 @@
 """The kernels of fast.py: they build the tables of containers and sets from columns. This module also compiles the objects' rules.
 
 Each rule is compiled from the same function that small histories run as Python, so there is only one version of it. The kernels are
-compiled
-once (`splitbrain prepare --kernels`), and then load from the cache in a tenth of a second.
+compiled once (`splitbrain prepare --kernels`), and then load from the cache in a tenth of a second.
 
 These input arrays have one entry per line of the history:
 

@@ -2,9 +2,8 @@
 
 A remove or peek of x is legal at a moment at which no larger value is certainly inside. So sweep the values from the largest down, and mark
 the gaps that their critical intervals cover (see table.py). Invariant: all larger values already have an order, and at each unmarked gap
-they
-can all be outside, whatever the smaller ones do. Each remove and peek of x therefore needs an unmarked gap. An "empty" answer needs a gap
-that no value covers.
+they can all be outside, whatever the smaller ones do. Each remove and peek of x therefore needs an unmarked gap. An "empty" answer needs a
+gap that no value covers.
 
 Example: insert 5 returns, insert 3 returns, and then poll returns 3. 5 is never removed, so it covers every gap of the poll: a violation.
 

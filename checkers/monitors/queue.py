@@ -11,10 +11,8 @@ Instead of searching for an order, it looks for a few patterns. A history has no
 Example of `order`: enqueue 1 returns, then enqueue 2 is invoked; a dequeue returns 2, and only then is the dequeue of 1 invoked.
 
 Why pairs of values suffice: a peek is like a remove, except that the value stays. So "x before y" follows either from the adds (x's
-returned
-before y's was invoked) or from the front (a remove or peek of x returned before one of y was invoked). In each of these two relations, a <
-b
-and c < d imply a < d or c < b. So any cycle of such steps contains one of length two, which the patterns above find.
+returned before y's was invoked) or from the front (a remove or peek of x returned before one of y was invoked). In each of these two
+relations, a < b and c < d imply a < d or c < b. So any cycle of such steps contains one of length two, which the patterns above find.
 
 Sources: Henzinger, Sezgin & Vafeiadis, Aspect-oriented linearizability proofs, CONCUR 2013, for the theorem without peeks; Lee & Mathur,
 OOPSLA 2025. The extensions to peeks and crashed removes are ours, and are checked against brute force.
@@ -72,8 +70,7 @@ def overtaken(
     """Find the pattern `order`, in O(gaps + values). Return the rows (x, y) of which y overtook x, or (-1, -1).
 
     `calls` and `entries` are scratch arrays of -1 with one entry more than there are gaps. They map each rank to the row whose add is
-    invoked
-    there, and to the row that is certainly inside from there.
+    invoked there, and to the row that is certainly inside from there.
     """
     for row in range(len(called)):
         calls[called[row]] = row
@@ -93,8 +90,7 @@ def both_in_front(first: Sequence[int], leaving: Sequence[int], owner: MutableSe
     """Find two values that were each at the front before the other's last remove or peek was invoked. Return their rows, or (-1, -1).
 
     `owner` is a scratch array of -1 with one entry more than there are gaps. It maps each gap to the row that is certainly at the front
-    then.
-    The cost is O(gaps + values).
+    then. The cost is O(gaps + values).
     """
     never = len(owner) - 1
     for row in range(len(first)):  # a value is at the front from its first peek until it leaves

@@ -5,18 +5,16 @@ An add or remove answers true if it changed the set and false if it did not. Wit
 The usual element is added at most once and removed at most once, each time with the answer true or an unknown outcome. It is present from
 some moment of its add until some moment of its remove, so it is *certainly* present from the earliest return to the latest call of the
 operations that imply its presence. An operation that missed it must not lie wholly within that span, and one that saw it must not lie
-before
-the add or after the remove. This takes O(n). For example, add returns, then contains answers false, and only then is remove invoked: a
-violation.
+before the add or after the remove. This takes O(n). For example, add returns, then contains answers false, and only then is remove invoked:
+a violation.
 
 Any other element gets a just-in-time linearization search, within a budget. A configuration is (whether the element is present, which
-pending
-operations have taken effect). An operation takes effect only right before some return. One that changes nothing takes effect as soon as its
-answer is right. Of two equal pending operations, the one that returns first goes first: both have been invoked, so they can be exchanged.
+pending operations have taken effect). An operation takes effect only right before some return. One that changes nothing takes effect as
+soon as its answer is right. Of two equal pending operations, the one that returns first goes first: both have been invoked, so they can be
+exchanged.
 
 Sources: Lee & Mathur, OOPSLA 2025, for unambiguous sets; Lowe 2017 for the search. The exchange argument is ours. All of it is checked
-against
-brute force.
+against brute force.
 """
 
 from __future__ import annotations

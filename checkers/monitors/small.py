@@ -1,8 +1,7 @@
 """Small histories that make numba compile every kernel of the fast path.
 
 `splitbrain prepare --kernels` compiles them in advance, so that the first large check need not wait. To reach every kernel, the histories
-have
-each kind of conflict, peeks, and two keys.
+have each kind of conflict, peeks, and two keys.
 """
 
 from __future__ import annotations

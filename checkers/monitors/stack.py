@@ -1,13 +1,11 @@
 """The monitor for stacks: decides in O(n log n) whether a stack with unique values is linearizable. Peeks may cost extra passes.
 
 The bottom value of a stack is pushed, seen and popped at moments at which nothing else is inside. So a value can be at the bottom if each
-of
-its operations has a moment that no *other* value's critical interval covers (see table.py). Such a value is peeled off, which uncovers more
-moments, and so on (peel.py). Peeling off a value never blocks another, so the order of peeling does not matter.
+of its operations has a moment that no *other* value's critical interval covers (see table.py). Such a value is peeled off, which uncovers
+more moments, and so on (peel.py). Peeling off a value never blocks another, so the order of peeling does not matter.
 
 Invariant: the history has an order exactly if the remaining values have one. If all can be peeled off, each value is nested around those
-peeled
-after it. Otherwise those that remain have no order. An "empty" answer needs a moment that no value covers.
+peeled after it. Otherwise those that remain have no order. An "empty" answer needs a moment that no value covers.
 
 Example: push 1, push 2, pop 1, pop 2, one after the other. 2 covers the pop of 1, and 1 covers the push of 2, so neither can be peeled off.
 

@@ -4,8 +4,7 @@ With unique values each remove and peek belongs to one add, and the rules for qu
 crashed add whose value was never seen is left out, because it may not have happened.
 
 Time is measured in *ranks*: the relevant calls and returns, numbered in order. *Gap* g is the moment between ranks g and g + 1, and the
-last
-gap lies after the end. Each value has four bounds:
+last gap lies after the end. Each value has four bounds:
 
     add     |------|                         called   the call of the add
     peek              |---|                  inside   the earliest return of any operation on the value
@@ -14,8 +13,7 @@ gap lies after the end. Each value has four bounds:
        called   inside    leaving   gone
 
 The add takes effect between `called` and `inside`, and the remove between `leaving` and `gone`. In the gaps from `inside` up to `leaving`,
-if
-there are any, the value is certainly in the container. That is its *critical interval*, and the value is said to *cover* those gaps.
+if there are any, the value is certainly in the container. That is its *critical interval*, and the value is said to *cover* those gaps.
 """
 
 from __future__ import annotations

@@ -1,5 +1,4 @@
-"""Verifies a witness from the definitions alone: tries every order of the quoted operations, and checks that the omitted ones cannot
-matter.
+"""Verifies a witness from the definitions alone: tries every order of the quoted operations, and checks the omissions.
 
 It confirms each finding independently of the monitors' rules. If a history has an order, it still has one after omitting:
 
@@ -8,14 +7,11 @@ It confirms each finding independently of the monitors' rules. If a history has 
 - everything invoked after `until`, and any return after `until`, as if the operation were still pending.
 
 Nothing else is omitted, so all adds and removes of a quoted value are quoted. If a crashed remove is not quoted, any value may vanish at
-any
-moment after its call, which allows more than the remove itself.
+any moment after its call, which allows more than the remove itself.
 
 A witness with `due` lists values with deadlines. Each of them, with the operations that set its deadline, has no order unless a crashed
-remove
-took it by then, and there are more such values than crashed removes. No return is omitted here, because a later peek may show that
-something
-happened earlier.
+remove took it by then, and there are more such values than crashed removes. No return is omitted here, because a later peek may show that
+something happened earlier.
 """
 
 from __future__ import annotations

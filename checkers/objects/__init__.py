@@ -6,8 +6,7 @@ search (search.py) that follows the just-in-time linearization of Lowe 2017.
 
 A violation rules out linearizable and strict-serializable. The verdict is `unknown` if an object's search exceeds its budget of
 configurations, never because of a time limit. A *crashed* operation is one with an unknown outcome: it may take effect at any time after
-its
-invocation, or never.
+its invocation, or never.
 """
 
 from __future__ import annotations

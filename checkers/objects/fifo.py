@@ -2,20 +2,16 @@
 
 The general search must choose the order of overlapping enqueues long before any dequeue can show it. This one leaves the order open. Its
 configuration holds only which enqueues have been dequeued ("taken"), which of the rest a peek has shown to be at the head, and which
-pending
-dequeues and peeks have taken effect.
+pending dequeues and peeks have taken effect.
 
 Invariant: no enqueue is taken while another one that returned before its call remains. Exactly then does real time allow the enqueues to
-have
-happened in the order in which they are taken. The steps follow from that:
+have happened in the order in which they are taken. The steps follow from that:
 
 - A dequeue of v takes an enqueue of v that has been invoked and that no remaining enqueue precedes. Of several, it takes the one that
-  returns
-  first: the one that remains instead returns later, so it forbids less, and can be taken whenever the other could.
+  returns first: the one that remains instead returns later, so it forbids less, and can be taken whenever the other could.
 - A result of null is legal while every enqueue that has returned has been taken, since pending ones can take effect later. It changes
-  nothing,
-  so it takes effect at once. The return of an enqueue may end that chance, so pending dequeues are tried then too, as far as that allows a
-  null.
+  nothing, so it takes effect at once. The return of an enqueue may end that chance, so pending dequeues are tried then too, as far as that
+  allows a null.
 - A crashed dequeue may take any value. Crashed dequeues are only counted, and of two otherwise equal configurations the one that used fewer
   can do everything that the other can.
 - Of equal pending dequeues or peeks, the one that returns first takes effect first.
@@ -152,7 +148,7 @@ class _Queue:
 
 
 class _Round:
-    """The handling of one return: expands configurations until the returning dequeue or peek has taken effect. `bit` is 0 for an enqueue."""
+    """Handles one return: expands configurations until the returning dequeue or peek has taken effect. `bit` is 0 for an enqueue."""
 
     def __init__(self, queue: _Queue, now: int, bit: int) -> None:
         self.queue, self.now, self.bit = queue, now, bit

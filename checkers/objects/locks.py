@@ -1,13 +1,11 @@
 """Explains violations of locks: who acquired a lock when, and still held it when another process acquired it.
 
 "No possible order" does not help users, who need to see the two acquires and what became of them. The search has already found the
-violation,
-and witness.py verifies it. This module only supplies a better message, if the operations that it names are a contradiction by themselves.
-Otherwise the general message stays.
+violation, and witness.py verifies it. This module only supplies a better message, if the operations that it names are a contradiction by
+themselves. Otherwise the general message stays.
 
 A process certainly holds a mutex from the return of its acquire until a release that may end it is invoked. It certainly holds a lease,
-which
-may expire, if `holds` or `use` confirms it and no other process can have acquired it since.
+which may expire, if `holds` or `use` confirms it and no other process can have acquired it since.
 """
 
 from __future__ import annotations

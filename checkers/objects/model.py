@@ -1,17 +1,14 @@
 """The interface of a model: the sequential specification of one object.
 
 The search knows nothing about queues or locks. A model says what they do, and is short enough to be checked by reading. Users can write
-their
-own (examples/tickets.py).
+their own (examples/tickets.py).
 
 A model has an `initial` state and `step(state, act)`, which returns the states that an operation may lead to: one, several
-(nondeterminism),
-or none if it is illegal there. `step` alone is the definition. The other methods only save the search work, and their defaults are always
-correct.
+(nondeterminism), or none if it is illegal there. `step` alone is the definition. The other methods only save the search work, and their
+defaults are always correct.
 
 States and values are JSON, or anything hashable. A state is never changed in place. An act's result is UNKNOWN if it never completed ok,
-and
-then every result is possible; `act.answers(x)` tells whether the result may be x.
+and then every result is possible; `act.answers(x)` tells whether the result may be x.
 """
 
 from __future__ import annotations
@@ -109,8 +106,7 @@ class Model:
         """Return False only if the crashed act need not precede `wanted` now: it can wait, or never happen, whatever comes in between.
 
         It is not enough that `wanted` is legal without it, because a later operation may observe that it came first. Only `wanted` has a
-        known
-        result here.
+        known result here.
         """
         return True
 

@@ -2,13 +2,11 @@
 
 The idea is just-in-time linearization. Walk through the calls and returns in real-time order, and keep a *frontier* of configurations. A
 configuration is the model's state, a mask of the pending operations that have already taken effect, and the number of crashed operations
-used
-of each kind (supply.py). A call only makes its operation pending. At a return, apply pending and crashed operations in every order that
-matters, and keep the configurations in which the returning one has taken effect.
+used of each kind (supply.py). A call only makes its operation pending. At a return, apply pending and crashed operations in every order
+that matters, and keep the configurations in which the returning one has taken effect.
 
 Invariant: after each return, every legal order of the history so far can be continued from some configuration in the frontier. So the
-history
-is linearizable exactly if the frontier never becomes empty.
+history is linearizable exactly if the frontier never becomes empty.
 
 Example, for a stack: push 1 and push 2 overlap, and leave the frontier {[1, 2], [2, 1]}. A pop that returns 1 leaves {[2]}. A pop that then
 finds the stack empty leaves nothing, so the search is stuck there.
@@ -20,8 +18,7 @@ These reductions lose no solution:
 - A pending read-only operation that is legal in the state takes effect at once, which forbids nothing.
 - Of equal pending operations, the one that returns first goes first, and a crashed one last. Exchanging them gives the same states.
 - Only operations that do not commute with the returning one, directly or through each other, are tried before it. The rest are still
-  pending
-  and can follow it.
+  pending and can follow it.
 - A crashed operation is skipped if it does not change the state, or if the model says that it is needless or does not help.
 
 If crashed operations lead to many configurations, cheaper passes are tried. If a beam search reaches the end, there is an order. If even an
@@ -85,7 +82,7 @@ class Effort:
 
 
 class Start(NamedTuple):
-    """A configuration to start a search from: a state, and in `acted` the calls of the pending operations that have already taken effect."""
+    """A configuration to start from: a state, and in `acted` the calls of the pending operations that have already taken effect."""
 
     state: Any
     acted: frozenset[int] = frozenset()

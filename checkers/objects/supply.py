@@ -1,8 +1,7 @@
 """Counts the crashed operations of each kind that a configuration has used, and compares configurations by what they have left.
 
 A crashed operation may take effect at any later time, but never has to. So equal ones are one kind with a count, and a configuration that
-used
-no more of any kind can do everything that another can.
+used no more of any kind can do everything that another can.
 """
 
 from __future__ import annotations

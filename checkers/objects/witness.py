@@ -7,8 +7,7 @@ This is a second, simple implementation that must agree with the search and shar
 - read-only operations;
 - all operations outside some parts of the object (`Model.part`), if no remaining operation concerns the whole object;
 - all operations that had returned by position `begin`, provided that every state that they may have left is tried, with each choice of
-  pending
-  operations that may have taken effect by then.
+  pending operations that may have taken effect by then.
 """
 
 from __future__ import annotations

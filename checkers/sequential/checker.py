@@ -5,8 +5,8 @@ Sequential consistency needs one order of all operations, over all keys together
 (views.py). Histories may have crashed and failed operations, and values that are written twice.
 
 The verdict is `unknown` if the search exceeds its budget, if no operation observed anything, or if the vector clocks would not fit in
-memory.
-For causal and PRAM it is also `unknown` if a read's value has several writers, unless the other operations already violate the model.
+memory. For causal and PRAM it is also `unknown` if a read's value has several writers, unless the other operations already violate the
+model.
 """
 
 from __future__ import annotations

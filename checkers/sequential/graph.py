@@ -6,16 +6,14 @@ Suppose that read r saw write w, and that w2 is another write of the same key. w
 - AFTER: if w2 follows w, then w2 follows r.
 
 Each round adds the edges that these rules give and recomputes the order, until nothing is new. Invariant: every edge holds in every legal
-order,
-so a cycle shows that there is none. The absence of a cycle does not yet show sequential consistency: search.py continues from this order.
+order, so a cycle shows that there is none. The absence of a cycle does not yet show sequential consistency: search.py continues from this
+order.
 
 Example: process A writes x = 1 and then reads y = null, and process B writes y = 1 and then reads x = null. Each read saw the initial
-value,
-so it precedes the other process's write: write x < read y < write y < read x < write x, a cycle.
+value, so it precedes the other process's write: write x < read y < write y < read x < write x, a cycle.
 
 The order is stored as vector clocks. A *chain* is the completed operations of one process, or a single crashed operation. A node's clock
-has,
-for each chain, the last position in it that precedes the node. So one round costs nodes × chains.
+has, for each chain, the last position in it that precedes the node. So one round costs nodes × chains.
 
 Sources: Gibbons & Korach 1997 for forced orders; the clocks are as in Møldrup & Pavlogiannis 2025.
 """
@@ -252,6 +250,7 @@ class Graph:
     def grounds(self, before: int, after: int) -> list[int]:
         """Return the path from which an edge was derived by BEFORE or AFTER; [] for other edges."""
         why = self.into[after][before]
+        # Only edges of earlier rounds count, so that no explanation is circular.
         if why.rule == BEFORE:
             return self.path(before, why.read, why.round)
         if why.rule == AFTER and why.write >= 0:

@@ -1,15 +1,12 @@
 """A register history as a *program*: the operations of all keys, each with its predecessor in its own process.
 
 Sequential, causal and PRAM consistency concern the order within each process and all keys together, not real time. An operation is a
-`Node`,
-identified by its *place*: its index in `Program.nodes`.
+`Node`, identified by its *place*: its index in `Program.nodes`.
 
 In program order, an operation follows everything that its process had completed before. A crashed operation (one with an unknown outcome)
 precedes nothing, because it may take effect at any later time. Failed operations had no effect, and crashed reads saw nothing. A crashed
-write
-of a value that nobody observed is dropped, since it may not have happened. That does not apply to keys with appends, or with failed cas
-that
-count as observations.
+write of a value that nobody observed is dropped, since it may not have happened. That does not apply to keys with appends, or with failed
+cas that count as observations.
 """
 
 from __future__ import annotations

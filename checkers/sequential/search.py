@@ -1,14 +1,12 @@
 """Complete search for a sequentially consistent order: one order of all operations that keeps program order and explains every result.
 
 This is a depth-first search over the interleavings of the processes, for registers with read, write, cas, failed cas and string append,
-over
-all keys together. A *line* is the completed operations of one process. A state is the position in each line, the crashed operations that
-have
-taken effect, and the value of each key. Invariant: what can follow a state depends on nothing else, so no state is expanded twice.
+over all keys together. A *line* is the completed operations of one process. A state is the position in each line, the crashed operations
+that have taken effect, and the value of each key. Invariant: what can follow a state depends on nothing else, so no state is expanded
+twice.
 
 Example: process A writes x = 1, B writes x = 2, and C reads 2 and then 1. Writing 1 first leads nowhere: it must be overwritten for the
-read
-of 2, although a later read needs it. The search writes 2, lets C read it, writes 1, and lets C read that.
+read of 2, although a later read needs it. The search writes 2, lets C read it, writes 1, and lets C read that.
 
 These reductions lose no solution:
 
@@ -18,12 +16,10 @@ These reductions lose no solution:
   observes the current value. Whatever could come before it then touches only other keys.
 - Nothing takes effect before its predecessors in the forced order.
 - A crashed operation takes effect only right before one that observes its result, and of equal ones only the first is tried. A state that
-  was
-  already reached with a subset of the crashed operations is skipped.
+  was already reached with a subset of the crashed operations is skipped.
 
 Source: Gibbons & Korach, Testing shared memories, SIAM J. Comput. 1997, show that the problem is NP-complete, hence the budget of states.
-The
-reductions are our own.
+The reductions are our own.
 """
 
 from __future__ import annotations
@@ -159,7 +155,7 @@ class _Search:
         return all((used & far) if line < 0 else lines[line] >= far for line, far in self.forced.get(place, ()))
 
     def _safe(self, place: int, line: int, lines: list[int], used: int, held: list[Any]) -> bool:
-        """Return whether all other remaining writes of the key are forced to come later, and nothing remaining observes its current value."""
+        """Return whether all other remaining writes of the key must come later, and no remaining op observes its current value."""
         graph, key = self.graph, self.nodes[place].key
         if graph is None or key in self.strings or key in self.refused:
             return False

@@ -1,27 +1,22 @@
 """Causal and PRAM consistency of registers: whether each process has a view of all writes that explains what it read.
 
 - PRAM: each process can put all writes and its own reads into one order, its *view*, that keeps every process's order and in which each
-  read
-  returns the last write of its key.
+  read returns the last write of its key.
 - Causal (causal memory): each view also keeps causality, the transitive closure of program order and reads-from.
 - Convergent causal (`one_order`): there is one order of all writes in which each read returns the last of the writes that causally precede
   it.
 
 No search is needed. For each process, saturate the forced order (graph.py) under the rule BEFORE for its own reads: another write that
-precedes
-a read precedes the write that was read. A cycle shows that there is no view. Without a cycle, a view can be built by taking the process's
-reads
-in turn, and putting before each only the writes that must precede it. Invariant: the write that was read is then the last one of its key,
-and
-stays so until the next read. For convergent causal the rule's premise is causality alone, so one round is enough.
+precedes a read precedes the write that was read. A cycle shows that there is no view. Without a cycle, a view can be built by taking the
+process's reads in turn, and putting before each only the writes that must precede it. Invariant: the write that was read is then the last
+one of its key, and stays so until the next read. For convergent causal the rule's premise is causality alone, so one round is enough.
 
 Example: A writes x = 1. B reads it and writes y = 1. C reads y = 1 and then x = null. This is PRAM, since C may see A's write last. It is
-not
-causal, since the write of x causally precedes C's read of x.
+not causal, since the write of x causally precedes C's read of x.
 
 Reads whose value has several writers, and failed cas that count as observations, are ignored; if there are any, only a violation is
-certain.
-A process learns nothing from a crashed operation, so a crashed cas counts as a write. A crashed write that was never read is ignored.
+certain. A process learns nothing from a crashed operation, so a crashed cas counts as a write. A crashed write that was never read is
+ignored.
 
 Sources: Lipton & Sandberg 1988 (PRAM); Ahamad, Neiger, Burns, Kohli, Hutto, Causal memory, 1995; Bouajjani, Enea, Guerraoui, Hamza, On
 verifying causal consistency, POPL 2017; Biswas & Enea 2019 (convergent).
@@ -38,7 +33,7 @@ CAUSAL, PRAM, CONVERGENT = "causal", "PRAM", "convergent"
 
 
 class Broken(NamedTuple):
-    """A process without a view, with its graph and the cycle in it. `process` is None if causality itself has a cycle or convergence fails."""
+    """A process without a view, its graph, and the cycle in it. `process` is None if causality has a cycle or convergence fails."""
 
     process: Any
     graph: Graph

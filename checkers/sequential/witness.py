@@ -1,13 +1,11 @@
 """Verifies a witness by brute force on the quoted operations alone.
 
 This second, simple implementation must agree that the quoted operations are in the history, that no order or view explains them, and that
-no
-omitted operation could. It shares nothing with the checker but the parsing in operations.py.
+no omitted operation could. It shares nothing with the checker but the parsing in operations.py.
 
 A legal order stays legal without reads and failed cas. It also stays legal without writes and cas whose value no quoted operation observes,
 provided that no failed cas on their key is quoted, and that the key has no appends or is not observed at all. A cas may be quoted as a
-write of
-its new value, which is a weaker condition.
+write of its new value, which is a weaker condition.
 """
 
 from __future__ import annotations

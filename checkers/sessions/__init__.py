@@ -2,8 +2,7 @@
 
 Each guarantee has its own module, and demands that certain versions of a key are no newer than others. It holds exactly if those demands,
 together with what is known of the order of versions (versions.py), have no cycle. A violation rules out the guarantee and all models that
-imply
-it. checker.py lists the cases in which the verdict is `unknown`.
+imply it. checker.py lists the cases in which the verdict is `unknown`.
 
 Source: Terry et al., Session guarantees for weakly consistent replicated data, PDIS 1994.
 """

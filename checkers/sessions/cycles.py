@@ -1,8 +1,7 @@
 """Finds a cycle of versions, each no newer than the next, which shows that the versions have no order.
 
 A guarantee is violated exactly if its demands and the known order have such a cycle. The shortest one is the witness. An edge from a
-version to
-itself demands nothing.
+version to itself demands nothing.
 """
 
 from __future__ import annotations

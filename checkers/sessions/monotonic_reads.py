@@ -5,8 +5,7 @@ these demands have no cycle with the known order: the initial version first, and
 The verdict is `unknown` if no process read a key twice.
 
 Source: Terry, Demers, Petersen, Spreitzer, Theimer, Welch, Session guarantees for weakly consistent replicated data, PDIS 1994. Each
-process may
-have its own order of versions, as in Brzezinski, Sobaniec, Wawrzyniak, From session causality to causal consistency, 2004.
+process may have its own order of versions, as in Brzezinski, Sobaniec, Wawrzyniak, From session causality to causal consistency, 2004.
 """
 
 from __future__ import annotations

@@ -1,11 +1,9 @@
 """Monotonic writes: every process sees the writes of a process in the order in which it made them.
 
 A process's reads of a key must fit an order of versions that keeps the order of every process's own writes. Reads that contradict each
-other by
-themselves (a, b, a) do not concern this guarantee. If they conflict only with the order in which some process wrote, the reader saw that
-process's writes in another order. A reader that went back to an older version looks the same from outside, so monotonic reads is then
-reported
-as violated too. The verdict is `unknown` if no process wrote a key twice, or none read it twice.
+other by themselves (a, b, a) do not concern this guarantee. If they conflict only with the order in which some process wrote, the reader
+saw that process's writes in another order. A reader that went back to an older version looks the same from outside, so monotonic reads is
+then reported as violated too. The verdict is `unknown` if no process wrote a key twice, or none read it twice.
 
 Source: Terry et al., PDIS 1994 (see monotonic_reads.py); "all processes observe w1 before w2".
 """

@@ -1,10 +1,8 @@
 """Read your writes: what a process reads is no older than what it wrote before.
 
 Each read demands that its version is no older than the process's last write of that key; its earlier writes are older still. The guarantee
-holds
-for a process exactly if these demands have no cycle with the known order: the initial version first, and each process's writes in the order
-in
-which it made them. The verdict is `unknown` if no process read a key that it had written.
+holds for a process exactly if these demands have no cycle with the known order: the initial version first, and each process's writes in the
+order in which it made them. The verdict is `unknown` if no process read a key that it had written.
 
 Source: Terry et al., PDIS 1994 (see monotonic_reads.py).
 """

@@ -2,8 +2,7 @@
 
 Every session guarantee compares older and newer versions, and only this module decides what makes one newer. A version is identified by the
 write that made it, or -1 for the initial one. With `versions` = "ext" it is instead the revision that the target returned in the
-completion's
-`ext`, as {"revision": n}.
+completion's `ext`, as {"revision": n}.
 
 The known order consists of these edges, each with the operations that show it:
 
@@ -92,8 +91,7 @@ def by_key(program: Program, seen: Seen, versions: str) -> list[KeyVersions]:
     """Return the edges of each key, with keys in order of their first operation.
 
     A read is compared only with the process's last write, since its writes are in order. A write is compared with all the process's reads
-    since its
-    previous write. If revisions order the versions, only the newest write or read counts.
+    since its previous write. If revisions order the versions, only the newest write or read counts.
     """
     keys: dict[Any, KeyVersions] = {}
     last_read: dict[tuple[Any, Any], int] = {}

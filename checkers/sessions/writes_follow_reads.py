@@ -1,12 +1,9 @@
 """Writes follow reads: every process sees a write as newer than what its writer had read before.
 
 A read followed by a write of the same key demands that the version read is no newer than the version written. A successful cas has read its
-old
-value. These demands must have no cycle with the known order (the initial version first, each process's writes in its own order), nor with
-that
-and any one process's reads. A reader whose reads already contradict each other or the known order does not concern this guarantee. The
-verdict
-is `unknown` if no process wrote a key after reading it.
+old value. These demands must have no cycle with the known order (the initial version first, each process's writes in its own order), nor
+with that and any one process's reads. A reader whose reads already contradict each other or the known order does not concern this
+guarantee. The verdict is `unknown` if no process wrote a key after reading it.
 
 Source: Terry et al., PDIS 1994 (see monotonic_reads.py).
 """

@@ -6,18 +6,14 @@ orders. For example, a read that began after an element was known to be in the s
 (sweep.py, classify.py).
 
 If a linearizable set is promised and no element has a finding, order.py checks whether reads contradict each other (`nonlinearizable`).
-With
-that, the rules are complete for sets without removes: a history that passes is linearizable. With removes they are sound but not complete,
-so
-undecided cases are not reported and no model is said to hold.
+With that, the rules are complete for sets without removes: a history that passes is linearizable. With removes they are sound but not
+complete, so undecided cases are not reported and no model is said to hold.
 
 Every type of anomaly but `never-read` rules out linearizable, and so strict-serializable. The verdict is `unknown` if no read succeeded, if
-the
-reads say nothing about any added element, or if there are operations other than add, remove and read.
+the reads say nothing about any added element, or if there are operations other than add, remove and read.
 
 Source: Jepsen's set-full. Unlike it, this decides staleness by the order of operations, not by whole milliseconds, and reports duplicates
-and
-elements that were never added.
+and elements that were never added.
 """
 
 from __future__ import annotations

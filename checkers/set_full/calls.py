@@ -1,12 +1,10 @@
 """The operations on a set: what may have been added and removed when, and what each read returned.
 
 The rules need only a few history positions per element, and collecting those once keeps them short. A failed operation certainly had no
-effect.
-One with an unknown outcome may take effect at any later moment.
+effect. One with an unknown outcome may take effect at any later moment.
 
 An element is any JSON value. Integers and strings are represented by themselves, and all others by their JSON text as bytes, so that 1,
-true and
-1.0 differ.
+true and 1.0 differ.
 """
 
 from __future__ import annotations

@@ -1,10 +1,8 @@
 """The set-full checker: applies the rules to each set of a history, compares the findings with the promised model, and measures staleness.
 
 Lost, phantom and duplicate elements violate every model of a set. Stale reads, an element that comes back for a while after its removal,
-and
-reads that contradict each other violate the models that imply linearizability. It follows Jepsen's set and set-full, but checks the final
-reads
-of each node separately.
+and reads that contradict each other violate the models that imply linearizability. It follows Jepsen's set and set-full, but checks the
+final reads of each node separately.
 """
 
 from __future__ import annotations

@@ -23,8 +23,7 @@ def count_at_end(
     """Add one set's counts to `at_end`, and return when the elements that are on no node disappeared.
 
     Only elements that must be present count: those acknowledged before the reads began, with no remove that may have happened. `nodes` are
-    all
-    the nodes that should have been read.
+    all the nodes that should have been read.
     """
     calls = sweep.calls
     if not calls.reads:

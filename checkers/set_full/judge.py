@@ -1,9 +1,7 @@
-"""Classifies the results of the sweep (sweep.py) as findings: which missing elements are lost, which appeared late, and which were never
-read.
+"""Classifies the results of the sweep (sweep.py): which missing elements are lost, which were late, and which were never read.
 
 An element that a read misses is lost if no later read has it, and stale if one does. It is also lost if a node still lacks it in the run's
-final
-reads, whatever other nodes return. A read that may have taken effect later counts as later, so a loss is never claimed in doubt.
+final reads, whatever other nodes return. A read that may have taken effect later counts as later, so a loss is never claimed in doubt.
 
 The rules, for a known element:
 
@@ -53,7 +51,7 @@ class Finding(NamedTuple):
 
 
 def findings(calls: Calls, sweep: Sweep, final: Collection[Read]) -> list[Finding]:
-    """Return all findings. Within a type, missing elements are in the order in which they became known. `final` has each node's final read."""
+    """Return all findings, with missing elements in the order in which they became known. `final` has each node's final read."""
     last = max((read.call for read in calls.reads), default=-1)
     at_end = {read.call for read in final} or {last}
     found = [*_lost_or_stale(sweep, final)]

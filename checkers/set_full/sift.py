@@ -1,10 +1,8 @@
 """Prefilters a long run's set on arrays, so that the rules see only the elements about which something may be wrong.
 
 A run of ten minutes adds millions of elements, for which the rules would need minutes and gigabytes. An element is dropped as *sound* if it
-was
-added once, was acknowledged before any successful read began, and is in every such read exactly once. No rule has a finding about it, and
-since
-all reads have it, it distinguishes no two of them.
+was added once, was acknowledged before any successful read began, and is in every such read exactly once. No rule has a finding about it,
+and since all reads have it, it distinguishes no two of them.
 """
 
 from __future__ import annotations

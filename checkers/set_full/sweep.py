@@ -1,8 +1,7 @@
 """One sweep over a set's reads in real-time order, which finds missing elements and elements that must not be there.
 
 An element is *known* from the completion of its first successful add, or of the first successful read that has it, whichever is earlier.
-The
-rules, for an element and a successful read r:
+The rules, for an element and a successful read r:
 
     missing      it was known before r was invoked, is not in r, and no remove of it that may have happened was invoked before r completed
     phantom      it is in r, and no add of it that may have happened was invoked before r completed
@@ -11,10 +10,8 @@ rules, for an element and a successful read r:
                  invoked before r completed had completed before that remove was invoked
 
 The sweep visits the invocations and completions of reads. Invariant: `_known_order` lists the elements known so far, in the order in which
-they
-became known. So what a read must contain is a prefix of that list, whose length is noted at its invocation. The comparison is then a few
-set
-operations even for 100,000 elements, and only elements with a finding are handled one by one.
+they became known. So what a read must contain is a prefix of that list, whose length is noted at its invocation. The comparison is then a
+few set operations even for 100,000 elements, and only elements with a finding are handled one by one.
 
 Example:
 

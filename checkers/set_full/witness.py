@@ -1,8 +1,7 @@
 """Verifies a witness from the history alone.
 
 This second, simple implementation must agree that the quoted reads show the violation. It shares no code with sweep.py or classify.py, and
-checks
-every operation of the history for the one element.
+checks every operation of the history for the one element.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Shrinks histories of Kafka-type logs: a value is removed together with its send, and from every poll that returned it.
 
 Positions in a log are ranks among the offsets that hold a value, so a removed value leaves no gap. A poll that becomes empty observed
-nothing.
-Operations that move a consumer (assign, subscribe, crash) stay.
+nothing. Operations that move a consumer (assign, subscribe, crash) stay.
 """
 
 from __future__ import annotations

@@ -1,12 +1,10 @@
 """Shrinks histories of registers, sets, queues and similar objects.
 
 - Registers: a write or cas can be removed with all operations that read or compared its value. A failed cas needs all writes of its key.
-  For
-  strings with appends, a read needs all appends whose text it contains.
+  For strings with appends, a read needs all appends whose text it contains.
 - Sets: all operations on one element are one part, and the element is removed from all reads.
 - Queues, stacks and priority queues: all operations on one value are one part, and one that found nothing is a part by itself. Operations
-  that
-  took an unknown value stay, and so do drains.
+  that took an unknown value stay, and so do drains.
 """
 
 from __future__ import annotations

@@ -78,9 +78,7 @@ def _closed(parts: Iterable[int], edges: Mapping[int, Collection[int]]) -> set[i
 
 
 def needs_of(observed: Sequence[Iterable[Hashable]], written: Sequence[Iterable[Hashable]]) -> dict[int, list[int]]:
-    """Map each part to all writers of the values that it observes: if one of two were dropped, the other might not be the one that was
-    read.
-    """
+    """Map each part to all writers of the values that it observes, since it is unknown which of several writers was read."""
     writers: dict[Hashable, list[int]] = {}
     for part, atoms in enumerate(written):
         for atom in atoms:

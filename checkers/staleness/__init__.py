@@ -4,8 +4,7 @@ Take a read that was invoked at time t and returned version v. It is as many *ve
 before t. It is as many *seconds* behind as the first of those was acknowledged before t, or 0 if there is none.
 
 The order of versions keeps real time: a write that was acknowledged before another was invoked is the older one. Of overlapping writes
-either
-may be older, so each measure has a least and a greatest value over all such orders:
+either may be older, so each measure has a least and a greatest value over all such orders:
 
 - Least: only the writes invoked after v was acknowledged are newer.
 - Greatest: all writes are newer except those acknowledged before v was invoked.
@@ -15,8 +14,7 @@ successors or right after its predecessors. The initial version is the oldest, a
 
 The verdict is `unknown` if only the greatest value exceeds a bound, if a value that was read has several writers, or if no read could be
 measured. A read of a value whose write had not begun violates every bound. Bounded staleness is not in the table of models, so no named
-model
-is ruled out.
+model is ruled out.
 
 Source: Golab, Li, Shah, Analyzing consistency properties for fun and profit, PODC 2011 (delta and k atomicity, here measured per read).
 """

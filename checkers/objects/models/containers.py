@@ -51,8 +51,7 @@ class Container(Model):
         """Return True for a put of the wanted value, or a take of an element in its way. Always True unless `one_end` is set.
 
         A crashed put can wait until its element is taken. A crashed take can wait until the element below is taken, which is the first act
-        that the
-        extra element blocks. An extra element forbids nothing else.
+        that the extra element blocks. An extra element forbids nothing else.
         """
         if not self.one_end:
             return True

@@ -1,11 +1,9 @@
 """Lease: a lock that may expire at any time, so only the process that acquired it last may claim to hold it.
 
 A mutex must be released before another process gets it, so a lock that expires is not a mutex. Here an acquire is always legal, and ends
-the
-previous lease. `holds` with the answer true and `use` are legal only for the last holder. `use` returns the next number of a counter that
-the
-lock protects, and these numbers must increase. A refusal says nothing, except that a refused acquire shows that some process held the
-lease.
+the previous lease. `holds` with the answer true and `use` are legal only for the last holder. `use` returns the next number of a counter
+that the lock protects, and these numbers must increase. A refusal says nothing, except that a refused acquire shows that some process held
+the lease.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
 """Multi-register: several registers, some of which each operation reads and writes atomically.
 
 `txn` has a sequence of micro-ops ["r", k, null] and ["w", k, v], and completes with the values read. `read` and `write` have an object of
-keys
-and values; a read may be invoked with {"x": null} or with a list of keys. Each register starts as null, unless the setting `initial` names
-it.
+keys and values; a read may be invoked with {"x": null} or with a list of keys. Each register starts as null, unless the setting `initial`
+names it.
 """
 
 from __future__ import annotations

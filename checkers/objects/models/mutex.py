@@ -34,9 +34,7 @@ class Mutex(Model):
         self.by_process = holder == "process"  # type: ignore[misc]
 
     def admit(self, act: Act, where: str) -> None:
-        """Require all acquires to have the same argument. Several locks must be given as keys, since one may be taken while another is
-        held.
-        """
+        """Require all acquires to have the same argument. Several locks must be given as keys, since they are held independently."""
         if act.f != "acquire" or act.argument is None:
             return
         if self.asked not in (None, act.argument):
