@@ -121,7 +121,7 @@ def _prepared(asked: Asked) -> tuple[dict[str, Plan], Path]:
 
 
 def chosen(levels: Mapping[str, Mapping[str, Any]], wanted: str) -> dict[str, Mapping[str, Any]]:
-    """Return the options of the named levels in the given order. The default is all levels, or the one that -o defines if there are none."""
+    """Return the options of the named levels, in that order. The default is all levels or, without any, the one that -o defines."""
     there: dict[str, Mapping[str, Any]] = {**levels, GIVEN: {}}
     named = [name.strip() for name in wanted.split(",") if name.strip()] or list(levels) or [GIVEN]
     for name in named:

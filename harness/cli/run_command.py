@@ -54,7 +54,7 @@ def _planned(given: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, bool]:
 
 
 def _again(given: Mapping[str, Any], explicit: set[str]) -> tuple[Mapping[str, Any], set[str]]:
-    """If the target is a stored run's folder, replace it by that run's plan and, unless other faults are requested, its recorded schedule."""
+    """Replace a run folder given as the target by that run's plan and, unless other faults are requested, its recorded schedule."""
     folder = Path(str(given["target"]))
     if not given["target"] or not (folder / "plan.toml").is_file():
         return given, explicit

@@ -2,7 +2,7 @@
 
 A counterexample only shows something about the model. The real system has the same problem if the same events in the same order produce a
 history in which the ordinary checkers find the anomaly. The table in specs/<Spec>.replay.toml maps each action of the spec to steps on the
-nodes, in the format of `steps.py`:
+nodes, in the format of `read_steps`:
 
 - In a string, `{x}` stands for a constant of the spec, a parameter of the action, or a variable's value after the action.
 - The elements of the constant named by `nodes` become the cluster's nodes n1, n2, ...

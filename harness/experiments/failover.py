@@ -51,7 +51,7 @@ def _writes(op: Op) -> bool:
 
 
 def measure(target: str, cluster: str, options: Mapping[str, Any], declared_s: float) -> list[float]:
-    """Run the target, isolate its primary FAILOVER_COUNT times, and return the seconds of each failover. Raise SetupError if none occurred."""
+    """Isolate the target's primary several times and return the seconds of each failover. Raise SetupError if none occurred."""
     from splitbrain.harness.history.read import read_history
     from splitbrain.harness.run.life import run_plan
 

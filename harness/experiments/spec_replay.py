@@ -18,7 +18,7 @@ from splitbrain.harness.store.events import read_events
 
 
 class Played(NamedTuple):
-    """The outcome of one replay run: the verdict, the anomalies, the first one's message, and the steps that could not be done (`undone`)."""
+    """The outcome of one replay run: its verdict, anomalies, first anomaly message and impossible steps (`undone`)."""
 
     valid: Any
     anomalies: Mapping[str, int]

@@ -185,7 +185,7 @@ def _predict(
 
 
 def trips(events: Sequence[Mapping[str, Any]], span: Span) -> pbs.Times:
-    """Return the round-trip times that the nodes measured during the span. They report how long ago, since their clocks differ from ours."""
+    """Return the round-trip times that the nodes measured in the span. They report ages, since their clocks differ from ours."""
     times = pbs.Times([], [])
     for event in events:
         if event["event"] == "figures":

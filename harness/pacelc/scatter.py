@@ -96,7 +96,7 @@ def labels(texts: Sequence[str], places: Sequence[tuple[float, float]]) -> list[
     """Return a box for each label: next to its point, or as close above or below as possible."""
     taken = [Box(x - RADIUS, y - RADIUS, x + RADIUS, y + RADIUS) for x, y in places]
     found: dict[int, Box] = {}
-    # from the right, so that a label that moves up does not cross others
+    # Place labels from right to left, so that one that moves up does not cross others
     for at in sorted(range(len(texts)), key=lambda at: -places[at][0]):
         around = _around(*places[at], len(texts[at]) * LETTER)
         found[at] = next(box for box in around if not any(box.meets(other) for other in taken))

@@ -86,7 +86,7 @@ class ConvergenceResult(msgspec.Struct):
 
 
 class Convergence:
-    """Compares the replicas during one run. `watch` runs alongside the load, `observe` gets each nemesis operation, and `conclude` ends it."""
+    """Compares the replicas during a run. Run `watch` alongside the load, pass nemesis operations to `observe`, then `conclude`."""
 
     def __init__(self, target: Target, accesses: Sequence[Access], prefix: str, now: Callable[[], int]) -> None:
         self.target, self.accesses, self.prefix, self.now = target, accesses, prefix, now

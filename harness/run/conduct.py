@@ -290,7 +290,7 @@ class _Conductor:
 
 
 def _list_effects(setup: Setup) -> frozenset[str]:
-    """Return the effects that the plan's faults need. For an attached run, include those of a random mix: the cluster warns about restarts."""
+    """Return the effects of the plan's faults. An attached run includes those of a random mix: its cluster warns about restarts."""
     if not setup.plan.attach or not (setup.plan.nemesis or setup.plan.schedule):
         return setup.effects
     driver = setup.schedule([])

@@ -129,7 +129,7 @@ class Directing:
         self._record(op)
         client.began, client.call, client.number = op, asyncio.ensure_future(client.worker.invoke(op)), 0
         while not client.number:
-            # checked before the node is asked: a client may answer by itself, or have no connection, and send nothing
+            # Check this before asking the node: a client may answer by itself, or have no connection, and send nothing
             over = client.call.done()
             came = (await self.directors[step.node].direct("settle"))["came"]
             if came > self.came[step.node]:

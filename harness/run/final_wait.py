@@ -28,7 +28,7 @@ from splitbrain.harness.user_code import asked, bug_in_hook
 ASK_EVERY_S, ANSWER_LIMIT_S = 0.2, 5.0
 REPLICAS_STILL_S = 2.0  # without progress for so long, the wait for replicas ends
 READS_STILL_S = 5.0  # longer, because readers do not see the progress of a resync, which often begins with a pause
-# between two rounds of reads; doubles each time, because sets are large and the history keeps all reads
+# The pause between two rounds of reads doubles each time, because sets are large and the history keeps all reads
 PAUSE_S, LONGEST_PAUSE_S = 0.5, 4.0
 TRIES = 5
 _text = msgspec.json.Encoder(order="deterministic", enc_hook=str).encode

@@ -54,7 +54,7 @@ def first_seen(folder: Path, history: History, events: Sequence[Mapping[str, Any
 
 
 def shape(text: str) -> str:
-    """Reduce a log line to a template without run-specific parts, such as `Replica # asks for synchronization`. For JSON, use its message."""
+    """Reduce a log line (or a JSON line's message) to a template, such as `Replica # asks for synchronization`."""
     if text.startswith("{"):
         with contextlib.suppress(ValueError):
             fields = json.loads(text)

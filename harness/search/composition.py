@@ -5,7 +5,7 @@ would sample. Random faults have fixed weights, so a rare one such as a power cu
 particular pair in a row takes hundreds.
 
 For each step, one candidate per move is generated with a random length and timing. One is then chosen at random, weighted by the scores of
-its traits (`steps.py`).
+its traits (`credit.py`).
 """
 
 from __future__ import annotations

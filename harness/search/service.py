@@ -23,7 +23,7 @@ Timed = tuple[str, int]  # a feature, and when it showed
 
 
 def courses(history: History, begin: int, end: int) -> Iterator[str]:
-    """Yield features such as `service ++- +++ +-+`: one word per node, saying whether it served (+) or not (-) in consecutive states."""
+    """Yield features such as `service +++ ++- +-+`: one word per node, saying whether it served (+) or not (-) in consecutive states."""
     return (feature for feature, _ in timed_courses(history, begin, end))
 
 

@@ -88,7 +88,7 @@ def _case(search: Search, kind: str, run: Tried) -> Small:
     """Return the case from an earlier, unfinished shrinking, or else the run itself."""
     plan, schedule = files_of(search.folder, kind)
     if plan.is_file() and schedule.is_file():
-        # only what shrinking changes: the stored plan has no passwords, and its code is the search's
+        # Take only the fields that shrinking changes. Passwords and code must come from the plan of the search.
         stored = read_plan(plan, locate=False)
         smaller = {name: getattr(stored, name) for name in SHRUNK}
         return Small(msgspec.structs.replace(search.plan, **smaller), load_toml(schedule).get("line", []))

@@ -59,7 +59,7 @@ def credited(steps: Sequence[Step], lines: Sequence[Mapping[str, Any]], times: S
 
 
 class Prospects:
-    """Scores how promising each trait is. `runs` yields each run's (steps, features), and `seen` counts the runs that showed each feature."""
+    """Scores how promising each trait is. `runs` yields each run's (steps, features); `seen` counts the runs with each feature."""
 
     def __init__(self, runs: Iterable[tuple[Sequence[Step], Sequence[str]]], seen: Mapping[str, int]) -> None:
         self.tries: Counter[str] = Counter()

@@ -1,1 +1,1 @@
-"""Small systems in memory, each with a switch that breaks it, and the harness's own clients, generators and clocks around them."""
+"""Twins: small in-memory systems, each with a switch that breaks it, run with the harness's real workers and generators."""

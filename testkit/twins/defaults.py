@@ -1,4 +1,4 @@
-"""A twin under the default options of `splitbrain run`, as fast as a server on the same machine."""
+"""Runs a twin with the default options of `splitbrain run`, at the speed of a server on the same machine."""
 
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.target import node_names
@@ -14,7 +14,7 @@ CAUGHT, REPORTED, SILENT, IMPOSSIBLE = "caught", "missed, and said so", "missed 
 
 
 def play_defaults(name, nodes, seed, *, broken, seconds=SHORT_S, **changed):
-    """The verdict on a row of the table."""
+    """Run a row of TWINS with default options, and return the verdict."""
     workload, options, twin, _ = TWINS[name]
     options = {key: value for key, value in options.items() if key not in TUNING}
     step_s = Twin.step_s if workload == "watch" else FAST_S  # its twin polls at each step
@@ -23,7 +23,7 @@ def play_defaults(name, nodes, seed, *, broken, seconds=SHORT_S, **changed):
 
 
 def try_correct(name, nodes, seed):
-    """The verdict on the correct twin; it gets the full default time if a short run has too few operations."""
+    """Return the verdict on the correct twin. Use the full default time if a short run has too few operations."""
     verdict = play_defaults(name, nodes, seed, broken=False)
     if verdict.valid is False or "--time-limit" not in f"{verdict.reason} {verdict.facts['not_exercised']}":
         return verdict
@@ -31,7 +31,7 @@ def try_correct(name, nodes, seed):
 
 
 def try_broken(name, nodes, seed):
-    """(outcome, what the verdict said) for the broken twin; it gets the full default time if a short run misses it."""
+    """Return (outcome, the verdict's explanation) for the broken twin. Use the full default time if a short run misses the bug."""
     if nodes == 1 and TWINS[name][2] in NEED_TWO_NODES:
         return IMPOSSIBLE, ""
     for seconds in (SHORT_S, FULL_S):

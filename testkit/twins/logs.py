@@ -1,15 +1,15 @@
-"""Logs by topic: a value gets its offset and stands there at one moment, or a while later, over another one."""
+"""A twin of a log with topics and one consumer group."""
 
 from splitbrain.harness.capabilities import Result
 from testkit.twins.play import Twin
 
 
 class Logs(Twin):
-    """Broken: an offset is looked up first and written to a while later."""
+    """When broken, it chooses an offset first and writes to it later, possibly over another value."""
 
     def __init__(self, *args):
         super().__init__(*args)
-        self.at = {}  # topic -> where this client reads on
+        self.at = {}  # topic -> this client's next offset
         self.group = None
 
     def log(self, topic):
@@ -19,7 +19,7 @@ class Logs(Twin):
         self.members().pop(self, None)
 
     def members(self):
-        """Of the one group: client -> topics; with their common positions."""
+        """Return the group's members, as client -> topics."""
         return self.held.setdefault("members", {})
 
     async def send(self, topic, value, ext=None):
@@ -48,7 +48,7 @@ class Logs(Twin):
         return Result(found, ext)
 
     def polled_by_group(self):
-        """Each topic belongs to one member, and positions to the group."""
+        """Poll as a group member: each topic belongs to one member, and the positions belong to the group."""
         members, common = list(self.members()), self.held.setdefault("positions", {})
         mine = {topic for i, topic in enumerate(self.topics) if members[i % len(members)] is self}
         moved, self.at = mine ^ self.at.keys(), {topic: common.get(topic, 0) for topic in mine}

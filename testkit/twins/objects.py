@@ -1,4 +1,4 @@
-"""A bank, rows, a number and ids: each method happens at one moment, or is broken in two."""
+"""Twins of a bank, tables, counters, ids, locks and a shop. Each method is atomic unless the twin is broken."""
 
 import copy
 import time
@@ -9,7 +9,7 @@ from testkit.twins.play import Twin
 
 
 class Bank(Twin):
-    """Broken: a transfer writes what it had read a while ago."""
+    """A bank. When broken, a transfer writes balances that it read a while ago."""
 
     async def transfer(self, source, target, amount, ext=None):
         await self.there()
@@ -27,7 +27,7 @@ class Bank(Twin):
 
 
 class Rows(Twin):
-    """Broken: it looks, and inserts a while later."""
+    """Tables with a conditional insert. When broken, it checks first and inserts later."""
 
     async def insert_if_none(self, key, table, row, ext=None):
         await self.there()
@@ -41,7 +41,7 @@ class Rows(Twin):
 
 
 class Number(Twin):
-    """Broken: two increments may start from the same number."""
+    """A counter. When broken, two increments may start from the same number."""
 
     async def increment(self, name, ext=None):
         await self.there()
@@ -60,7 +60,7 @@ class Number(Twin):
 
 
 class Ids(Twin):
-    """Broken: each node counts alone, and only sometimes puts its name before the number."""
+    """An id generator. When broken, it sometimes omits the node's name, so that the per-node counters collide."""
 
     async def next_id(self, ext=None):
         await self.there()
@@ -70,7 +70,7 @@ class Ids(Twin):
 
 
 class Locks(Twin):
-    """Broken: it looks whether a lock is free, and takes it a while later."""
+    """Locks with fencing tokens. When broken, it checks that a lock is free and takes it later."""
 
     async def acquire(self, name, ext=None):
         await self.there()
@@ -92,7 +92,7 @@ class Locks(Twin):
 
 
 class Forgotten(Locks):
-    """Broken: it forgets locks, as a server does that lost its last writes. Only the refused release shows that."""
+    """Locks that, when broken, are sometimes forgotten, as after lost writes. Only the refused release reveals that."""
 
     def __init__(self, *args):
         super().__init__(*args)
@@ -105,7 +105,7 @@ class Forgotten(Locks):
 
 
 class Fences(Locks):
-    """Broken: each node counts tokens alone."""
+    """Locks whose fencing tokens, when broken, are counted separately on each node."""
 
     async def acquire(self, name, ext=None):
         broken, self.broken = self.broken, False
@@ -117,7 +117,7 @@ class Fences(Locks):
 
 
 class Sum(Twin):
-    """Broken: two adds may start from the same sum."""
+    """A sum. When broken, two adds may start from the same value."""
 
     async def add(self, name, amount, ext=None):
         await self.there()
@@ -135,7 +135,7 @@ class Sum(Twin):
 
 
 class Leases(Twin):
-    """A lock ends after 40 ms. Broken: its holder believes in it for longer."""
+    """Locks that expire after 40 ms. When broken, the holder believes that it holds one for longer."""
 
     def __init__(self, *args):
         super().__init__(*args)
@@ -174,7 +174,7 @@ class Leases(Twin):
 
 
 class Shop(Twin):
-    """Broken: it looks how many units are left, and sells one a while later."""
+    """A shop. When broken, it picks a free unit first and sells it later."""
 
     async def offer(self, offer, units, closes, ext=None):
         await self.there()

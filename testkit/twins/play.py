@@ -1,4 +1,4 @@
-"""A workload against a twin: the real interpreter and client workers, in time that jumps, judged as a run is."""
+"""Runs a workload against a twin with the real interpreter and client workers in virtual time, and checks it like a run."""
 
 import asyncio
 import os
@@ -31,9 +31,10 @@ NODES = ("n1", "n2", "n3")
 
 
 class Twin:
-    """One connection. What a method does between `there` and `back` happens at once; `held` is what all connections share.
+    """One connection to an in-memory system, whose state `held` is shared by all connections.
 
-    A request may be refused, or get lost on its way there or back: a right system keeps its promises all the same.
+    What a method does between `send_request` and `send_reply` is atomic. A request may be refused, or lost in either direction, and a
+    correct system keeps its guarantees regardless.
     """
 
     errors = ErrorTable()
@@ -68,7 +69,10 @@ class Twin:
 
 
 def play(name, twin, *, broken, seed, rate=400, seconds=0.7, threads=6, nodes=NODES, step_s=Twin.step_s, gone=(), **options):
-    """The history and the verdict of a run of so many simulated seconds, with the final reads. gone: nodes that do not live to see them."""
+    """Run for this many simulated seconds, do the final reads, and return the history and verdict.
+
+    The nodes in `gone` are down during the final reads.
+    """
     cls = find("workloads", name)
     options = read_options(cls.options, options, name)
     needs = cls.needs(options)
@@ -106,7 +110,7 @@ def play(name, twin, *, broken, seed, rate=400, seconds=0.7, threads=6, nodes=NO
 
 
 def beginnings(name, twin, *, seed, broken=False, consistency="", **options):
-    """The verdicts on the first 10 %, 20 %, ... of a history, as if the run still went on."""
+    """Yield the verdicts on the first 10 %, 20 %, ... of a history, as if the run were still in progress."""
     history, _ = play(name, twin, broken=broken, seed=seed, **options)
     cls = find("workloads", name)
     known = {key: value for key, value in options.items() if key in cls.options}
@@ -117,7 +121,7 @@ def beginnings(name, twin, *, seed, broken=False, consistency="", **options):
 
 
 def judged(workload, history, phases, of_runs=True):
-    """The worst verdict of the workload's own checkers and, if `of_runs`, of what every run must have tried."""
+    """Return the worst verdict of the workload's checkers and, if `of_runs`, of the coverage checker."""
     context = CheckContext(workload.context.consistency, list(workload.context.nodes), phases, workload.requires(), is_run=True)
     context.events = [
         {"event": "clients", "threads": workload.context.concurrency},

@@ -1,11 +1,11 @@
-"""Queues, stacks, priority queues: elements that come out at one moment, or are looked at first and taken later."""
+"""Twins of queues, stacks and priority queues."""
 
 from splitbrain.harness.capabilities import Result
 from testkit.twins.play import Twin
 
 
 class Containers(Twin):
-    """Broken: who takes looks which one is next, and removes it a while later if it is still there."""
+    """When broken, a take chooses the next element first, and removes it later if it is still there."""
 
     async def put(self, name, value):
         await self.there()
@@ -47,13 +47,13 @@ class Containers(Twin):
 
 
 class Reliable(Containers):
-    """No answer gets lost, so it is known which dequeues took something."""
+    """Containers that never lose a reply, so it is known which dequeues took something."""
 
     lost = 0.0
 
 
 class Losing(Reliable):
-    """Broken: now and then it acknowledges an element that it has not put in."""
+    """A queue that, when broken, sometimes acknowledges an element without storing it."""
 
     async def put(self, name, value):
         if self.broken and self.rng.random() < 0.05:
@@ -62,7 +62,7 @@ class Losing(Reliable):
 
 
 class Deliveries(Containers):
-    """Elements that were not acknowledged come back when their connection closes. Broken: a delivery is as good as an acknowledgement."""
+    """A queue that redelivers unacknowledged elements when their connection closes. When broken, it never redelivers."""
 
     def __init__(self, *args):
         super().__init__(*args)

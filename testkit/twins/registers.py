@@ -1,4 +1,4 @@
-"""Registers and sets on nodes that hear of writes later, in one order or in none."""
+"""Twins of replicated registers and sets."""
 
 import asyncio
 
@@ -6,7 +6,7 @@ from testkit.twins.play import Twin
 
 
 class Followers(Twin):
-    """One log of all writes that each node follows at its own pace: sequential, and not linearizable. Broken: in any order."""
+    """One log that each node follows at its own pace: sequential but not linearizable. When broken, writes apply in any order."""
 
     async def write(self, key, value, ext=None):
         await self.there()
@@ -30,7 +30,7 @@ class Followers(Twin):
 
 
 class Copies(Twin):
-    """One copy. Broken: a copy on each node, and what is written on one is on the others later."""
+    """Replicas that change together. When broken, a write reaches the other nodes later."""
 
     def copies(self):
         return self.held.setdefault("copies", {node: {} for node in self.nodes})
@@ -79,7 +79,7 @@ class Copies(Twin):
 
 
 class Elements(Copies):
-    """A set that is asked for single elements."""
+    """A replicated set that also supports `remove` and `contains`."""
 
     async def remove(self, name, element, ext=None):
         await self.there()

@@ -1,4 +1,4 @@
-"""Bugs that need no second node: a check apart from its change, an answer before the change, a buffer that requests share."""
+"""Twins whose bugs need no second node: check-then-act races, early acknowledgements, and a buffer shared between requests."""
 
 import asyncio
 
@@ -6,7 +6,7 @@ from testkit.twins.play import Twin
 
 
 class Racy(Twin):
-    """Broken: a change is computed from what was there a while ago."""
+    """When broken, a change is computed from a value that was read a while ago."""
 
     async def change(self, key, compute):
         await self.there()
@@ -44,7 +44,7 @@ class Racy(Twin):
 
 
 class Buffered(Racy):
-    """Broken: a change is acknowledged at once, and applied later."""
+    """When broken, a change is acknowledged immediately and applied later."""
 
     async def change(self, key, compute):
         def apply():
@@ -59,7 +59,7 @@ class Buffered(Racy):
 
 
 class Echoes(Twin):
-    """Broken: now and then it answers with the text of the request before."""
+    """When broken, it sometimes answers with the text of the previous request."""
 
     async def echo(self, text, ext=None):
         await self.there()

@@ -1,4 +1,4 @@
-"""Which twins each workload is tried against."""
+"""The twins that each workload is tested against."""
 
 from testkit.twins.logs import Logs
 from testkit.twins.objects import Bank, Fences, Forgotten, Ids, Leases, Locks, Number, Rows, Shop, Sum
@@ -8,7 +8,7 @@ from testkit.twins.single import Buffered, Echoes, Racy
 from testkit.twins.transactions import Optimistic, Replicas, Snapshots
 from testkit.twins.watched import Compacting, Watched
 
-TWINS = {  # name: (workload, its options and those of `play`, twin, how an anomaly begins that the broken one must show)
+TWINS = {  # name -> (workload, options for it and for `play`, twin, prefixes of the anomaly types that the broken twin must show)
     "register": ("register", {}, Copies, "nonlinearizable"),
     "register, cas": ("register", {"cas": True}, Copies, "nonlinearizable"),
     "visibility": ("visibility", {}, Copies, "nonlinearizable"),

@@ -1,4 +1,4 @@
-"""Transactions over registers: optimistic ones that look again before they commit, or do not."""
+"""Twins of transactional databases with optimistic concurrency control."""
 
 import asyncio
 
@@ -7,7 +7,7 @@ from testkit.twins.play import Twin
 
 
 class Open:
-    """A transaction that is under way: what it read, and what it will write."""
+    """A transaction in progress, with its snapshot, reads and buffered writes."""
 
     def __init__(self, twin):
         self.twin, self.read, self.written = twin, {}, {}
@@ -27,7 +27,7 @@ class Open:
 
 
 class Optimistic(Twin):
-    """Reads, works, and commits if nothing that it read or wrote has changed. Broken: it does not look."""
+    """Commits only if no key that it read or wrote has changed. When broken, it skips that validation."""
 
     def looks_at(self, txn):
         return () if self.broken else txn.read.keys() | txn.written.keys()
@@ -61,14 +61,14 @@ class Optimistic(Twin):
 
 
 class Snapshots(Optimistic):
-    """Broken: it looks only at what it writes, as snapshot isolation does."""
+    """When broken, it validates only the keys that it writes, as snapshot isolation does."""
 
     def looks_at(self, txn):
         return txn.written if self.broken else super().looks_at(txn)
 
 
 class Replicas(Twin):
-    """Broken: each node takes writes at once, and the others hear of them later."""
+    """When broken, each node applies its own writes immediately, and the others receive them later."""
 
     async def rw_txn(self, micro_ops, ext=None):
         await self.there()

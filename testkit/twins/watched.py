@@ -1,4 +1,4 @@
-"""Keys whose changes are watched on nodes that hear of them a little later, in order."""
+"""Twins of a database whose changes can be watched, in order and slightly delayed."""
 
 import asyncio
 
@@ -8,7 +8,7 @@ from testkit.twins.play import Twin
 
 
 class Watched(Twin):
-    """Broken: who begins to watch misses what comes while it looks through the past."""
+    """When broken, a new watch misses the events that occur while it replays the past."""
 
     def change(self, key, kind, value):
         events = self.held.setdefault("events", [])
@@ -49,7 +49,7 @@ class Watched(Twin):
 
 
 class Compacting(Watched):
-    """Only the last few changes can be watched. Broken: the oldest of them is left out."""
+    """Keeps only the last few changes. When broken, a watch skips the oldest of them."""
 
     async def watch(self, prefix, from_revision, ext=None):
         await self.there()

@@ -1,4 +1,4 @@
-"""Counterexamples as TLC found them, for tests that need none of its time; {0}, {1}, .. are nodes of the model."""
+"""Counterexamples recorded from TLC, so that tests need not run it. {0}, {1}, ... stand for the model's nodes."""
 
 from splitbrain.harness.experiments import specs
 
@@ -14,7 +14,7 @@ TWO_HOLDERS = ("GoesWrong({0}, -1)", "Acquire({0})", "Tick", "Tick", "Tick", "Ti
 
 
 def behaviour(spec, *actions, nodes=("n1", "n2", "n3")):
-    """Steps of a spec from texts. Of the states only `last` is there, as the number of the step: tables want unique values."""
+    """Parse action strings into steps of a spec. A state has only `last`, the step's number, since replay tables need unique values."""
     names = specs.parameters(spec.file(".tla").read_text())
     steps = [specs.Step("", {})]
     for text in actions:

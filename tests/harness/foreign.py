@@ -1,4 +1,4 @@
-"""Run folders written by hand, as another machine or an earlier release left them, and commands run on them as another user."""
+"""Helpers that write run folders as another machine or an earlier release would, and run commands on them as another user."""
 
 import asyncio
 import json
@@ -31,7 +31,7 @@ class Mine(find("workloads", "register")):
 
 
 def write_history(folder, stale=True, key="k", node="n1", error=None):
-    """Two writes and a read, which returns the first value if `stale`."""
+    """Write a history with two writes and a read. The read returns the first value if `stale`."""
     ops = []
     for process, f, asked, answer in ((0, "write", 1, 1), (0, "write", 2, 2), (1, "read", None, 1 if stale else 2)):
         for type_, value in (("invoke", asked), ("ok", answer)):
@@ -59,7 +59,7 @@ def write_verdict(folder, checkers=("linearizable-register", "stats")):
 
 
 def command(cwd, *words, **env):
-    """The exit code, and everything that was printed."""
+    """Run splitbrain in a subprocess, and return its exit code and all its output."""
     clean = {name: value for name, value in os.environ.items() if name not in ("DISPLAY", "WAYLAND_DISPLAY", "GITHUB_ACTIONS")}
     line = [sys.executable, "-P", "-m", "splitbrain", *map(str, words)]
     done = subprocess.run(line, cwd=cwd, env={**clean, **env}, capture_output=True, text=True, timeout=170, check=False)
@@ -67,7 +67,7 @@ def command(cwd, *words, **env):
 
 
 def get(store, url):
-    """What `serve` answers, without a socket."""
+    """Request a URL from the `serve` application, without a socket, and return the body."""
     path, _, query = url.partition("?")
     scope = {"type": "http", "asgi": {"spec_version": "2.4"}, "method": "GET", "path": path, "query_string": query.encode()}
     sent = []

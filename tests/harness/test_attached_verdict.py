@@ -1,4 +1,4 @@
-"""The verdict on an attached project: which containers no fault could reach, and everybody by the owner's names."""
+"""The verdict on an attached project lists the containers that no fault could reach, and uses the owner's container names."""
 
 import pytest
 

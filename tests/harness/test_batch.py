@@ -1,4 +1,4 @@
-"""Runs as children: what ends the command reaches each of them, also one that is just beginning; one that hangs is told as such."""
+"""Child runs receive the command's termination signal even while starting, and a hanging run is reported as such."""
 
 import os
 import signal
@@ -17,7 +17,7 @@ PLAN = Plan(target="quorum_store")
 
 @pytest.fixture
 def begun(monkeypatch):
-    """The children that were begun; each sleeps in place of a run."""
+    """The started children. Each sleeps instead of executing a run."""
     children, popen = [], subprocess.Popen
 
     def begin(_command, **options):

@@ -1,4 +1,4 @@
-"""`splitbrain serve`: only stored runs, only for those who ask by a name of this machine, and a run that is written is followed."""
+"""`splitbrain serve` serves only stored runs, only to local host names, and follows a run in progress."""
 
 import csv
 import http.client
@@ -21,7 +21,7 @@ RUN, OTHER, LIVE = "20260101T000000-x-abcdef", "20260102T000000-x-abcdee", "2026
 
 @pytest.fixture(scope="module")
 def store(tmp_path_factory):
-    """Two judged runs, and a secret beside the store."""
+    """A store with two checked runs, and a secret file next to it."""
     store = tmp_path_factory.mktemp("browse") / "store"
     (store.parent / "secret").write_text("secret")
     for name in (RUN, OTHER):
@@ -33,7 +33,7 @@ def store(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def get(store):
-    """Asks a server of this store: get(path, host=...) -> (status, body as bytes)."""
+    """A function that queries a server of this store: get(path, host=...) -> (status, body as bytes)."""
     command = [sys.executable, "-P", "-m", "splitbrain", "serve", "--port", "0", "--store", str(store)]
     server = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     port = int(server.stdout.readline().split("/")[2].partition(":")[2])

@@ -1,4 +1,4 @@
-"""Which method of a client serves a capability, and what `splitbrain show` says that a client needs."""
+"""How client methods are mapped to capabilities, and how `splitbrain show` lists the methods that a client needs."""
 
 from typing import ClassVar
 

@@ -1,4 +1,4 @@
-"""Clocks in the report: read from live processes, compared with ours, shown as a table and a picture."""
+"""Clock offsets are read from live processes, compared with the controller's clock, and reported as a table and a chart."""
 
 import asyncio
 import random

@@ -1,4 +1,4 @@
-"""Schedules that a search composes: each move comes early, what it brought is credited to it, and time goes where new things appear."""
+"""Composed schedules try every move early, credit features to their steps, and favour the moves that find new behaviour."""
 
 from collections import Counter
 from random import Random
@@ -81,7 +81,7 @@ def test_a_feature_belongs_to_the_faults_of_its_time():
 
 
 def test_time_goes_to_the_moves_that_still_bring_something_new():
-    """A pretended system in which each power cut shows something new, each kill the same, and no node can be paused."""
+    """In this simulated system each power cut shows something new, all kills look alike, and no node can be paused."""
     moves, rng = moves_of(Plan("quorum_store", nemesis=["kill", "power", "pause"], time_limit=8.0)), Random(1)
     runs, seen, tried, late = [], Counter(), set(), Counter()
     for run in range(60):

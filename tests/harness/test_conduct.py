@@ -1,4 +1,4 @@
-"""What a failed set-up says of the cluster: what has become of it, in each mode, and never that somebody's own was removed."""
+"""A failed set-up reports correctly what happened to the cluster, and never claims that the user's own cluster was removed."""
 
 import asyncio
 
@@ -16,7 +16,7 @@ ATTACHED = {"containers": ["web-1"]}
 
 
 class Never(Target):
-    """A system that answers nothing."""
+    """A target that never becomes ready."""
 
     name = "never"
 
@@ -25,7 +25,7 @@ class Never(Target):
 
 
 class Cluster:
-    """Comes up; `ends` is what `down` does."""
+    """A fake cluster. `ends` is an exception for `down` to raise, or the seconds that it takes."""
 
     keeps, ends = True, None
 

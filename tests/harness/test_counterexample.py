@@ -1,4 +1,4 @@
-"""Counterexamples become steps: stored ones, without TLC and without nodes."""
+"""Converting recorded counterexamples into steps, without TLC or nodes."""
 
 import re
 

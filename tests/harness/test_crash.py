@@ -1,4 +1,4 @@
-"""A verdict is never lost: a client library that kills the conducting process, or a bug of ours late in a run."""
+"""The verdict survives a client library that kills the run's process, and an internal error late in a run."""
 
 import asyncio
 import json
@@ -158,7 +158,7 @@ def test_ctrl_c_reaches_the_conducting_process_once():
 
 
 class Shielding:
-    """Its call waits behind a shield, and once more after a cancellation, as psycopg does."""
+    """A client whose call waits behind a shield, and waits again after a cancellation, as psycopg does."""
 
     def __init__(self):
         self.near, self.far = socket.socketpair()

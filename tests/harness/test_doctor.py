@@ -1,4 +1,4 @@
-"""Doctor's table of faults: what a cluster said of each effect, for every registered fault; and a real question to the local cluster."""
+"""The fault table of `splitbrain doctor` covers every registered fault, and the local cluster is really probed."""
 
 import io
 

@@ -1,4 +1,4 @@
-"""`splitbrain explain`: the sentence, the picture in time, what proves each step; --minimize writes the smallest history."""
+"""`splitbrain explain` shows an anomaly's message, timeline and reasons, and --minimize writes the smallest history."""
 
 import json
 

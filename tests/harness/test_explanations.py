@@ -1,4 +1,4 @@
-"""A verdict says only what the data shows: which fault, which primaries, which write, whose words, and how the run ended."""
+"""A verdict claims only what the data shows about faults, primaries, failed writes, custom rules and how the run ended."""
 
 import json
 
@@ -50,7 +50,7 @@ def test_an_increment_applied_twice_names_the_pause_and_no_initial_value(tmp_pat
 
 
 def history(path, *ops):
-    """Operations one after the other: (f, asked, given), or for a failed one (f, asked, "fail", error)."""
+    """Write sequential operations, each given as (f, argument, result) or, if it failed, (f, argument, "fail", error)."""
     lines = []
     for process, (f, asked, *end) in enumerate(ops):
         done = {"type": "fail", "value": asked, "error": end[1]} if end[0] == "fail" else {"type": "ok", "value": end[0]}

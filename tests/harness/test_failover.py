@@ -1,4 +1,4 @@
-"""T as measured: read from a history, remembered for the same question alone, taken by later runs and stored with their plan."""
+"""The failover time T is computed from a history, saved per target, cluster and options, and added to later plans."""
 
 import pytest
 

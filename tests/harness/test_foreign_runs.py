@@ -1,4 +1,4 @@
-"""Somebody else's run folder is data; the user's own runs need no flag."""
+"""Someone else's run folder is treated as data and never executed without consent. The user's own runs need no flag."""
 
 import io
 import os
@@ -18,7 +18,7 @@ from tests.harness.foreign import MARK, STRICT, TARGET, WORKLOAD, command, get, 
 
 
 class User:
-    """Somebody in a project of their own."""
+    """A simulated user who runs commands in their own project."""
 
     def __init__(self, root, monkeypatch, capsys):
         self.root, self.project, self.marker, self.monkeypatch, self.capsys = root, root / "project", root / "marker", monkeypatch, capsys
@@ -37,7 +37,7 @@ class User:
         return code, "".join(self.capsys.readouterr())
 
     def executed(self):
-        """The file that was imported since the last call."""
+        """Return the file that was imported since the last call, or None."""
         file = self.marker.read_text() if self.marker.exists() else None
         self.marker.unlink(missing_ok=True)
         return file
@@ -49,7 +49,7 @@ class User:
         return path
 
     def record(self, plan, **history):
-        """A run as this release stores it."""
+        """Store a run as this release does."""
         folder = new_run(self.project / "store", plan, "abc123")
         write_history(folder, **history)
         self.executed()

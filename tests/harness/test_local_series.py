@@ -1,4 +1,4 @@
-"""A series of runs that is ended: its runs hear it once each, heal and end, and what was measured is kept."""
+"""When a series is terminated, each run gets the signal once, heals and exits, and finished results are kept."""
 
 import os
 import signal
@@ -21,7 +21,7 @@ def in_fault_phase(store):
 
 @pytest.mark.slow
 def test_sigterm_ends_a_matrix_as_ctrl_c_does(tmp_path):
-    """The runs went on by themselves for half a minute, with nobody to take their figures."""
+    """Without forwarding, the runs would continue for half a minute with nobody to record their results."""
     (row,) = rows_of(find("targets", "quorum_store").matrix, "tunable quorums")
     kept = Figure(row.pattern, "off", 1, "local", 1, True, False, mark=row.mark("off"))
     keep(tmp_path / "matrix-quorum_store.jsonl", kept)

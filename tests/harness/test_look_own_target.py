@@ -1,4 +1,4 @@
-"""`look FILE` and `run FILE` use the survey of a user's target. Recorded containers, no Engine."""
+"""`look FILE` and `run FILE` use the `survey` of a user's target. The containers are faked, so Docker is not needed."""
 
 import contextlib
 from types import SimpleNamespace
@@ -32,7 +32,7 @@ SURVEY = 'async def survey(self, site): return Survey(failover_s=9.0, losing={"k
 
 @pytest.fixture
 def plan_for(tmp_path, monkeypatch):
-    """Makes the plan for a target file on a project with two ledgers and a web server."""
+    """A function that builds the plan for a target file, on a project with two ledgers and a web server."""
 
     def make(survey=SURVEY, recognise=RECOGNISE, nemesis=(), **facts):
         seen = {f"n{i}": Container(name=f"ledger-{i}", processes=(("ledgerd",),), ports=(4100,), **facts) for i in (1, 2)}

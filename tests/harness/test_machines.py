@@ -1,4 +1,4 @@
-"""Runs on the workers of a Dask cluster: what travels there, what comes back, what is said if it cannot be."""
+"""Runs on Dask workers: which files are sent, what comes back, and how failures are reported."""
 
 import json
 import socket
@@ -61,7 +61,7 @@ def test_a_users_own_fault_travels_with_a_schedule_that_names_it(tmp_path):
 
 @pytest.fixture
 def nobody():
-    """An address of our own at which nothing listens."""
+    """A local address that the test holds and at which nothing listens."""
     with socket.socket() as held:
         held.bind(("127.0.0.1", 0))
         yield f"127.0.0.1:{held.getsockname()[1]}"

@@ -1,4 +1,4 @@
-"""The matrix: rows are plans that this version takes; what counts as promised and as fair; the table of stored figures."""
+"""The pattern matrix: rows are valid plans, results are classified as expected and fair, and stored results become a table."""
 
 import re
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The network of nodes without sockets: its lines, its services, and the fate of each message."""
+"""The message network for Maelstrom nodes: parsing, the built-in services, link behaviour and the message diagram."""
 
 import json
 from random import Random

@@ -1,4 +1,4 @@
-"""PACELC's arithmetic on histories with known answers; predicted staleness against a closed form and against single trials played out."""
+"""PACELC measurements on histories with known answers, and predicted staleness against a closed form and a direct simulation."""
 
 import xml.etree.ElementTree as ElementTree
 from itertools import combinations
@@ -25,7 +25,7 @@ MS = 1_000_000
 
 
 def history(*ops):
-    """Ops as (ms, process, type, f, value), all on key k; process 0 sits on n1, 1 on n2, ..."""
+    """Build a history on key k from (ms, process, type, f, value) tuples. Process 0 is on n1, process 1 on n2, and so on."""
     return History([Op(i, t * MS, p, type_, f, {"key": "k", "value": v}, None, f"n{p + 1}") for i, (t, p, type_, f, v) in enumerate(ops)])
 
 
@@ -47,7 +47,7 @@ def test_a_read_is_behind_what_was_acknowledged_before_it_began():
 
 
 def random_history(rng):
-    """One writer, three readers that return any version begun so far: two of three are behind, one write of ten has no known outcome."""
+    """Return a history with one writer and three readers, which return any version that has been invoked so far."""
     ops, now, version = [], 0, 0
     reading, writing = {}, False
     while len(ops) < 60:
@@ -161,7 +161,7 @@ def test_one_of_n_follows_the_closed_form(n):
 
 
 def played(rng, times, quorum, nodes, after):
-    """One write and one read, message by message: did the read see it?"""
+    """Simulate one write and one read, message by message, and return whether the read saw the write."""
     writer, reader = rng.randrange(nodes), rng.randrange(nodes)
     holds, acknowledgements, answers = {}, [], []
     for replica in range(quorum.n):

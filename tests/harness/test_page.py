@@ -1,4 +1,4 @@
-"""report.html: complete in one file, nothing of a user's data runs in it, and each finding has its picture."""
+"""report.html is self-contained, executes nothing from the run's data, and has a drawing of each anomaly."""
 
 import json
 import re
@@ -21,7 +21,7 @@ from testkit.harness.stored_runs import EVIL, stored
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):
-    """A run with a stale read; its keys would be markup, commands for a terminal, or links."""
+    """A run with a stale read, whose keys contain markup, terminal escape sequences and links."""
     return stored(tmp_path_factory.mktemp("store") / "20260101T000000-x-abcdef", 400)
 
 

@@ -1,4 +1,4 @@
-"""The commands that a pattern's page gives to try it are the matrix's own runs: what the page says of their end is what was measured."""
+"""The commands on each pattern's page match runs of the matrix, so the verdicts that the page states were really measured."""
 
 import re
 import shlex
@@ -24,7 +24,7 @@ COMMANDS = [
 
 
 def meaning(plan):
-    """What a run depends on, however it was spelled."""
+    """Return the settings that a run depends on, normalized so that different spellings compare equal."""
     target, workload = make_target(plan), find("workloads", plan.workload)
     return {
         "target": {name: value for name, value in target.opt.items() if name not in ("n", "r", "w")},

@@ -1,4 +1,4 @@
-"""The picture of a cycle: every transaction, every micro-op, every edge where it belongs."""
+"""The drawing of a cycle has every transaction and micro-operation, and attaches each edge in the right place."""
 
 import subprocess
 from shutil import which

@@ -1,4 +1,4 @@
-"""Plans and options: two spellings of one thing; every wrong one is a sentence with the way out."""
+"""Plan files and command-line options express the same settings, and every invalid one gives an error with a hint."""
 
 import math
 from pathlib import Path

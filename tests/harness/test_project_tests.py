@@ -1,4 +1,4 @@
-"""A project's own tests: runs from pytest and from Python, and what CI servers are told."""
+"""Using Splitbrain in a project's own tests: runs from pytest and from Python, and reports for CI servers."""
 
 import contextlib
 import json
@@ -80,7 +80,7 @@ def test_a_failing_test_shows_the_verdict_and_how_to_see_it_again(tmp_path):
 
 
 def ops(*reads):
-    """An element is added and acknowledged, then read."""
+    """Return a history in which an element is added and acknowledged, followed by reads with these results."""
     rows = [("invoke", "add", 1), ("ok", "add", 1)]
     for read in reads:
         rows += [("invoke", "read", None), ("ok", "read", read)]

@@ -1,4 +1,4 @@
-"""Replicas side by side: what counts as a difference, by its definition; who is asked, and for how long; what is apart after a heal."""
+"""Comparing replicas: differences match their definition, unresponsive nodes time out, and convergence after a heal is measured."""
 
 import asyncio
 import random
@@ -37,12 +37,12 @@ class Blocking:
 
 
 def same(one, other):
-    """JSON's equality: 1, 1.0, true and "1" are four values."""
+    """Compare as JSON does: 1, 1.0, true and "1" are four different values."""
     return repr(one) == repr(other)
 
 
 def by_definition(dumps, placed):
-    """Keys that two nodes, both of them supposed to hold it, hold differently; nobody knows who is: that both have."""
+    """Return the keys on which two holders differ. If the holders are unknown, compare only nodes that have the key."""
     apart = set()
     for key in {key for held in dumps.values() for key in held}:
         for one in dumps:
@@ -115,7 +115,7 @@ async def test_nonsense_is_no_answer():
 
 
 class Run:
-    """A run's convergence with a clock of the test's own: each step is a look."""
+    """Drives a `Convergence` with a clock that the test controls, one comparison at a time."""
 
     def __init__(self, held, **more):
         self.s, self.index, self.target = 0.0, 0, Held(held, {}, **more)

@@ -1,4 +1,4 @@
-"""A report, panel or plot that fails costs only itself: the verdict, its exit code and the other reports stay, and it is named."""
+"""A failing report, panel or plot is named, and does not affect the verdict, its exit code or the other reports."""
 
 import errno
 import json
@@ -108,7 +108,7 @@ def test_a_search_for_causes_that_fails_leaves_the_verdict(run, capsys, monkeypa
 
 
 def fill_disk(monkeypatch, *names):
-    """No file with one of these names can be written, nor a temporary one beside it."""
+    """Make writes to files with these names, and to their temporary files, fail as on a full disk."""
     real = Path.open
 
     def opened(path, mode="r", *more, **named):

@@ -1,4 +1,4 @@
-"""The report says how late operations went out."""
+"""The report shows how late operations were dispatched."""
 
 from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.case import Case, run_context

@@ -1,4 +1,4 @@
-"""What a plan names is found once; what cannot be run is refused before anything is started."""
+"""`set_up` resolves a plan's names once, and refuses an impossible plan before anything is started."""
 
 import msgspec
 import pytest

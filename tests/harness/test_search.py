@@ -1,4 +1,4 @@
-"""The search: what counts as behaviour, schedules made of others, a search that goes on where it ended."""
+"""The schedule search: feature extraction, mutation of schedules, and resuming a search."""
 
 import json
 import time
@@ -121,7 +121,7 @@ def test_a_fault_moves_among_nodes_of_its_role_whatever_they_are_called():
 
 
 class Runs:
-    """Runs without a cluster: a kill loses a write if `finds`."""
+    """A stand-in for real runs, without a cluster. If `finds`, a kill loses a write."""
 
     def __init__(self, finds):
         self.finds, self.plans = finds, []

@@ -1,4 +1,4 @@
-"""Many small files are judged side by side, with the same answers in the same order."""
+"""Many small files are checked in parallel, with the same results in the same order."""
 
 import json
 import os
@@ -56,7 +56,7 @@ def test_who_stops_early_leaves_no_process(files, monkeypatch):
 
 
 def forks(arguments, tmp_path, monkeypatch):
-    """How many processes a command starts, with those of its children."""
+    """Run a command and return how many times it and its children forked."""
     noted, fork = tmp_path / "forks", os.fork
 
     def counted():

@@ -1,4 +1,4 @@
-"""Shrinking a run: how many tries an answer takes, what makes a case smaller, and a real run that gets short."""
+"""Shrinking a run: the sequential test, the reductions, and a real run that is shrunk."""
 
 import math
 import random
@@ -30,7 +30,7 @@ KILL = {"at": "9.1s", "fault": "kill", "target": ["n2"], "for": "1.5s"}
 
 
 def asked(rate, usual, rng):
-    """The answer about something that shows at this rate, and how many tries it took."""
+    """Simulate the sequential test on an anomaly with this rate, and return its answer and the number of runs."""
     shown = tried = 0
     while (answer := enough(shown, tried, usual) if tried else None) is None:
         tried, shown = tried + 1, shown + (rng.random() < rate)

@@ -1,4 +1,4 @@
-"""A run that ends at its first proof."""
+"""Checking a run in progress, and stopping it at its first violation."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""Specs: every position is a configuration of its module; TLC's answers are read right; what is missing is said."""
+"""TLA+ specs: every position configures its module fully, TLC's output is parsed, and missing tools are reported."""
 
 import re
 import shutil

@@ -1,4 +1,4 @@
-"""The command behind `try instead` is the finding's control, which the track record shows to be valid."""
+"""The command suggested as `try instead` is the finding's control, which the track record shows to be valid."""
 
 import shlex
 
@@ -20,7 +20,7 @@ FINDINGS = {finding.name: finding for finding in findings_of(find("findings", "s
 
 @pytest.fixture
 def planned(monkeypatch):
-    """The plan of a command line, without running it."""
+    """A function that returns the plan of a command line without running it."""
     plans = []
     monkeypatch.setattr(run_command, "run_and_report", lambda plan, *_, **__: plans.append(plan) or 0)
     monkeypatch.setattr(run_command, "_take_measured", lambda plan: None)
@@ -35,7 +35,7 @@ def planned(monkeypatch):
 
 
 def experiment(plan):
-    """What decides whether a run is valid: the system and its settings, the workload, the faults, and the model that it is held to."""
+    """Return what decides a run's verdict: the system and its settings, the workload, the faults and the consistency model."""
     target = make_target(plan)
     workload = workload_class(plan, target)
     options = read_options(workload.options, plan.workload_options, "workload")
@@ -44,7 +44,7 @@ def experiment(plan):
 
 
 def suggested(folder, planned, finding, *more):
-    """The arguments that are suggested after the finding's test, with these further arguments, showed its anomalies."""
+    """Return the arguments suggested after the finding's risky run, with the extra arguments `more`, showed its anomalies."""
     plan = planned(["run", *finding.words("risky"), *more])
     folder.mkdir()
     write_plan(plan, folder / "plan.toml")

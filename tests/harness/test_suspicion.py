@@ -1,4 +1,4 @@
-"""What is said while a run goes on is never wrong: the checkers find it too."""
+"""The live stale-read detector has no false alarms: the checkers confirm whatever it reports."""
 
 import random
 
@@ -13,7 +13,7 @@ from splitbrain.harness.run.suspicion import KEYS, VALUES, Suspicion
 
 
 def random_history(dice, grows):
-    """Two objects; a read sometimes answers from an older state. grows: sets, else registers."""
+    """Return a history of two sets (if `grows`) or two registers, in which reads sometimes return an older state."""
     ops, open_, states, number = [], {}, {"a": [()], "b": [()]}, 0
     for _ in range(dice.randrange(4, 60)):
         process = dice.randrange(3)

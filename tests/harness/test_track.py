@@ -1,4 +1,4 @@
-"""The track record: rows as data, what counts as found, what is measured once, the table."""
+"""The track record: reading findings, what counts as found, reuse of stored results, and the table."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""Text from a history or run stays text, and no nesting of its files ends in a traceback."""
+"""Text from a history or run cannot inject commands, and deeply nested files give an error instead of a traceback."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""What a user may get wrong when a file is judged: each is refused with a sentence and a way out, nothing is taken for something else."""
+"""Mistakes in the options or files given to `check` and `explain` are refused with a message and a hint, never misinterpreted."""
 
 import json
 
@@ -19,7 +19,7 @@ from splitbrain.harness.judge.judging import judge_path
 
 
 def file(tmp_path, *ops, name="history.jsonl"):
-    """Each op is (process, f, argument, result), one after the other."""
+    """Write a history of sequential operations, each given as (process, f, argument, result), and return its path."""
     lines = []
     for process, f, argument, result in ops:
         lines += [(process, "invoke", f, argument), (process, "ok", f, result)]

@@ -1,4 +1,4 @@
-"""The causal workload in simulated time: each key once, answers only to what was read, and a store without causes is found."""
+"""The causal workload in simulated time: each key is written once, in reply to what was read, and a non-causal database is caught."""
 
 import pytest
 
@@ -18,7 +18,7 @@ def made(threads=6, seed=7, **options):
 
 
 def store(late):
-    """Completes ops from one map; a read of an even line finds it only `late` ns after it was written."""
+    """Return a fake database with one map, in which an even-numbered line becomes visible only `late` ns after it was written."""
     written = {}
 
     def complete(op):
@@ -62,7 +62,7 @@ def test_a_store_that_shows_answers_before_questions_is_found():
 
 
 def far_apart(op_ns=30, late_ns=100):
-    """Nodes that hear of each other late; what a session has met it finds all the same: every promise about its own past is kept."""
+    """Return a fake database that replicates late, but keeps all session guarantees: a session always finds what it has seen."""
     written, met = {}, set()
 
     def complete(op):

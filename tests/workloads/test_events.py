@@ -1,4 +1,4 @@
-"""The events workload: a balance tells its deposits; each is made once; the end asks every node about every account."""
+"""The events workload: a balance encodes its deposits, each deposit is made once, and the final reads cover every account and node."""
 
 import random
 from collections import Counter, defaultdict

@@ -1,4 +1,4 @@
-"""Workloads in open transactions of clients that block, as psycopg and most others do."""
+"""Workloads with blocking clients, such as psycopg: interactive transactions, acknowledgements and watches."""
 
 import time
 

@@ -1,4 +1,4 @@
-"""The lock workload in simulated time, against a lock with a lease of its own: right, or with two holders."""
+"""The lock workload in simulated time, against a leased lock that is either correct or allows two holders."""
 
 import random
 
@@ -18,7 +18,7 @@ LEASE_NS = 100
 
 
 class Locks:
-    """Each lock ends after LEASE_NS; a sloppy holder believes in it for longer."""
+    """A fake lock service. Each lock expires after LEASE_NS, but its holder believes that it holds it for `late_ns` longer."""
 
     def __init__(self, late_ns, crash=0.0):
         self.rng, self.late_ns, self.crash = random.Random(3), late_ns, crash

@@ -1,4 +1,4 @@
-"""The final polls of a log."""
+"""The final polls of the log workload."""
 
 import msgspec
 
@@ -8,7 +8,7 @@ from splitbrain.workloads.log import LogWorkload
 
 
 def test_after_a_failed_final_poll_the_topics_are_chosen_again():
-    """A new client has none, and its empty answer would pass for the end of the log."""
+    """A new client has no topics assigned, and its empty answer would be mistaken for the end of the log."""
     answers = iter([("ok", {"t": [[0, 0]]}), ("fail", {}), ("ok", {"t": [[0, 0]]}), ("ok", {}), ("ok", {})])
 
     def complete(op):

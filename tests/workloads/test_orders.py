@@ -1,4 +1,4 @@
-"""The shop's workload in simulated time: what is used once, what waits for what, and that nothing is left unread."""
+"""The orders workload in simulated time: ids are used once, operations wait for what they depend on, and everything is read."""
 
 from collections import Counter
 
@@ -18,7 +18,7 @@ def made(**options):
 
 
 def slow(op):
-    """5 ms an op; every seventh fails, every eleventh is never answered."""
+    """Complete an operation after 5 ms. Every seventh order fails, and every eleventh often has an unknown outcome."""
     number = int(op.value.get("order", 0))
     ended = FAIL if number % 7 == 6 else INFO if number % 11 == 10 and op.time % 3 else OK
     return Op(-1, op.time + SECOND // 200, op.process, ended, op.f, op.value, None, op.node)

@@ -116,7 +116,7 @@ def test_a_cas_expects_one_of_the_last_values_that_were_left_there():
 
 
 def played(threads, **options):
-    """Of each key what each thread did there, as (letter, node)."""
+    """Return key -> process -> the operations that it invoked on that key, as (first letter of f, node)."""
     parts = defaultdict(lambda: defaultdict(list))
     for op in invoked(simulate(limit(600, made(concurrency=threads, **options).load()), perfect, threads)):
         parts[op.value["key"]][op.process].append((op.f[0], op.node))

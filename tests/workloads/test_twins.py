@@ -1,4 +1,4 @@
-"""Each workload against two small systems: the right one passes, its broken twin is caught, whatever the seed."""
+"""Each workload passes on a correct in-memory system and catches its broken twin, for any seed."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from testkit.twins.table import TWINS
 
 
 def told(name, seed):
-    """Whether the right twin passes, and whether the broken one is caught."""
+    """Return whether the correct twin passes, whether the broken one is caught, the former's reason and the latter's verdict."""
     workload, options, twin, types = TWINS[name]
     _, right = play(workload, twin, broken=False, seed=seed, **options)
     _, broken = play(workload, twin, broken=True, seed=seed, **options)
@@ -35,7 +35,7 @@ def test_a_node_that_was_never_asked_at_the_end_leaves_it_open(name):
 
 @pytest.mark.parametrize("name", TWINS)
 def test_no_beginning_of_a_right_history_is_invalid(name):
-    """So a run may be judged while it goes on."""
+    """This is what allows a run to be checked while it is in progress."""
     workload, options, twin, _ = TWINS[name]
     for seed in (1, 2):
         verdicts = list(beginnings(workload, twin, seed=seed, **options))

@@ -1,4 +1,4 @@
-"""The visibility workload in simulated time: one writer a key, values in order, a crashed write ends its key."""
+"""The visibility workload in simulated time: each key has one writer with increasing values, and a crashed write retires its key."""
 
 from collections import Counter, defaultdict
 

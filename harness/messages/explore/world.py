@@ -256,7 +256,7 @@ class World:
                     heapq.heappush(self._events, event)
 
     def _wake(self, limit_s: float) -> bool:
-        """Wait in real time for a node with timers to send something. Return False if none does, or if waiting is pointless or over budget."""
+        """Wait in real time for a node with timers to send something. Return False if none does or the budget is spent."""
         if (
             self.habits.passive
             or self._waited_s > MOST_WAITING_S

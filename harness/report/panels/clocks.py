@@ -1,6 +1,6 @@
 """The clocks panel: the nodes' wall clock offsets before, during and after the faults, as a table and a chart.
 
-It shows whether an anomaly needs a wrong clock. The data comes from the run's `offset` events (see `offsets.py`) and its phases.
+It shows whether an anomaly needs a wrong clock. The data comes from the run's `offset` events (see `watch_clocks`) and its phases.
 """
 
 from __future__ import annotations
