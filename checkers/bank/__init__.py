@@ -1,14 +1,14 @@
-"""Bank: money is moved between accounts, never made or lost.
+"""The bank checker: money is moved between accounts, but never created or lost.
 
-Decides    for each successful read of all accounts the first that applies: an unknown account (`unexpected-key`), a missing balance
-           (`nil-balance`), a wrong total (`wrong-total`), a negative balance (`negative-value`).
-Right      a transfer keeps the total, so every state of the bank has the same one. If no total is given, two reads with different totals
-           cannot both be right: reads are compared with the first one.
-Unknown    no successful read with an account; only reads in which every balance is 0.
-Rules out  consistent-view (PL-2+) and parallel snapshot isolation, hence snapshot isolation and all above: a wrong total, or a debt that
-           a transfer's own check must have prevented, needs a read skew or a lost update. Repeatable read forbids both for existing rows,
-           so it is ruled out if all reads have the same accounts. Unknown accounts and missing balances violate every model.
-Source     Jepsen's bank workload.
+For each successful read of all accounts it reports the first of these that applies: an unknown account (`unexpected-key`), a missing
+balance (`nil-balance`), a wrong total (`wrong-total`), a negative balance (`negative-value`). Transfers preserve the total, so if none is
+given, reads are compared with the first one. The verdict is unknown if no successful read has an account, or if every balance read is 0.
+
+A wrong total, or a debt that a transfer's own check should have prevented, requires read skew or a lost update. That rules out
+consistent-view (PL-2+) and parallel snapshot isolation, hence snapshot isolation and everything stronger. Repeatable read forbids both for
+existing rows, so it is ruled out if all reads have the same accounts. Unknown accounts and missing balances violate every model.
+
+Source: Jepsen's bank workload.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from splitbrain.harness.history.seen import Seen
 
 
 def _gives_balances(seen: Seen) -> bool:
-    """Whether there are only reads, which return a number for each account."""
+    """Return whether the history has only reads, each of which returns a number for every account."""
     maps = [value for value in seen.answers if isinstance(value, dict) and value and value.keys() != {"key", "value"}]
     return (
         seen.fs == {"read"}

@@ -1,7 +1,4 @@
-"""The reads of a bank, judged one by one against the total.
-
-The package's docstring says what is decided, and why it is right.
-"""
+"""Check each read of a bank against the total. The package docstring describes the rules."""
 
 from __future__ import annotations
 
@@ -24,7 +21,7 @@ RULES_OUT: dict[str, Sequence[str]] = {UNEXPECTED: (), NIL: (), TOTAL: SKEW, NEG
 
 
 class Bank:
-    """Judges `transfer {from, to, amount}` and `read`, which returns {account: balance}."""
+    """Checks histories of `transfer {from, to, amount}` and `read`, which returns {account: balance}."""
 
     name: ClassVar[str] = "bank"
     options: ClassVar[dict[str, str]] = {
@@ -46,8 +43,11 @@ class Bank:
         self.accounts = None if accounts is None else frozenset(map(str, accounts))
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"reads", "transfers": {outcome: n}, "total", "lowest_total", "highest_total", type of anomaly: {"count", "first",
-        "worst", "last": ops}}. Worst: most keys, most nils, furthest total, deepest debt. counts: reads."""
+        """Return the verdict, in which counts are of reads.
+
+        The facts are "reads", "transfers" ({outcome: n}), "total", "lowest_total", "highest_total", and for each anomaly type {"count",
+        "first", "worst", "last"}. The worst read has the most unknown keys, the most nulls, the furthest total or the deepest debt.
+        """
         outcomes = {"ok": 0, "fail": 0, "info": 0}
         reads: list[Act] = []
         for act in acts(history):
@@ -62,7 +62,7 @@ class Bank:
         total = self.total if self.total is not None or not whole else _total(whole[0])
         findings = Findings(context.expected, SEVERITY)
         lasting = ("repeatable-read",) if len({frozenset(read.given) for read in reads}) == 1 else ()
-        overdrawn = self.negative or not any(map(_total, whole))  # a bank that has nothing in all can only move debts
+        overdrawn = self.negative or not any(map(_total, whole))  # with a total of 0, transfers can only create debts
         worst: dict[str, list[tuple[float, Act]]] = {}
         for read in reads:
             if (found := first_wrong(read, self.accounts, total, overdrawn)) is not None:
@@ -85,10 +85,10 @@ class Bank:
         return findings.verdict(facts, unknown if seen else "no read that succeeded has an account", said if seen else "")
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
-        """The assumptions about negative balances, the total and the accounts."""
+        """Yield the option values, for negative balances and the total, under which the anomalies might disappear."""
         if NEGATIVE in verdict.counts:
             yield Otherwise({"negative": True}, "assumes that no balance may be negative; if accounts may be overdrawn: -o negative=true")
-        if TOTAL in verdict.counts and self.total is not None and self.accounts is None:  # whoever names the accounts knows their total
+        if TOTAL in verdict.counts and self.total is not None and self.accounts is None:  # a user who named the accounts knows their total
             found = Counter(sum(anomaly.witness["balances"].values()) for anomaly in verdict.anomalies if anomaly.type == TOTAL)
             total = found.most_common(1)[0][0]
             yield Otherwise({"total": total}, f"assumes a total of {self.total}; if it is {total}: -o total={total}")
@@ -113,7 +113,7 @@ class Bank:
 
 
 def first_wrong(read: Act, accounts: frozenset[str] | None, total: int | None, negative: bool) -> tuple[str, float] | None:
-    """The first rule that the read violates, with its degree; None if it violates none."""
+    """Return the first rule that the read violates and a measure of how badly, or None."""
     if accounts is not None and (unexpected := _unexpected(read, accounts)):
         return UNEXPECTED, len(unexpected)
     if nils := _nils(read):
@@ -151,7 +151,7 @@ def _listed(accounts: Sequence[str]) -> str:
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted read returned these balances and they violate the rule."""
+    """Return whether the quoted read returned these balances, and they violate the rule."""
     given = {call.invoke.index: call.completion.value for call in history.calls() if call.outcome == "ok" and call.completion is not None}
     witness = anomaly.witness
     balances = given.get(witness["read"])

@@ -1,13 +1,17 @@
-"""Causal register: each op of a chain has a link to the previous one.
+"""The causal register checker, for chains of ops in which each op links to the previous one.
 
-Decides    for each key, whether its ok ops, in order, fit one register (initially 0) whose writes are numbered: a link is `init` or the
-           position that the previous op returned; a write writes the next number; a read returns the current value, or null; a `read-init`
-           before the first write returns 0.
-Right      one client uses a key, one op at a time. The number of a failed write is skipped; a write with unknown outcome may happen once at
-           any later moment, with an unknown position. All possible states are tracked.
-Unknown    overlapping ops of a key, whose order is unknown; no ok op with a read value or a link; more than 10,000 possible states.
-Rules out  causal consistency of a single object, hence sequential and linearizable; PRAM, if a wrong read involves only one process.
-Source     Jepsen's causal register (FaunaDB, MongoDB), which assumes that crashed writes never happened.
+For each key, the ok ops in order must fit one register that starts at 0 and whose writes are numbered. A link is `init` or the position
+that the previous op returned. A write writes the next number. A read returns the current value or null. A `read-init` before the first
+write returns 0.
+
+One client uses a key, one op at a time. The number of a failed write is skipped. A write with unknown outcome may happen once at any later
+moment, at an unknown position, so all possible states are tracked.
+
+The verdict is unknown if ops on a key overlap, if no ok op has a read value or a link, or if there are more than 10,000 possible states. A
+violation rules out causal consistency of a single object, hence sequential and linearizable; a wrong read that involves only one process
+also rules out PRAM.
+
+Source: Jepsen's causal register (FaunaDB, MongoDB), which assumes that crashed writes never happened.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Tracks the possible states of a causal register, op by op.
-
-The package's docstring says what is decided, and why it is right.
-"""
+"""Track the possible states of a causal register, op by op. The package docstring describes the rules."""
 
 from __future__ import annotations
 
@@ -23,8 +20,7 @@ OPS = ("read-init", "read", "write")
 
 
 class State(NamedTuple):
-    """A possible state of the register: its value, the number of the last write, the position of the last op, and the crashed writes (by
-    invocation) that have happened."""
+    """A possible state: the value, the number of the last write, the position of the last op, and the crashed writes that took effect."""
 
     value: Hashable
     counter: int
@@ -38,14 +34,16 @@ MOST_STATES = 10_000
 
 
 class Causal:
-    """Judges `read-init`, `read` and `write n`; completions carry ext {"position": p, "link": l}. One object for each key."""
+    """Checks `read-init`, `read` and `write n` on one register per key. Completions carry ext {"position": p, "link": l}."""
 
     name: ClassVar[str] = "causal"
     starts: ClassVar[int] = 0  # the initial value
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"keys", "ok", "overlapping": keys with ops at the same time}. counts: keys; for each key only its first wrong op is
-        reported."""
+        """Return the verdict, with the facts "keys", "ok" and "overlapping" (keys with concurrent ops).
+
+        Counts are of keys, since only the first wrong op of each key is reported.
+        """
         if (verdict := unordered(history)) is not None:
             return verdict
         findings = Findings(context.expected, [LINK, WRITE, READ])
@@ -75,12 +73,12 @@ class Causal:
 
 
 def _of_one_process(acts: Sequence[Act], last: Act) -> bool:
-    """Whether only one process was active up to this op; then a wrong read contradicts its own process."""
+    """Return whether only one process was active up to this op, so that a wrong read contradicts its own process."""
     return len({act.process for act in acts if act.outcome != FAIL and act.call <= last.call}) == 1
 
 
 def overlapping(acts: Sequence[Act]) -> tuple[Act, Act] | None:
-    """Two overlapping ops that are both known to have happened."""
+    """Return two ok ops that overlap, or None."""
     last: Act | None = None
     for act in acts:  # by invocation
         if not act.ok:
@@ -92,9 +90,9 @@ def overlapping(acts: Sequence[Act]) -> tuple[Act, Act] | None:
 
 
 def first_wrong(acts: Sequence[Act]) -> tuple[Act, str, list[State]] | None:
-    """The first ok op that no possible state allows, the rule that it violates, and those states; None if there is none.
+    """Return the first ok op that no possible state allows, the rule that it violates, and those states; or None.
 
-    Raises: TooMany, if crashed writes lead to too many states.
+    Raise TooManyStatesError if crashed writes lead to too many states.
     """
     states = [START]
     pending: list[Act] = []
@@ -116,11 +114,11 @@ def first_wrong(acts: Sequence[Act]) -> tuple[Act, str, list[State]] | None:
 
 
 class TooMany(Exception):
-    """Too many possible states."""
+    """Raised when crashed writes leave too many possible states."""
 
 
 def _with_crashed(states: list[State], pending: Sequence[Act]) -> list[State]:
-    """These states, and all states that crashed writes may lead to; each write happens at most once."""
+    """Return these states and all that the crashed writes can lead to, with each write happening at most once."""
     found = dict.fromkeys(states)
     waiting = list(states)
     while waiting:
@@ -135,13 +133,13 @@ def _with_crashed(states: list[State], pending: Sequence[Act]) -> list[State]:
 
 
 def struck(state: State, write: Act) -> State:
-    """The state after a crashed write has happened."""
+    """Return the state after a crashed write takes effect."""
     number = max(state.counter, write.asked) if type(write.asked) is int else state.counter
     return State(ident(write.asked), number, ANY, state.crashed | {write.call})
 
 
 def step(state: State, act: Act, left_out: set[int]) -> State | str:
-    """The state after the op, or the rule that it violates."""
+    """Return the state after the op, or the rule that the op violates."""
     ext = act.ext if isinstance(act.ext, dict) else {}
     link, position = ext.get("link", "init"), ident(ext.get("position"))
     if link != "init" and ANY != state.position != ident(link):
@@ -156,7 +154,7 @@ def step(state: State, act: Act, left_out: set[int]) -> State | str:
 
 
 def follows(counter: int, number: int, left_out: set[int]) -> bool:
-    """Whether it is the next number, not counting failed writes, and crashed ones that may happen later or never."""
+    """Return whether this is the next write number, skipping those of failed and crashed writes."""
     return 0 < number - counter <= len(left_out) + 1 and all(between in left_out for between in range(counter + 1, number))
 
 
@@ -176,9 +174,9 @@ def _tell(type_: str, key: Hashable, act: Act, states: Sequence[State]) -> Anoma
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the ok ops up to the quoted one are impossible, whichever of the key's crashed writes happened, and whenever.
+    """Return whether the ok ops up to the quoted one are impossible, whichever crashed writes happened and whenever.
 
-    Tries every placement of every crashed write, so it is only for short chains.
+    This tries every placement of every crashed write, so it suits only short chains.
     """
     acts = [act for act in of_key(history, anomaly.key) if act.call <= anomaly.witness["op"]]
     left_out = {act.asked for act in acts if act.f == "write" and not act.ok and type(act.asked) is int}

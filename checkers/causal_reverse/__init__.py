@@ -1,13 +1,13 @@
-"""Causal reverse: a read sees an insert but misses an earlier one that had ended before it began.
+"""The causal-reverse checker: a read sees an insert, but misses an earlier one that had completed before that insert began.
 
-Decides    for each successful read of all rows, whether it has a row w but lacks a row x whose insert had succeeded before the insert of w
-           began.
-Right      the read lacks x, so it comes before x; it has w, so it comes after w; and w came after x in real time. It is enough to check the
-           row in the read whose insert began last: an insert that had ended before any of them began had also ended before that one.
-Unknown    no successful read with a row.
-Rules out  strong snapshot isolation, hence strict serializability; for inserts of one process, strong session snapshot isolation. A row
-           without an insert (`phantom-element`) violates every model.
-Source     Jepsen's causal-reverse (YugabyteDB, CockroachDB).
+Suppose that a read of all rows has row w but lacks row x, whose insert succeeded before that of w began. The read precedes x and follows w,
+yet w follows x in real time. It is enough to check the row in the read whose insert began last: an insert that completed before any of them
+began also completed before that one.
+
+This rules out strong snapshot isolation, hence strict serializability, and for inserts of one process also strong session snapshot
+isolation. A row without an insert (`phantom-element`) violates every model. The verdict is unknown if no successful read has a row.
+
+Source: Jepsen's causal-reverse (YugabyteDB, CockroachDB).
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""For each read of rows: finds the row in it whose insert began last, and an older one that it lacks.
-
-The package's docstring says what is decided, and why it is right.
-"""
+"""For each read, find the row whose insert began last, and look for an older row that is missing. See the package docstring."""
 
 from __future__ import annotations
 
@@ -22,11 +19,11 @@ REVERSE, PHANTOM = "causal-reverse", "phantom-element"
 
 
 class Rows:
-    """The inserts of a table that may have happened.
+    """The inserts into a table that may have happened, and its successful reads.
 
-    first   element -> the insert of it that was invoked first
-    tries   element -> number of its inserts
-    done    ok inserts by completion
+    first  element -> its first insert
+    tries  element -> the number of its inserts
+    done   the ok inserts with their elements, in order of completion
     """
 
     def __init__(self, acts: list[Act]) -> None:
@@ -50,7 +47,7 @@ class Rows:
 
 
 class Pair(NamedTuple):
-    """The insert of a row that a read has, and of one that it lacks and that had ended before the other began; kind: process | realtime."""
+    """The insert of a row that a read has (`later`) and an earlier one that it lacks. `kind` is "process" or "realtime"."""
 
     later: Act
     missing: Act
@@ -58,12 +55,12 @@ class Pair(NamedTuple):
 
 
 class CausalReverse:
-    """Judges `write x` (blind inserts; `insert` and `add` are the same) and `read`, which gives the list of all rows; by key."""
+    """Checks blind inserts (`write x`, `insert` or `add`) and `read`, which returns the list of all rows. Each key is a table."""
 
     name: ClassVar[str] = "causal-reverse"
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"writes", "reads", "rows": number of distinct rows read}. counts: reads."""
+        """Return the verdict, with the facts "writes", "reads" and "rows" (distinct rows, summed over reads). Counts are of reads."""
         if (verdict := unordered(history)) is not None:
             return verdict
         findings = Findings(context.expected, [PHANTOM, REVERSE])
@@ -86,10 +83,9 @@ class CausalReverse:
 
 
 def reversed_pair(read: Act, seen: Mapping[Hashable, None], rows: Rows) -> Pair | None:
-    """The reversed pair in a read; None if there is none.
+    """Return a reversed pair of inserts in this read, or None. The cost is O(rows in the read + completed inserts).
 
-    A pair of one process is preferred, since it rules out more. Only rows that were inserted once show a process's order.
-    Cost: O(rows in the read + completed inserts).
+    A pair from one process is preferred, since it rules out more. Only rows that were inserted once show a process's order.
     """
     has = [rows.first[element] for element in seen if element in rows.first and rows.first[element].call < read.ret]
     if not has:
@@ -131,7 +127,7 @@ def _tell_phantom(key: Hashable, read: Act, element: Hashable, write: Act | None
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted read and writes are in the history and prove it, and no other write of the later element began earlier."""
+    """Return whether the quoted read and writes show the anomaly, and no other write of the later element began earlier."""
     acts, witness = of_key(history, anomaly.key), anomaly.witness
     by_call: dict[Any, Act] = {act.call: act for act in acts}
     read = by_call[witness["read"]]

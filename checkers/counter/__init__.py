@@ -1,19 +1,20 @@
-"""Counter: checks that every read is between the amount that must have been added and the amount that may have been.
+"""The counter checker: every read must lie between the amount that must have been added and the amount that may have been.
 
-Decides    for each read that succeeded, whether its value is within the bounds given by the adds around it: between the start (0) and the
-           read, and, if nothing is ever subtracted, between an earlier read and a later one.
-Right      the lower bound has all additions that certainly happened before the read began, and all subtractions that may have happened by
-           its end; the upper bound vice versa. Failed ops do not count; one with unknown outcome may happen at any later time. For an
-           earlier read a and a later one b (a ended before b began), adds that began after a ended and ended before b began are added to
-           the value of a. Under weaker models a process's own ops still bound its reads: its earlier adds and the values it has read are
-           included, its later adds are not.
-           A read of null found no counter, and counts as the initial value. Final reads (checkers/final_reads.py) must be within their
-           bounds under every model.
-Unknown    no successful read; under eventual consistency, a file whose last read is out of bounds but is no final read.
-Rules out  linearizable; if a process contradicts its own ops, read your writes, monotonic reads or PRAM. A value beyond all adds ever tried
-           (`impossible-value`) violates every model.
-Limits     the bounds are necessary, not sufficient: it is not checked whether a value between them is a sum of some of the adds.
-Source     Jepsen's counter, which does not support decrements and does not compare reads.
+The lower bound counts all additions that certainly happened before the read began, and all subtractions that may have happened by its end.
+The upper bound is the reverse. Failed ops do not count, and an op with unknown outcome may happen at any later time. If nothing is ever
+subtracted, a read must also be at least an earlier read plus the adds that lie wholly between the two.
+
+Under weaker models a process's own ops still bound its reads: its earlier adds and the values it has read are included, and its later adds
+are not. A read of null found no counter, and counts as the initial value. Final reads (checkers/final_reads.py) must be within their bounds
+under every model.
+
+A violation rules out linearizable. If a process contradicts its own ops, it also rules out read your writes, monotonic reads or PRAM. A
+value beyond all adds ever tried (`impossible-value`) violates every model. The verdict is unknown if no read succeeded or, under eventual
+consistency, if a file's last read is out of bounds but is not a final read.
+
+The bounds are necessary but not sufficient: it is not checked that a value between them is the sum of some of the adds.
+
+Source: Jepsen's counter, which supports no decrements and does not compare reads.
 """
 
 from __future__ import annotations

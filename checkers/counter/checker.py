@@ -1,7 +1,4 @@
-"""The bounds of each read of a counter, from the adds around it and from earlier reads.
-
-The package's docstring says what is decided, and why it is right.
-"""
+"""Compute the bounds of each counter read from the adds around it and from earlier reads. The package docstring describes the rules."""
 
 from __future__ import annotations
 
@@ -25,7 +22,7 @@ from splitbrain.harness.verdict import Anomaly, AtEnd, Verdict
 
 OUTSIDE, BACKWARDS, IMPOSSIBLE = "counter-out-of-bounds", "counter-went-back", "impossible-value"
 LINEARIZABLE = ("linearizable",)
-NIL = object()  # as `asked` of a read that found no counter
+NIL = object()  # stored as the argument of a read that found no counter
 
 
 class Bounded(NamedTuple):
@@ -37,10 +34,11 @@ class Bounded(NamedTuple):
 
 
 class Own(NamedTuple):
-    """A read compared with only its process's own ops.
+    """The result of comparing a read with only its own process's ops.
 
-    models, low, high   the weakest models whose bounds it violates, if any, and those bounds
-    back, demands       the weakest models that forbid its going back, and (earlier read, amount the process certainly added since)
+    models, low, high  the weakest models whose bounds it violates, if any, and those bounds
+    back               the weakest models that it violates by being too low after an earlier read
+    demands            (that earlier read, the amount that the process certainly added since)
     """
 
     models: tuple[str, ...]
@@ -51,7 +49,7 @@ class Own(NamedTuple):
 
 
 class Counter:
-    """Judges `add n` (n may be negative) and `read`."""
+    """Checks histories of `add n`, where n may be negative, and `read`."""
 
     name: ClassVar[str] = "counter"
     options: ClassVar[dict[str, str]] = {"initial": "the counter's initial value (0)"}
@@ -62,7 +60,7 @@ class Counter:
         self.starts = initial  # the initial value
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
-        """The assumption about the initial value: a wrong read before any other op had completed suggests another one."""
+        """Yield another initial value to try, if a read was wrong before any other op had completed."""
         outside = [anomaly for anomaly in verdict.anomalies if anomaly.type != BACKWARDS]
         if outside:
             first = min(outside, key=lambda anomaly: anomaly.witness["read"])
@@ -75,8 +73,11 @@ class Counter:
             yield Otherwise({"initial": start}, says)
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"adds": {outcome: n}, "reads", "outside", "furthest": distance of the worst read from its bounds, "lowest", "highest":
-        values read}. counts: reads. Cost: O(n log n)."""
+        """Return the verdict, in O(n log n). Counts are of reads.
+
+        The facts are "adds" ({outcome: n}), "reads", "outside", "furthest" (the worst read's distance from its bounds), and the "lowest"
+        and "highest" values read.
+        """
         if (verdict := unordered(history)) is not None:
             return verdict
         findings = Findings(context.expected, [IMPOSSIBLE, OUTSIDE, BACKWARDS])
@@ -128,7 +129,7 @@ Adds = list[tuple[Act, int]]  # adds that may have happened, by invocation
 
 
 def _split(acts: Sequence[Act], start: int = 0) -> tuple[Adds, list[Act]]:
-    """The adds that may have happened, and the successful reads with their value relative to the start."""
+    """Return the adds that may have happened, and the successful reads with their values relative to `start`."""
     adds: Adds = []
     reads = []
     for act in acts:
@@ -146,7 +147,7 @@ def _split(acts: Sequence[Act], start: int = 0) -> tuple[Adds, list[Act]]:
 
 
 def bounds(adds: Adds, reads: Sequence[Act]) -> list[Bounded]:
-    """Each read, in order of invocation, with the bounds of its value."""
+    """Return each read, in order of invocation, with the bounds of its value."""
     begun = [(act.call, max(amount, 0), min(amount, 0)) for act, amount in adds]  # position, amount added, amount subtracted
     sure = sorted((act.ret, max(amount, 0), min(amount, 0)) for act, amount in adds)
     started, ended = _sums(begun), _sums(sure)
@@ -154,9 +155,9 @@ def bounds(adds: Adds, reads: Sequence[Act]) -> list[Bounded]:
 
 
 def too_few(at_end: AtEnd, found: Sequence[Bounded], context: CheckContext) -> frozenset[int]:
-    """Record by how much each node's last final read is too low at least: the part missing on all nodes, and the part missing on some.
+    """Record in `at_end` the least amount that each node's last final read is missing: the part that all nodes miss, and the rest.
 
-    Returns these reads by invocation: replicas have had time to catch up before them, so no model allows them to be wrong.
+    Return the invocation indices of these reads. Replicas have had time to catch up before them, so no model allows them to be wrong.
     """
     start = min((phase.start for phase in context.phases if phase.name == "final"), default=None)
     last = {one.read.node: one for one in found if start is not None and one.read.began >= start and one.read.node is not None}
@@ -176,13 +177,13 @@ def too_few(at_end: AtEnd, found: Sequence[Bounded], context: CheckContext) -> f
 
 
 def _find_final(history: History, adds: Adds, found: Sequence[Bounded], context: CheckContext) -> tuple[frozenset[int], str]:
-    """The reads of a file that no model allows to be wrong, by invocation; and why it is undecided whether the counter converged."""
+    """Return the invocation indices of a file's final reads and, if it is undecided whether the counter converged, the reason."""
     written = [act.ops[-1] for act, _ in adds]
     if final := find_final_reads(history, [one.read for one in found], written, context.expected):
         return frozenset(read.call for read in final), ""
     if not found or not is_eventual(context.expected):
         return frozenset(), ""
-    # Eventual consistency has no deadline: a wrong read at the end that is no final read proves nothing, and confirms nothing.
+    # Eventual consistency has no deadline, so a wrong last read that is not a final read neither refutes nor confirms it.
     last = found[-1].read
     if any(one.low <= one.read.given <= one.high and one.read.ret > last.call for one in found):
         return frozenset(), ""
@@ -195,16 +196,17 @@ def _show(read: Act, start: int) -> str:
 
 
 def by_process(adds: Adds, reads: Sequence[Act], ever: tuple[int, int]) -> dict[int, Own]:
-    """Each read, by invocation, compared with its own process's ops. O(n log n)."""
+    """Compare each read with its own process's ops, in O(n log n). Return the results by invocation index."""
     mine: dict[int | str, list[tuple[Act, int | None]]] = {}
     for act, amount in sorted([*adds, *((read, None) for read in reads)], key=lambda entry: entry[0].call):
         mine.setdefault(act.process, []).append((act, amount))
     found: dict[int, Own] = {}
     for line in mine.values():
+        # The process's subtractions and additions that are still to come.
         later = [sum(n for _, n in line if n is not None and n < 0), sum(n for _, n in line if n is not None and n > 0)]
         done = [0, 0]  # certain subtractions, certain additions
         highest: Act | None = None
-        demand: tuple[Act, int] | None = None  # from its earlier reads and its adds since then
+        demand: tuple[Act, int] | None = None  # the earlier read that implies the highest minimum, and the adds since
         for act, amount in line:
             if amount is not None:
                 later[amount > 0] -= amount
@@ -233,7 +235,7 @@ def _own(read: Act, ever: tuple[int, int], done: list[int], later: list[int], be
 
 
 def _sums(steps: list[tuple[int, int, int]]) -> Callable[[int], tuple[int, int]]:
-    """A function: position -> (total added, total subtracted) by earlier steps."""
+    """Return a function from a position to (total added, total subtracted) by the steps before it."""
     positions = [position for position, _, _ in steps]
     ups = [0, *accumulate(up for _, up, _ in steps)]
     downs = [0, *accumulate(down for _, _, down in steps)]
@@ -246,7 +248,10 @@ def _sums(steps: list[tuple[int, int, int]]) -> Callable[[int], tuple[int, int]]
 
 
 def went_back(adds: Adds, reads: Sequence[Act]) -> list[tuple[Act, Act, int]]:
-    """(earlier read, later read, amount certainly added in between) for later reads that are too low; only for adds >= 0. O(n log n)."""
+    """Return (earlier read, later read, amount certainly added in between) for each later read that is too low.
+
+    All adds must be non-negative. The cost is O(n log n).
+    """
     events: list[tuple[int, int, Any]] = [(act.ret, 0, (act.call, amount)) for act, amount in adds if amount]
     events += [(read.ret, 1, read) for read in reads]
     events += [(read.call, 2, read) for read in reads]
@@ -264,23 +269,23 @@ def went_back(adds: Adds, reads: Sequence[Act]) -> list[tuple[Act, Act, int]]:
 
 
 class _Demands:
-    """The minimum that each earlier read implies for a read that begins now: its value plus the adds that certainly came after it.
+    """Tracks the minimum that earlier reads imply for a read that begins now: their value plus the adds that certainly followed.
 
-    A chain from old to new in which each read implies a higher minimum than those before it: an add after a read is also after all older
-    ones, so a read whose minimum is not higher than an older one's never matters again and leaves the chain. `gaps` are the differences
-    along it; the newest, `last`, has the highest minimum, `top`. Each read enters and leaves once.
+    The reads form a chain from old to new, in which each implies a higher minimum than those before it. An add that follows a read also
+    follows all older ones, so a read whose minimum does not exceed an older one's never matters again and leaves the chain. `gaps` holds
+    the differences along the chain. The newest read, `last`, has the highest minimum, `top`. Each read enters and leaves at most once.
     """
 
     def __init__(self) -> None:
         self.earlier: list[Act] = []
         self.ends: list[int] = []
         self.gaps: list[int] = []
-        self.older: list[int] = []  # link towards the next older read in the chain; itself if it is in the chain
+        self.older: list[int] = []  # union-find link to an older read; the read itself if it is in the chain
         self.newer: list[int] = []
         self.last, self.top = -1, 0
 
     def read(self, read: Act) -> None:
-        """A read ended."""
+        """Record a completed read."""
         if self.earlier and read.given <= self.top:
             return
         self.earlier.append(read)
@@ -293,13 +298,14 @@ class _Demands:
         self.last, self.top = len(self.earlier) - 1, read.given
 
     def added(self, began: int, amount: int) -> None:
-        """An add that began at this position has ended."""
+        """Record a completed add that began at this position."""
         at = self._in_chain(bisect_left(self.ends, began) - 1)
         if at < 0:
             return
         if at == self.last:
             self.top += amount
             return
+        # The add raises the minimum of `at` and all older reads. Newer ones that they catch up with leave the chain.
         after = self.newer[at]
         self.gaps[after] -= amount
         while self.gaps[after] <= 0:
@@ -340,7 +346,7 @@ def _tell(type_: str, key: Hashable, bounded: Bounded, own: Own | None = None, s
 
 
 def _describe_final(type_: str, key: Hashable, bounded: Bounded, own: Own | None = None, start: int = 0) -> Anomaly:
-    """The same for a final read where other reads may be stale."""
+    """Explain a wrong final read under a model that allows other reads to be stale."""
     anomaly = _tell(type_, key, bounded, own, start)
     anomaly.message += "; it counts as a final read, before which replicas must have caught up"
     return anomaly
@@ -358,7 +364,7 @@ def _tell_pair(key: Hashable, earlier: Act, later: Act, between: int, kind: str,
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted reads are in the history and its adds, counted one by one, do not allow them. Cost: O(n)."""
+    """Return whether the quoted reads are in the history, and its adds, counted one by one, do not allow them. O(n)."""
     witness = anomaly.witness
     reads, adds = _split_acts(history, anomaly.key, witness.get("initial", 0))
     if anomaly.type == BACKWARDS:
@@ -383,14 +389,14 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
 @remembered
 def _split_acts(history: History, key: Any, initial: int) -> tuple[dict[int, Act], list[Act]]:
-    """For the verifier: the successful reads by invocation, where null is the initial value; and the adds that did not fail."""
+    """Return, for the verifier, the successful reads by invocation with null as the initial value, and the adds that did not fail."""
     mine = of_key(history, key)
     reads = {act.call: act._replace(given=initial) if act.given is None else act for act in mine if act.f == "read" and act.ok}
     return reads, [act for act in mine if act.f == "add" and act.outcome != FAIL]
 
 
 def _own_proved(anomaly: Anomaly, read: Act, adds: Sequence[Act]) -> bool:
-    """Whether the read contradicts its own process's adds, counted one by one, under the models that it rules out."""
+    """Return whether the read contradicts its own process's adds, counted one by one, under the models that the anomaly rules out."""
     own = [act for act in adds if act.process == read.process]
     must = [act for act in own if act.ret < read.call]
     decided = {act.call for act in own if act.ret < read.call or (act.call > read.ret and anomaly.rules_out == ["PRAM"])}

@@ -1,10 +1,9 @@
-"""Echo: did every value come back as it was sent?
+"""The echo checker: did every value come back as it was sent?
 
-Decides    whether the completion of each `echo` has the invocation's value (compared by type and value).
-Right      a different value violates the service's only promise.
-Unknown    no echo came back.
-Rules out  no consistency model; the finding is called `wrong-echo`.
-Source     Maelstrom's echo workload.
+The completion of each `echo` must have the invocation's value, compared by type and value. A difference is reported as `wrong-echo` and
+rules out no consistency model. The verdict is unknown if no echo came back.
+
+Source: Maelstrom's echo workload.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Compares what came back with what was sent.
-
-The package's docstring says what is decided, and why it is right.
-"""
+"""Compare each echo's response with its request. The package docstring describes the rule."""
 
 from __future__ import annotations
 
@@ -19,13 +16,13 @@ WRONG = "wrong-echo"
 
 
 class Echo:
-    """Judges `echo` ops."""
+    """Checks `echo` ops."""
 
     name: ClassVar[str] = "echo"
     shrinks_like: ClassVar[str] = "unique-ids"
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"sent", "came_back"}."""
+        """Return the verdict, with the facts "sent" and "came_back"."""
         findings = Findings(context.expected, [WRONG])
         sent = came = 0
         for key, acts in acts_by_key(history).items():
@@ -45,6 +42,6 @@ def _tell(key: Any, act: Act) -> Anomaly:
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted op got something else than it had sent."""
+    """Return whether the quoted op received something other than what it sent."""
     quoted = next((act for act in of_key(history, anomaly.key) if act.call == anomaly.witness["echo"]), None)
     return quoted is not None and quoted.ok and ident(quoted.given) != ident(quoted.asked)

@@ -1,17 +1,22 @@
-"""Log (Kafka-type): each key is a log of values by offset; sends append to it, polls read from a consumer's position on.
+"""The checker for Kafka-style logs: each key is a log of values by offset, sends append to it, and polls read from a consumer's position.
 
-Decides    inconsistent-offsets, duplicate, G1a, garbage-read, precommitted-read, lost-write, int-poll-skip, int-nonmonotonic-poll,
-           int-nonmonotonic-send, poll-skip, nonmonotonic-poll, nonmonotonic-send, unseen, and cycles of transactions (G1c, by process and
-           by real time) that poll each other's values.
-Right      the log of a key is reconstructed from all polls (also those of failed transactions, since a poll may only show committed data)
-           and from sends that certainly committed: ok, or with unknown outcome and seen by an ok poll. Offsets may have gaps (transaction
-           markers), so positions are ranks among the occupied ones. A step from or to an unknown position counts as 1.
-Unknown    a value that was sent twice to a key; no successful poll returned a value; acknowledged values that were never polled, unless a
-           consumer of the key is known to have reached the end (option final=true: the history ends with polls of everything).
-Rules out  G1a and G1c rule out the same models as for transactions; all others violate the log itself. int-send-skip, G0 and cycles that
-           need the log's order (ww) are reported but allowed, because sends of transactions interleave. With `subscribe`, positions may
-           change, so poll-skip and nonmonotonic-poll are allowed.
-Source     Jepsen's Kafka workload (Redpanda, Kafka, Bufstream).
+It finds inconsistent-offsets, duplicate, G1a, garbage-read, precommitted-read, lost-write, int-poll-skip, int-nonmonotonic-poll,
+int-nonmonotonic-send, poll-skip, nonmonotonic-poll, nonmonotonic-send, unseen, and cycles of transactions that poll each other's values
+(G1c, also with process or real-time order).
+
+A key's log is reconstructed from all polls and from the sends that certainly committed. Polls of failed transactions count too, since a
+poll may only show committed data. A send certainly committed if it is ok, or if its outcome is unknown and an ok poll saw it. Offsets may
+have gaps (transaction markers), so positions are ranks among the occupied offsets. A step from or to an unknown position counts as 1.
+
+The verdict is unknown if a value was sent twice to a key, if no successful poll returned a value, or if acknowledged values were never
+polled and no consumer of the key is known to have reached the end. The option final=true says that the history ends with polls of
+everything.
+
+G1a and G1c rule out the same models as for transactions; all other anomalies violate the log itself. int-send-skip, G0 and cycles that need
+the log's order (ww) are reported but allowed, because the sends of transactions interleave. With `subscribe`, positions may change, so
+poll-skip and nonmonotonic-poll are allowed.
+
+Source: Jepsen's Kafka workload (Redpanda, Kafka, Bufstream).
 """
 
 from __future__ import annotations

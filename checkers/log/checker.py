@@ -1,10 +1,7 @@
-"""The log checker: combines findings, cycles and the figures about the progress of polls.
+"""The entry point of the log checker; the package docstring describes what it decides.
 
-Decides    see the package's docstring.
-Right      rules.py for anomalies without cycles, reach.py for values that were never polled, cycles.py for cycles.
-Unknown    see the package's docstring.
-Rules out  for G1a and G1c see checkers/data/models.tsv; all others violate the log itself.
-Source     see the package's docstring.
+It combines the anomalies without cycles (rules.py), the values that were never polled and the consumer metrics (reach.py), and the cycles
+(cycles.py).
 """
 
 from __future__ import annotations
@@ -51,7 +48,7 @@ SEVERITY = (
 
 
 class Log:
-    """Judges `send`, `poll`, `txn`, `assign`, `subscribe`, `crash`; formats in ops.py and docs/checkers.md."""
+    """Checks histories of `send`, `poll`, `txn`, `assign`, `subscribe` and `crash`. Their formats are in ops.py and docs/checkers.md."""
 
     name: ClassVar[str] = "log"
     options: ClassVar[dict[str, str]] = {"final": "true if the history ends with polls of everything: unpolled values are then findings"}
@@ -64,8 +61,10 @@ class Log:
         self.final = final
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"ops", "keys", "values": placed in a log, "acknowledged"} and those of reach.figures. counts: findings, allowed ones too;
-        for cycles, components."""
+        """Return the verdict, with the facts "ops", "keys", "values" (those placed in a log), "acknowledged" and the metrics of reach.py.
+
+        Counts are of findings, including allowed ones, or of components for cycle types.
+        """
         if (verdict := unordered(history)) is not None:
             return verdict
         logs = Logs(read(history))
@@ -86,7 +85,7 @@ class Log:
 
 
 def _look_for_cycles(logs: Logs, findings: Findings) -> None:
-    """Cycles of only polls are violations if the expected model forbids them; those that need the log's order are only reported."""
+    """Add the cycles. Those made of polls are violations if the model forbids them; those that need the log's order are allowed."""
     polled, behind = dependencies(logs)
     for cycle in find(logs, polled):
         findings.add(cycle.type, broken_by(cycle.type), partial(tell_cycle, cycle, logs, polled))

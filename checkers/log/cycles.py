@@ -1,8 +1,8 @@
-"""Cycles of transactions through a log: from polled values and the order of the log.
+"""Find cycles of transactions in a log history.
 
-Why it exists  in a cycle of polls some value was visible before its transaction had committed.
-Relies on      wr: the writer of a polled value -> the poller; ww: the writers of adjacent values in the log. Sends of two transactions may
-               interleave, so only cycles without ww are violations; those that need ww are only reported.
+A wr edge leads from the sender of a polled value to the poller, and a ww edge joins the senders of adjacent values in a log. A cycle of
+polls means that some value was visible before its transaction had committed. The sends of two transactions may interleave, so only cycles
+without ww are violations; the others are merely reported.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from splitbrain.checkers.transactions.txns import Txn
 
 
 class Why(NamedTuple):
-    """The proof of an edge: for wr the polled value; for ww the value and the previous one in the log."""
+    """The evidence for an edge: the polled value for wr; the value and its predecessor in the log for ww."""
 
     kind: int
     key: Hashable
@@ -32,8 +32,7 @@ Edges = dict[tuple[int, int], Why]
 
 
 def dependencies(logs: Logs) -> tuple[Edges, Edges]:
-    """(wr edges, ww and wr edges): (from, to) in numbers of ops -> proof. If a pair has both, wr is preferred in the first, ww in the
-    second."""
+    """Return two graphs, each as (from, to) -> evidence: the wr edges alone, and the ww and wr edges, where ww takes precedence."""
     polled: Edges = {}
     for name, readers in logs.read.items():
         writer = logs.writer(name)
@@ -44,7 +43,7 @@ def dependencies(logs: Logs) -> tuple[Edges, Edges]:
     for key, offsets in logs.at.items():
         for before, after in pairwise(sorted(offsets)):
             pair = [(key, value) for value in (*offsets[before], *offsets[after])]
-            if len(pair) > 2 or any(len(logs.places[name]) > 1 for name in pair):  # it is unknown which one
+            if len(pair) > 2 or any(len(logs.places[name]) > 1 for name in pair):  # conflicting offsets leave the order unknown
                 continue
             first, second = map(logs.writer, pair)
             known = first is not None and second is not None and logs.committed[first.number] and logs.committed[second.number]
@@ -54,7 +53,7 @@ def dependencies(logs: Logs) -> tuple[Edges, Edges]:
 
 
 def find(logs: Logs, edges: Edges) -> list[Cycle]:
-    """One shortest cycle of each type in each component."""
+    """Return one shortest cycle of each type in each component."""
     txns = [Txn(op.number, op.process, op.call, op.ret, op.done, op.outcome, ()) for op in logs.ops]
     moves = [op.number for op in logs.ops if logs.committed[op.number] and (op.sends or op.polls)]
     graph = with_real_time(txns, moves, edges)

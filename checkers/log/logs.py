@@ -1,7 +1,6 @@
-"""The log of each key: values by offset, with their senders, pollers, and whether they certainly committed.
+"""Reconstruct the log of each key: its values by offset, with their senders and pollers and whether they certainly committed.
 
-Why it exists  every rule needs a value's position in its log, or its writer.
-Relies on      each value of a key being sent once: for one that was sent twice the writer is unknown, and only its offsets are judged.
+Each value should be sent to a key only once. If it was sent twice, its writer is unknown and only its offsets are checked.
 """
 
 from __future__ import annotations
@@ -16,12 +15,15 @@ Named = tuple[Hashable, Hashable]  # key and value
 class Logs:
     """All logs of a history.
 
-    senders    (key, value) -> ops that may have sent it; losers: ops that failed to
-    shown      (key, value) -> ops whose polls showed it; read: those of them that are ok
-    committed  by number of the op: it certainly committed
-    at         key -> offset -> values there, the first one seen first
-    rank       key -> offset -> its rank among the occupied offsets
-    places     (key, value) -> its offsets, ascending
+    senders         (key, value) -> the ops that may have sent it
+    failed_senders  (key, value) -> the ops that failed to send it
+    shown           (key, value) -> the ops whose polls returned it
+    read            the same, but only the ok ops
+    repeated        the entries of `senders` with more than one op
+    committed       per op number: whether it certainly committed
+    at              key -> offset -> the values seen there, in order of appearance
+    rank            key -> offset -> its rank among the occupied offsets
+    places          (key, value) -> its offsets, ascending
     """
 
     def __init__(self, ops: Sequence[LogOp]) -> None:
@@ -55,7 +57,7 @@ class Logs:
                     self.places.setdefault((key, value), []).append(offset)
 
     def _proves(self, sent: Sent) -> bool:
-        """Whether an ok poll saw it, and no other op can have sent it."""
+        """Return whether an ok poll saw this value and no other op can have sent it."""
         name = (sent.key, sent.value)
         return name in self.read and len(self.senders[name]) == 1
 
@@ -65,20 +67,20 @@ class Logs:
             yield from op.sends
 
     def index(self, entry: Sent | Polled) -> int | None:
-        """The rank of an entry in its log, None if its offset is unknown."""
+        """Return the rank of an entry in its log, or None if its offset is unknown."""
         if entry.offset is not None:
             return self.rank.get(entry.key, {}).get(entry.offset)
         if (entry.key, entry.value) in self.repeated:
-            return None  # one of them may be at an unpolled offset
+            return None  # one of the copies may be at an offset that was never polled
         places = self.places.get((entry.key, entry.value), ())
         return self.rank[entry.key][places[0]] if len(places) == 1 else None
 
     def writer(self, name: Named) -> LogOp | None:
-        """The op that sent it, if there is exactly one candidate."""
+        """Return the op that sent this value if there is exactly one candidate, else None."""
         senders = self.senders.get(name, ())
         return senders[0] if len(senders) == 1 else None
 
 
 def step(before: int | None, after: int | None) -> int:
-    """The distance between two ranks; 1 if one of them is unknown."""
+    """Return the distance between two ranks, or 1 if either is unknown."""
     return 1 if before is None or after is None else after - before

@@ -1,11 +1,12 @@
-"""The ops of a log's history: sent values, polled values, and the keys of consumers.
+"""Parse the ops of a log history into sent values, polled values and consumer assignments.
 
-Why it exists  only this file interprets the format of micro-ops; the rules use sends and polls.
-Relies on      `send`, `poll` and `txn` have lists of ["send", k, v] (completed: ["send", k, [offset, v]]) and ["poll"] (completed:
-               ["poll", {k: [[offset, v], ..]}]); `assign` and `subscribe` have lists of keys. keys of JSON objects are strings, so the keys
-               1 and "1" are the same.
+`send`, `poll` and `txn` have lists of micro-ops:
 
-ext of a completion: {"rebalanced": [keys]} for keys that were reassigned during the op; for assign: {"seek_to_beginning": true}.
+    ["send", k, v]  completes as ["send", k, [offset, v]]
+    ["poll"]        completes as ["poll", {k: [[offset, v], ...]}]
+
+`assign` and `subscribe` have lists of keys. The keys of JSON objects are strings, so 1 and "1" are the same key. A completion's ext may
+have {"rebalanced": [keys]} for keys that were reassigned during the op, and for an assign {"seek_to_beginning": true}.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ WAY_OUT = 'micro-ops are ["send", key, value] and ["poll"]; see docs/checkers.md
 
 
 class Sent(NamedTuple):
-    """A value sent to a key; its offset if the completion has it."""
+    """A value sent to a key, with its offset if the completion has one."""
 
     key: Hashable
     value: Hashable
@@ -34,7 +35,7 @@ class Sent(NamedTuple):
 
 
 class Polled(NamedTuple):
-    """A polled value of a key, in order; its offset if the poll has it."""
+    """A value polled from a key, with its offset if the poll has one."""
 
     key: Hashable
     value: Hashable
@@ -42,10 +43,16 @@ class Polled(NamedTuple):
 
 
 class LogOp(NamedTuple):
-    """An op. `done`: position of its completion, None if pending; `ret`: the same if its outcome is known, else NEVER; times in ns.
+    """One operation on the log.
 
-    asks   it has polls; blind: the result of one of them is unknown
-    keys   for assign and subscribe; rebalanced: keys reassigned meanwhile; seeks: an assign that starts from the beginning
+    call, done    the positions of its invocation and completion; done is None if it is pending
+    ret           the same as done if its outcome is known, else NEVER
+    asks          whether it has poll micro-ops
+    blind         whether the result of one of its polls is unknown
+    keys          the keys of an assign or subscribe
+    rebalanced    the keys that were reassigned during the op
+    seeks         whether it is an assign that starts from the beginning
+    began, ended  times in ns
     """
 
     number: int
@@ -72,18 +79,18 @@ class LogOp(NamedTuple):
 
     @property
     def ops(self) -> list[int]:
-        """Op indices."""
+        """The op indices of the invocation and, if there is one, the completion."""
         return [self.call] if self.done is None else [self.call, self.done]
 
 
 def name_of(key: Any) -> Hashable:
-    """The canonical name of a key: an integer becomes its JSON name."""
+    """Return the canonical form of a key, in which an integer becomes a string as in a JSON object."""
     return str(key) if type(key) is int else ident(key)
 
 
 @remembered
 def read(history: History) -> list[LogOp]:
-    """The ops by invocation. Raises: HistoryError naming the invalid op."""
+    """Return the ops in order of invocation. Raise HistoryError for an invalid op."""
     return [_op(number, call) for number, call in enumerate(history.calls())]
 
 
@@ -191,5 +198,5 @@ def _offset(index: int, offset: Any) -> int | None:
 
 
 def failed(op: LogOp) -> bool:
-    """Whether it certainly had no effect."""
+    """Return whether the op certainly had no effect."""
     return op.outcome == FAIL

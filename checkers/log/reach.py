@@ -1,11 +1,11 @@
-"""The progress of polls: acknowledged values that were never polled, the lag of consumers, and how often each value was consumed.
+"""Measure the progress of consumers: acknowledged values that were never polled, consumer lag, and how often each value was consumed.
 
-Why it exists  consumers that never reach the end of a log violate no rule by their reads; these figures show the problem.
-Relies on      times only for figures; whether an unseen value is a finding depends on the order of ops.
+Consumers that never reach the end of a log break no rule by what they read, so these metrics are needed to show the problem. Times are used
+only for metrics; whether an unseen value is an anomaly depends on the order of ops.
 
-An acknowledged value that was never polled is certainly missing only if some consumer was positioned before it, by an `assign` of its key
-(from the beginning, or with an earlier value of the key polled since), and a poll of that consumer that began after the acknowledgement
-returned nothing. A failed poll may have gone past it, so the consumer's position is then unknown until its next ok poll.
+An acknowledged value that was never polled is certainly missing only if a consumer positioned before it began a poll after the
+acknowledgement and got nothing. A consumer is known to be before it if the key was assigned to it and it either started from the beginning
+or has since polled an earlier value. A failed poll may have moved past the value, so the position is then unknown until the next ok poll.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ SAMPLES = 32
 
 
 class Empty(NamedTuple):
-    """An empty ok poll of an assigned consumer: the keys that it reads from the beginning, and the last polled ranks."""
+    """An empty ok poll by an assigned consumer. `whole` are the keys that it reads from the beginning, `last` its last polled ranks."""
 
     op: LogOp
     whole: frozenset[Hashable]
@@ -31,7 +31,7 @@ class Empty(NamedTuple):
 
 
 def unseen(logs: Logs, lost: set[Named], final: bool) -> list[Named]:
-    """Acknowledged values that were never polled, in order of the sends, without those known to be lost. final: only ok polls count."""
+    """Return the acknowledged values that were never polled and are not in `lost`. With `final`, only ok polls count."""
     given = logs.read if final else logs.shown
     return [
         name for name, senders in logs.senders.items() if name not in given and name not in lost and any(sender.ok for sender in senders)
@@ -39,7 +39,7 @@ def unseen(logs: Logs, lost: set[Named], final: bool) -> list[Named]:
 
 
 def proved(logs: Logs, names: list[Named]) -> Iterator[Finding]:
-    """The unseen values that a consumer positioned before them did not get."""
+    """Yield a finding for each unseen value that a consumer positioned before it did not get."""
     empties = list(_empties(logs)) if names else []
     for key, value in names:
         writer = logs.writer((key, value))
@@ -77,7 +77,10 @@ def _empties(logs: Logs) -> Iterator[Empty]:
 
 
 def figures(logs: Logs, names: list[Named]) -> dict[str, Any]:
-    """Facts: {"unseen": n, "unseen_over_time": [[ms, n]..], "consumed": {times: values}, "lag_ms": quantiles, "worst_lag": {..}}."""
+    """Return the metrics.
+
+    They are {"unseen": n, "unseen_over_time": [[ms, n], ...], "consumed": {times: values}, "lag_ms": quantiles, "worst_lag": {...}}.
+    """
     times = Counter(len(logs.read.get(name, ())) for name, senders in logs.senders.items() if any(sender.ok for sender in senders))
     found: dict[str, Any] = {"unseen": len(names), "unseen_over_time": _over_time(logs)}
     found["consumed"] = {str(number): times[number] for number in sorted(times)}
@@ -91,7 +94,7 @@ def figures(logs: Logs, names: list[Named]) -> dict[str, Any]:
 
 
 def _over_time(logs: Logs) -> list[list[float]]:
-    """The number of acknowledged but unpolled values at 32 moments."""
+    """Return [ms, number of acknowledged but unpolled values] at up to 32 moments."""
     events: list[tuple[int, int, int]] = []
     for name, senders in logs.senders.items():
         acked = min((sender.ret, sender.ended) for sender in senders)
@@ -109,7 +112,7 @@ def _over_time(logs: Logs) -> list[list[float]]:
 
 
 def _lags(logs: Logs) -> Iterator[tuple[int, Hashable, LogOp]]:
-    """(ns, key, poll): the age, at the start of an ok poll, of the first value that its process has not seen after that poll."""
+    """Yield (lag in ns, key, poll). The lag is the age, when an ok poll began, of the first value that its process still had not seen."""
     known: dict[tuple[Hashable, int], int] = {}
     for op in logs.ops:
         for entry in (*op.polls, *(op.sends if op.ok else ())):
@@ -130,9 +133,10 @@ def _lags(logs: Logs) -> Iterator[tuple[int, Hashable, LogOp]]:
 
 
 def all_findings(logs: Logs, final: bool, unfinished: bool = False) -> tuple[list[Finding], list[Named]]:
-    """The findings without a cycle, and the unseen values. `final`: the history ends with polls of everything.
+    """Return the findings without a cycle, and the unseen values.
 
-    unfinished: the run has no final polls. What a group never gave may then have been in an answer that got lost.
+    `final` means that the history ends with polls of everything. `unfinished` means that the run has no final polls; a value that a
+    consumer group never delivered may then have been in a lost response, so it is not reported as lost.
     """
     found = list(findings(logs))
     if unfinished and any(op.f == "subscribe" for op in logs.ops):

@@ -1,7 +1,7 @@
-"""The rules of a log without cycles: for offsets and values, within one op, and between successive ops of a process.
+"""The log rules that need no cycle search: on offsets and values, within one op, and between successive ops of a process.
 
-Why it exists  each finding quotes the ops and the values that prove it.
-Relies on      logs.py for ranks; a step is the difference of two ranks: more than 1 skips, less than 1 goes back.
+Each finding quotes the ops and values that show it. Successive values should be one rank apart (logs.py): more is a skip, and less is a
+step back.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ POLL_SKIP, POLL_BACK, SEND_BACK, UNSEEN = "poll-skip", "nonmonotonic-poll", "non
 
 
 class Finding(NamedTuple):
-    """A violated rule: the ops that prove it, in the order of the message; the values, and the offsets if the rule is about them.
+    """A violated rule, with the ops that show it in the order of the message, the values, and the offsets if they matter.
 
-    allowed   it is not a violation (sends of transactions interleave; positions of subscribers may change)
+    `allowed` marks a finding that is no violation, because the sends of transactions interleave or a subscriber's position may change.
     """
 
     type: str
@@ -36,7 +36,7 @@ class Finding(NamedTuple):
 
 
 def findings(logs: Logs) -> Iterator[Finding]:
-    """All findings except unseen values and cycles."""
+    """Yield all findings except unseen values and cycles."""
     yield from _offsets(logs)
     yield from _values(logs)
     yield from _lost(logs)
@@ -58,7 +58,7 @@ def _offsets(logs: Logs) -> Iterator[Finding]:
 
 
 def _shows(logs: Logs, key: Hashable, value: Hashable, offset: int) -> LogOp:
-    """The first op that has the value at this offset."""
+    """Return the first op that has the value at this offset."""
     candidates: list[LogOp] = [*logs.shown.get((key, value), ()), *logs.senders.get((key, value), ())]
     having = [op for op in candidates if _has(logs, op, Polled(key, value, offset))]
     return min(having, key=lambda op: op.number)
@@ -70,7 +70,7 @@ def _has(logs: Logs, op: LogOp, entry: Polled) -> bool:
 
 
 def _values(logs: Logs) -> Iterator[Finding]:
-    """Polled values that must not be visible: from a failed send, never sent, or from the same transaction."""
+    """Yield the polled values that must not be visible: from a failed send, never sent, or sent by the same transaction."""
     for name, ops in logs.shown.items():
         key, value = name
         if name not in logs.senders:
@@ -89,7 +89,7 @@ def _values(logs: Logs) -> Iterator[Finding]:
 
 
 def _offsets_of(entries: Sequence[Polled] | Sequence[Sent]) -> dict[tuple[Hashable, Hashable], set[int | None]]:
-    """(key, value) -> its offsets in sends and polls: several, if it was sent twice."""
+    """Map each (key, value) among the entries to its offsets. There may be several if it was sent twice."""
     found: dict[tuple[Hashable, Hashable], set[int | None]] = {}
     for entry in entries:
         found.setdefault((entry.key, entry.value), set()).add(entry.offset)
@@ -97,9 +97,9 @@ def _offsets_of(entries: Sequence[Polled] | Sequence[Sent]) -> dict[tuple[Hashab
 
 
 def _lost(logs: Logs) -> Iterator[Finding]:
-    """Values that were certainly sent, are in no poll (not even a failed one), and come before a value that was read."""
+    """Yield the values that were certainly sent, appear in no poll (not even a failed one), and precede a value that was read."""
     hidden = _hidden(logs)
-    bound: dict[Hashable, tuple[int, Hashable]] = {}
+    bound: dict[Hashable, tuple[int, Hashable]] = {}  # key -> the highest rank that was read, and its value
     for key, value in logs.read:
         if (key, value) not in logs.repeated and (places := logs.places.get((key, value))):
             first = logs.rank[key][places[0]]
@@ -116,7 +116,10 @@ def _lost(logs: Logs) -> Iterator[Finding]:
 
 
 def _hidden(logs: Logs) -> dict[Hashable, list[tuple[int, int]]]:
-    """key -> ranks that a consumer may have passed in a poll with unknown result: from its last known one to its next."""
+    """Map each key to the rank intervals that a consumer may have passed in a poll with unknown result.
+
+    An interval extends from the consumer's last known rank to its next known one.
+    """
     found: dict[Hashable, list[tuple[int, int]]] = {}
     if not any(op.blind and not op.ok for op in logs.ops):
         return found
@@ -163,7 +166,7 @@ def _by_key(entries: Sequence[Polled] | Sequence[Sent]) -> dict[Hashable, list[P
 
 
 class Consumer:
-    """The position of a process: for each key the op and value that it last polled or sent; and whether it subscribes."""
+    """The position of a process: for each key, the op and the entry that it last polled and last sent."""
 
     def __init__(self) -> None:
         self.polled: dict[Hashable, tuple[LogOp, Polled | Sent]] = {}
@@ -171,14 +174,13 @@ class Consumer:
         self.subscribes = False
 
     def forget(self, op: LogOp) -> None:
-        """Reset after an assign, subscribe or crash."""
+        """Drop the positions that an assign, subscribe or crash invalidates."""
         kept = () if op.seeks or op.f == "crash" else op.keys
         self.polled = {key: last for key, last in self.polled.items() if key in kept}
         self.subscribes = op.f == "subscribe" if op.f != "crash" else self.subscribes
 
     def moved_on(self, op: LogOp) -> None:
-        """Its polls advanced the position, although the op failed or has an unknown outcome: by the shown values, or by an unknown
-        amount."""
+        """Drop the positions that an op which is not ok has advanced: those of the keys it polled, or all if its result is unknown."""
         gone = {polled.key for polled in op.polls}
         self.polled = {} if op.blind else {key: last for key, last in self.polled.items() if key not in gone}
 

@@ -1,7 +1,6 @@
-"""Explains findings on logs, each with a witness that witness.py verifies.
+"""Explain log findings by their op numbers, values and processes, each with a witness that witness.py can verify.
 
-Why it exists  people check a finding by its op numbers, values and processes.
-Relies on      the order of a finding's ops and values, as rules.py gives them.
+The messages depend on the order of a finding's ops and values, as rules.py gives them.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ from splitbrain.harness.verdict import Anomaly
 
 
 def tell(one: Finding, logs: Logs) -> Anomaly:
-    """The anomaly of a finding."""
+    """Return the anomaly for a finding."""
     message = f"{show(one.key)}: {_SAID[one.type](one, logs)}"
     witness: dict[str, Any] = {"key": plain(one.key), "values": [plain(value) for value in one.values]}
     witness |= {"offsets": list(one.offsets), "ops": [op.call for op in one.ops]}
@@ -120,7 +119,7 @@ def _who(op: LogOp) -> str:
 
 
 def tell_cycle(cycle: Cycle, logs: Logs, edges: Edges) -> Anomaly:
-    """The anomaly of a cycle: the ops by name, with a sentence for each edge."""
+    """Return the anomaly for a cycle, which names the ops and has a sentence for each edge."""
     names = {number: f"T{i + 1}" for i, (number, _, _) in enumerate(cycle.steps)}
     cast = "; ".join(f"{name} = {_who(logs.ops[number])}" for number, name in names.items())
     said, quoted = [], []

@@ -1,7 +1,6 @@
-"""Verifies a witness on logs, from the quoted ops and a simple reading of all others.
+"""Verify a log witness from the quoted ops and a naive reading of all others.
 
-Why it exists  this small function must confirm every finding independently.
-Relies on      only ops.py for the format of ops, not logs.py, rules.py or cycles.py.
+To stay independent of the checker, this uses only the parser (ops.py), and not logs.py, rules.py or cycles.py.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from splitbrain.harness.verdict import Anomaly
 
 
 class _Log:
-    """The ops by invocation, and those that send or poll each value."""
+    """The ops in order of invocation, indexed by the values that they send or poll."""
 
     def __init__(self, ops: list[LogOp]) -> None:
         self.ops = ops
@@ -32,23 +31,23 @@ class _Log:
                     found.append(op)
 
     def at(self, call: int) -> LogOp:
-        """The op with this invocation. Raises KeyError."""
+        """Return the op invoked at this position. Raise KeyError if there is none."""
         found = self.between(call - 1, call + 1)
         if not found:
             raise KeyError(call)
         return found[0]
 
     def between(self, first: int, last: int) -> list[LogOp]:
-        """The ops invoked after one position and before another."""
+        """Return the ops invoked strictly between two positions."""
         low, high = (bisect_left(self.ops, call, key=lambda op: op.call) for call in (first + 1, last))
         return self.ops[low:high]
 
     def having(self, key: Hashable, value: Hashable) -> list[LogOp]:
-        """The ops that send or poll this value."""
+        """Return the ops that send or poll this value."""
         return self._having.get(key, {}).get(value, [])
 
     def occupied(self, key: Hashable) -> list[int]:
-        """The offsets of a key that certainly hold a value."""
+        """Return the offsets of a key that certainly hold a value."""
         if key not in self._occupied:
             ops = {op.call: op for some in self._having.get(key, {}).values() for op in some}.values()
             self._occupied[key] = sorted({e.offset for op in ops for e in _entries(op, self) if e.key == key and e.offset is not None})
@@ -61,7 +60,7 @@ def _read_log(history: History) -> _Log:
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted ops prove the anomaly. Cost: one pass over the history."""
+    """Return whether the quoted ops demonstrate the anomaly. This takes one pass over the history."""
     log, witness = _read_log(history), anomaly.witness
     if "edges" in witness:
         edges = witness["edges"]
@@ -107,7 +106,7 @@ def _proves(type_: str, key: Hashable, values: list[Hashable], offsets: list[int
 
 
 def _steps(type_: str, key: Hashable, values: tuple[Hashable, Hashable], first: LogOp, last: LogOp, log: _Log) -> bool:
-    """Whether two successive values, in one op or across two successive ops of a process, have a wrong distance."""
+    """Return whether two successive values, in one op or in successive ops of a process, are the wrong distance apart."""
     polls = "poll" in type_
     lines = [[e for e in (op.polls if polls else op.sends) if e.key == key] for op in (first, last)]
     pairs: list[tuple[Polled | Sent, Polled | Sent]] = list(pairwise(lines[0])) if first is last else [(lines[0][-1], lines[1][0])]
@@ -123,7 +122,7 @@ def _steps(type_: str, key: Hashable, values: tuple[Hashable, Hashable], first: 
 
 
 def _nothing_between(key: Hashable, polls: bool, first: LogOp, last: LogOp, log: _Log) -> bool:
-    """Whether the two ops are successive ones of the process on that key, and it kept the key meanwhile."""
+    """Return whether these are successive ops of one process on the key, and it kept its position in between."""
     between = [op for op in log.between(first.call, last.call) if op.process == last.process]
     moved = any(e.key == key for op in between if op.ok for e in (op.polls if polls else op.sends))
     dropped = polls and any(op.f in ("assign", "subscribe", "crash") and op.outcome != "fail" and key not in op.keys for op in between)
@@ -144,7 +143,7 @@ def _places(key: Hashable, value: Hashable, log: _Log) -> list[int]:
 
 
 def _entries(op: LogOp, log: _Log | None = None) -> list[Polled | Sent]:
-    """Its polls, and its sends unless it failed (with `log`: only if it certainly committed)."""
+    """Return an op's polls, and its sends unless it failed. If `log` is given, sends count only if the op certainly committed."""
     sends = op.outcome != "fail" and (log is None or _committed(op, log))
     return [*op.polls, *(op.sends if sends else [])]
 

@@ -1,7 +1,4 @@
-"""Sorts the reads of each group of keys by the number of writes they see.
-
-The package's docstring says what is decided, and why it is right.
-"""
+"""Sort the reads of each group of keys by the number of writes they see, and compare neighbours. See the package docstring."""
 
 from __future__ import annotations
 
@@ -24,7 +21,7 @@ FORK, ABORTED, GARBAGE = "long-fork", "G1a", "garbage-read"
 
 
 class Read(NamedTuple):
-    """A successful read of a group: its transaction, the requested keys, and those that had been written."""
+    """A successful read of a group: its transaction, the requested keys, and those that it saw written."""
 
     txn: Txn
     keys: frozenset[Hashable]
@@ -32,14 +29,14 @@ class Read(NamedTuple):
 
 
 class Writes(NamedTuple):
-    """Key -> values of writes that may have happened, with their transactions; the same for failed writes."""
+    """Key -> (value, transaction) of the writes that may have happened (`by_key`), and of those that failed."""
 
     by_key: dict[Hashable, list[tuple[Hashable, Txn]]]
     failed: dict[Hashable, list[tuple[Hashable, Txn]]]
 
 
 class LongFork(StartsAs):
-    """Judges `txn`s of register micro-ops: some write (`["w", k, 1]`), others read all keys of a group."""
+    """Checks `txn` ops of register micro-ops, of which some write (`["w", k, 1]`) and others read all keys of a group."""
 
     name: ClassVar[str] = "long-fork"
     options: ClassVar[dict[str, str]] = {
@@ -55,8 +52,11 @@ class LongFork(StartsAs):
         self.group = group
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"reads", "groups", "early": reads that see nothing, "late": that see all, "unknown": groups with a key written twice}.
-        counts: neighbours in a group that fork; reads of values that were never written."""
+        """Return the verdict. Counts are of forked neighbours, or of reads of values that were never written.
+
+        The facts are "reads", "groups", "early" (reads that see nothing), "late" (reads that see everything) and "unknown" (groups with a
+        key written twice).
+        """
         writes, reads = self._split(self.from_null(read_register_txns(history)))
         findings = Findings(context.expected, [GARBAGE, ABORTED, FORK])
         groups: dict[frozenset[Hashable], list[Read]] = {}
@@ -105,15 +105,14 @@ def _illegal(txn: Txn, what: str) -> HistoryError:
 
 
 def forks(reads: Iterable[Read]) -> list[tuple[Read, Read]]:
-    """Neighbours in the sorted reads that each see a write that the other misses; none if there is a consistent order."""
-    ordered = sorted(reads, key=lambda read: (len(read.seen), read.txn.call))  # by call, so that the same input gives the same witness
+    """Return the neighbours in the sorted reads that each see a write that the other misses."""
+    ordered = sorted(reads, key=lambda read: (len(read.seen), read.txn.call))  # ties by call, so that the witness is deterministic
     return [(less, more) for less, more in pairwise(ordered) if not less.seen <= more.seen]
 
 
 @cache
 def _fork_models() -> tuple[str, ...]:
-    """The models that a long fork violates: it is a cycle with two non-adjacent anti-dependencies on single keys, and prefixes would be
-    ordered."""
+    """Return the weakest models that a long fork violates: prefix, and those that forbid two non-adjacent rw edges in a cycle."""
     return tuple(weakest([*broken_by("G-nonadjacent-item"), "prefix"]))
 
 
@@ -157,8 +156,7 @@ def _tell_value(type_: str, read: Read, key: Hashable, value: Hashable, failed: 
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted reads are in the history and each sees a write that the other misses; or if no write has the value that was
-    read."""
+    """Return whether each quoted read sees a write that the other misses or, for a single read, no valid write has its value."""
     txns = {txn.call: txn for txn in read_register_txns(history)}
     reads = [{show(mop.key) + type(mop.key).__name__: mop.value for mop in txns[call].mops} for call in anomaly.witness["reads"]]
     if not all(txns[call].outcome == OK for call in anomaly.witness["reads"]):
@@ -178,7 +176,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
 
 def show_key(key: Any) -> str:
-    """A unique name for a key, from its JSON and type."""
+    """Return a unique name for a key, made of its JSON text and type."""
     from splitbrain.checkers.transactions.txns import ident
 
     return show(ident(key)) + type(ident(key)).__name__

@@ -1,11 +1,10 @@
-"""Messages: did the nodes keep to the protocol, and to the limits that were given for them?
+"""The messages checker: did the nodes follow the protocol and stay within the given limits?
 
-Decides    whether a node wrote what is no message, or answered something else than it was asked; and whether messages per operation,
-           latency and availability stayed within the limits that were given.
-Right      these are counts of what the harness carried itself. Without a limit a figure is only shown.
-Unknown    a limit was given for something that was not observed.
-Rules out  no consistency model.
-Source     Maelstrom's net, availability and set-full checkers; the limits of its exercises.
+It reports a node that wrote something other than a valid message, or whose reply did not match the request. It also compares messages per
+operation, latency and availability with their limits. These are counts of what the harness itself delivered, and a metric without a limit
+is only shown. No consistency model is ruled out. The verdict is unknown if a limit was given for something that was not observed.
+
+Source: Maelstrom's net, availability and set-full checkers, and the limits of its exercises.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ _TIMES = ("median", "p95", "p99", "max")
 
 
 def report(facts: Mapping[str, Any], in_full: bool) -> Sequence[str]:
-    """The figures that the exercises ask for, each with its limit."""
+    """Format the metrics that Maelstrom's exercises ask for, each with its limit."""
     limits = facts.get("limits", {})
 
     def line(name: str, said: str, key: str = "") -> str:

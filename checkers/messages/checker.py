@@ -1,7 +1,4 @@
-"""Counts messages and times, and compares them with their limits.
-
-The package's docstring says what is decided, and why it is right.
-"""
+"""Compute message counts and latencies, and compare them with their limits. The package docstring describes the rules."""
 
 from __future__ import annotations
 
@@ -28,7 +25,7 @@ NAMES = {
 
 
 class Messages:
-    """limits: name of a figure -> its limit; of availability the least, of all others the most."""
+    """Checks the protocol and the limits. `limits` maps a metric to its limit: a minimum for availability, a maximum for the rest."""
 
     name: ClassVar[str] = "messages"
 
@@ -36,7 +33,11 @@ class Messages:
         self.limits = limits or {}
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"asked", "ok", "messages_per_op"?, "servers"?, "clients"?, "lost"?, "latency_ms"?, "spread_ms"?, "limits"}."""
+        """Return the verdict.
+
+        The facts are "asked", "ok", "limits" and, if observed, "messages_per_op", "servers", "clients", "lost", "latency_ms" and
+        "spread_ms".
+        """
         calls = list(history.calls())
         done = [(call.invoke, call.completion) for call in calls if call.completion is not None and call.outcome == OK]
         carried = next((event for event in context.events if event.get("event") == "messages"), None)
@@ -74,7 +75,7 @@ class Messages:
 
 
 def _keep_load(calls: list[Call], context: CheckContext) -> list[Call]:
-    """The requests that count for availability: with Maelstrom's timing not our final reads, which would raise it."""
+    """Return the requests that count for availability. With Maelstrom's timing our final reads are left out, as they would raise it."""
     final = [phase.start for phase in context.phases if phase.name == "final"]
     if not final or not any(event.get("event") == "fixed-load" for event in context.events):
         return calls
@@ -82,7 +83,7 @@ def _keep_load(calls: list[Call], context: CheckContext) -> list[Call]:
 
 
 def _protocol(events: Sequence[dict[str, Any]], carried: dict[str, Any] | None) -> list[Anomaly]:
-    """One for each node and kind of mistake."""
+    """Return one anomaly for each node and kind of protocol error."""
     times = {(node, kind): count for node, kind, count in (carried or {}).get("problems", ())}
     found = []
     for event in events:
@@ -94,15 +95,15 @@ def _protocol(events: Sequence[dict[str, Any]], carried: dict[str, Any] | None) 
 
 
 def quantiles(values: Sequence[float]) -> dict[str, float]:
-    """Median, p95, p99 and maximum."""
+    """Return the median, p95, p99 and maximum."""
     ordered = sorted(values)
     return {name: round(ordered[min(len(ordered) - 1, int(share * len(ordered)))], 3) for name, share in QUANTILES.items()}
 
 
 def spreading(done: Sequence[tuple[Op, Op]]) -> list[float]:
-    """For each acknowledged element of a set, how many ms after that a read still began that did not have it; 0 if none.
+    """Return, for each acknowledged set element, the ms from its acknowledgement to the start of the last read that missed it, or 0.
 
-    An element that the last read of a node lacks is left out: it is lost, not late.
+    An element that a node's last read lacks is left out: it is lost, not late.
     """
     adds = sorted((after.time, ident(before.value)) for before, after in done if before.f == "add")
     reads = sorted(((before.time, after) for before, after in done if before.f == "read"), key=lambda one: one[0])

@@ -1,15 +1,15 @@
-"""Monotonic: a value that only grows must never go back.
+"""The monotonic checker: a value that only grows must never go back.
 
-Decides    for a value that only grows (`read` returns it, `inc` raises it and may return the new value): whether an op that began after
-           another had ended returned less (an inc: not more) than that one; whether two incs returned the same; whether timestamps, if
-           completions have them, order the values differently.
-Right      each op returned the value of some moment between its invocation and its completion, and later values are never less. It is
-           enough to compare with the greatest earlier value: of all processes, and of the same one.
-Unknown    fewer than two ops with a value.
-Rules out  linearizable; within one process the session guarantee of that pair (monotonic reads, read your writes, monotonic writes,
-           writes follow reads). Two incs with one value: an update was lost, so sequential, cursor stability and update atomic too.
-           A wrong order by timestamps is an error under every model.
-Source     Jepsen's monotonic tests (CockroachDB, FaunaDB).
+`read` returns the value, and `inc` raises it and may return the new value. The checker reports an op that began after another had completed
+but returned less (for an inc: not more), two incs that returned the same value, and timestamps that order the values differently. Each op
+returns the value of some moment during its call, so it is enough to compare it with the greatest earlier value, of all processes and of its
+own.
+
+A decrease rules out linearizable and, within one process, the session guarantee for that pair of ops (monotonic reads, read your writes,
+monotonic writes, writes follow reads). Two incs with one value are a lost update, which also rules out sequential, cursor stability and
+update atomic. A wrong order by timestamps is an error under every model. The verdict is unknown if fewer than two ops have a value.
+
+Source: Jepsen's monotonic tests (CockroachDB, FaunaDB).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from splitbrain.harness.op import INVOKE, OK
 
 
 def _grows(seen: Seen) -> bool:
-    """Whether an inc has no argument and returns the new value. Otherwise it adds to a counter, whose reads must include every inc."""
+    """Return whether incs take no argument and return the new value. Otherwise the history belongs to the counter checker."""
     asked, given = (seen.values("inc", type_) for type_ in (INVOKE, OK))
     return "inc" in seen.fs and all(value is None for value in asked) and (not given or any(value is not None for value in given))
 

@@ -1,7 +1,4 @@
-"""Compares each returned value with the greatest earlier one.
-
-The package's docstring says what is decided, and why it is right.
-"""
+"""Compare each returned value with the greatest earlier one. The package docstring describes the rules."""
 
 from __future__ import annotations
 
@@ -36,13 +33,15 @@ class Seen(NamedTuple):
 
 
 class Monotonic:
-    """Judges `read` (null: nothing yet) and `inc`; ext {"ts": timestamp} on completions, a number or a decimal string."""
+    """Checks `read`, where null means no value yet, and `inc`. A completion may have ext {"ts": a number or decimal string}."""
 
     name: ClassVar[str] = "monotonic"
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"reads", "incs", "stamped", "lowest", "highest"}. counts: pairs; values; neighbours by timestamp.
-        Cost: O(n log n)."""
+        """Return the verdict, with the facts "reads", "incs", "stamped", "lowest" and "highest", in O(n log n).
+
+        Counts are of pairs of ops, or of values for duplicates.
+        """
         if (verdict := unordered(history)) is not None:
             return verdict
         findings = Findings(context.expected, [TWICE, BACK, STAMPS])
@@ -82,14 +81,14 @@ def _seen(act: Act) -> Seen | None:
 
 
 def too_little(earlier: Seen, later: Seen) -> bool:
-    """Whether the later op returned too little: less than the earlier one, or for an inc not more."""
+    """Return whether the later op returned less than the earlier one or, if it is an inc, the same."""
     return later.value < earlier.value or (later.act.f == "inc" and later.value == earlier.value)
 
 
 def went_back(seen: Sequence[Seen]) -> list[tuple[str, Seen, Seen]]:
-    """(process | realtime, earlier, later) for each op that returned too little; pairs of one process, by the earlier f, are preferred."""
+    """Return ("process" or "realtime", earlier, later) for each op whose value is too low. Pairs within a process are preferred."""
     events = sorted([(one.act.ret, True, one) for one in seen] + [(one.act.call, False, one) for one in seen], key=lambda event: event[0])
-    most: dict[Any, Seen] = {}  # by process, and for all at None: the greatest value so far
+    most: dict[Any, Seen] = {}  # the greatest value so far, by (process, f); overall at (None, None)
     found = []
     for _, ended, one in events:
         names = [(one.act.process, one.act.f), (None, None)]
@@ -105,7 +104,7 @@ def went_back(seen: Sequence[Seen]) -> list[tuple[str, Seen, Seen]]:
 
 
 def twice(seen: Sequence[Seen]) -> list[tuple[Seen, Seen]]:
-    """Two incs for each value that several returned."""
+    """Return two incs for each value that several incs returned."""
     first: dict[int, Seen] = {}
     second: dict[int, Seen] = {}
     for one in seen:
@@ -117,10 +116,10 @@ def twice(seen: Sequence[Seen]) -> list[tuple[Seen, Seen]]:
 
 
 def misordered(seen: Sequence[Seen]) -> list[tuple[Seen, Seen]]:
-    """Each op with a value less than the greatest one with an earlier timestamp; equal timestamps are unordered."""
+    """Return a pair for each op whose value is too low for the greatest one with an earlier timestamp. Equal timestamps are unordered."""
     stamped = sorted(((one.stamp, one.act.call, one) for one in seen if one.stamp is not None), key=lambda entry: (entry[0], entry[1]))
     found = []
-    most: Seen | None = None  # of timestamps before this one
+    most: Seen | None = None  # the greatest value among strictly earlier timestamps
     waiting: list[Seen] = []
     for (stamp, _, one), following in zip(stamped, [*stamped[1:], None]):
         if most is not None and too_little(most, one):
@@ -147,7 +146,7 @@ def _tell(type_: str, key: Hashable, first: Seen, second: Seen, kind: str | None
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if both quoted ops are in the history and their order and values contradict each other."""
+    """Return whether both quoted ops are in the history, and their order contradicts their values."""
     acts = {act.call: act for act in of_key(history, anomaly.key)}
     first, second = acts[anomaly.witness["first"]], acts[anomaly.witness["second"]]
     less = second.given < first.given or (second.f == "inc" and second.given == first.given)

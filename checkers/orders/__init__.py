@@ -1,20 +1,20 @@
-"""Orders: does a shop sell each unit once, and keep all that it acknowledged?
+"""The orders checker: does a shop sell each unit once, and keep everything that it acknowledged?
 
-Decides    whether a unit was sold twice, whether an order has two units, whether an acknowledged offer, order or change of an order is
-           missing, whether an offer took an order after its end, and whether there is an order or a text that no client asked for.
-Right      each rule is its own definition; a finding quotes the ops that prove it. An order exists if it was acknowledged or a read shows
-           it. An offer closes `lasts` seconds after the controller sent it, so at the latest `lasts` after its acknowledgement: an order
-           that was invoked after that came late, by the one clock that both times are read from. The shop reads a wall clock, which may be
-           corrected in between: a hundredth of `lasts` is allowed for that. A customer without an answer may ask again; then the first
-           attempt that was not refused counts.
-Unknown    no order succeeded, or nothing was read.
-Rules out  all of these are wrong under every model, except a read during the run that misses what was acknowledged before it began
-           (`stale-read`): that is not linearizable.
-Limits     reads are not compared with each other. Unsold units are not a finding.
-Source     the rules of the domain.
+It reports a unit that was sold twice, an order with two units, a missing acknowledged offer, order or change, an order taken after its
+offer ended, and an order or text that no client asked for. An order exists if it was acknowledged or a read shows it. The ops are:
 
-Ops        offer {"offer", "units", "lasts"}; order {"offer", "order"} -> with "unit"; change {"offer", "order", "text": n}, n growing from
-           1, one after the other; read {"offers": [..]} -> with "orders": {offer: {order: {"unit", "text"}}}, null for no such offer
+    offer   {"offer", "units", "lasts"}
+    order   {"offer", "order"}; completes with "unit"
+    change  {"offer", "order", "text": n}, sent one after another with n counting from 1
+    read    {"offers": [...]}; completes with "orders": {offer: {order: {"unit", "text"}}}, null for an unknown offer
+
+An offer closes `lasts` seconds after the controller sent it, so at the latest `lasts` after its acknowledgement. An order invoked after
+that is late; both times come from the same clock. The shop reads a wall clock that may be adjusted meanwhile, for which 1 % of `lasts` is
+allowed. A customer who gets no answer may retry, and then the first attempt that was not refused counts.
+
+All of these violate every model, except `stale-read`: a read during the run that misses something acknowledged before it began rules out
+only linearizable. Reads are not compared with each other, and unsold units are no anomaly. The verdict is unknown if no order succeeded or
+nothing was read.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""The rules of the shop, over its offers, orders, changes and reads.
-
-The package's docstring says what is decided, and why it is right.
-"""
+"""The shop's rules for offers, orders, changes and reads. The package docstring describes them."""
 
 from __future__ import annotations
 
@@ -18,14 +15,14 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.op import FAIL
 from splitbrain.harness.verdict import Anomaly, AtEnd, Verdict
 
-SLEW = 0.01  # of `lasts`: a virtual machine's wall clock was seen to run 0.5 % apart from its monotonic one
+SLEW = 0.01  # a fraction of `lasts`; a virtual machine's wall clock was seen to drift 0.5 % from its monotonic clock
 OVERSOLD, DOUBLE, LATE, STALE = "oversold", "double-order", "late-order", "stale-read"
 LOST, LOST_CHANGE, PHANTOM, PHANTOM_CHANGE = "lost-write", "lost-change", "phantom-order", "phantom-change"
 Order = tuple[str, str]  # offer, order
 
 
 class Orders(Invariant):
-    """The shop's rules. grace: seconds after its end in which an offer may still take orders."""
+    """Checks the shop's rules. `grace` is the number of seconds after its end during which an offer may still take orders."""
 
     name: ClassVar[str] = "orders"
     options: ClassVar[dict[str, str]] = {"grace": "seconds after its end in which an offer may still take orders"}
@@ -38,7 +35,7 @@ class Orders(Invariant):
         self.grace = float(grace)
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
-        """The `grace` with which the late orders would be in time."""
+        """Yield the `grace` with which the late orders would be in time."""
         if worst := max((ceil(anomaly.witness["late"]) for anomaly in verdict.anomalies if anomaly.type == LATE), default=0):
             says = (
                 f"an offer may take no order later than {self.grace:g} s after its end; if it may until {worst} s after: -o grace={worst}"
@@ -46,7 +43,7 @@ class Orders(Invariant):
             yield Otherwise({"grace": worst}, says)
 
     def broken(self, acts: Sequence[Act], context: CheckContext) -> Iterator[Anomaly]:
-        """Rule by rule."""
+        """Yield the violations of each rule in turn."""
         shop = Shop.of(acts, context)
         yield from oversold(shop)
         yield from doubled(shop)
@@ -56,24 +53,27 @@ class Orders(Invariant):
         yield from phantom_changes(shop)
 
     def unseen(self, acts: Sequence[Act]) -> str:
-        """Orders and reads are both needed."""
+        """Return why nothing can be concluded if no order or no read succeeded, else ""."""
         lacking = [f for f in ("order", "read") if not any(act.ok and act.f == f for act in acts)]
         return f"no {' and no '.join(lacking)} succeeded" if lacking else ""
 
     def at_end(self, acts: Sequence[Act], context: CheckContext) -> list[AtEnd]:
-        """Offers, orders, and the latest text of each order."""
+        """Count the acknowledged offers, orders and latest texts that the final reads miss."""
         return standing(Shop.of(acts, context), context.nodes) if context.phases else []
 
     def facts(self, acts: Sequence[Act]) -> dict[str, Any]:
-        """How many of each succeeded."""
+        """Return the number of successful ops of each kind."""
         return {f: sum(act.ok and act.f == f for act in acts) for f in ("offer", "order", "change", "read")}
 
 
 class Shop(NamedTuple):
-    """What happened, by offer and order.
+    """The ops of a history, indexed by offer and order.
 
-    offers   offer -> its op; orders: order -> all attempts to place it; changes: order -> its changes
-    reads    successful reads; final: the calls of those that must show everything
+    offers   offer -> its op
+    orders   order -> all attempts to place it
+    changes  order -> its changes
+    reads    the successful reads
+    final    the invocation indices of the reads that must show everything
     units    order -> unit -> the first op that shows it
     shown    order -> text -> the first read that shows it
     """
@@ -88,7 +88,7 @@ class Shop(NamedTuple):
 
     @classmethod
     def of(cls, acts: Sequence[Act], context: CheckContext) -> Shop:
-        """Sort the ops."""
+        """Build the index from the ops."""
         reads = [act for act in acts if act.f == "read" and act.ok]
         shop = cls({act.asked["offer"]: act for act in acts if act.f == "offer"}, {}, {}, reads, _final(reads, context), {}, {})
         for act in acts:
@@ -106,7 +106,7 @@ class Shop(NamedTuple):
 
 
 def _final(reads: Sequence[Act], context: CheckContext) -> frozenset[int]:
-    """Each node's last read of an offer; in a run with phases only if it belongs to the final one."""
+    """Return the invocation index of each node's last read of each offer. In a run with phases, only the final phase counts."""
     start = next((phase.start for phase in context.phases if phase.name == "final"), None)
     if context.phases:
         reads = [read for read in reads if start is not None and read.began >= start]
@@ -115,7 +115,7 @@ def _final(reads: Sequence[Act], context: CheckContext) -> frozenset[int]:
 
 
 def oversold(shop: Shop) -> Iterator[Anomaly]:
-    """A unit that two orders have, or that the offer never had."""
+    """Yield an anomaly for each unit that two orders have, or that the offer never had."""
     holders: dict[tuple[str, int], dict[str, Act]] = {}
     for (offer, order), units in shop.units.items():
         for unit, act in units.items():
@@ -135,7 +135,7 @@ def oversold(shop: Shop) -> Iterator[Anomaly]:
 
 
 def doubled(shop: Shop) -> Iterator[Anomaly]:
-    """An order that has two units: two answers name different ones."""
+    """Yield an anomaly for each order for which two responses name different units."""
     for (offer, order), units in shop.units.items():
         if len(units) > 1:
             two = list(islice(units.items(), 2))
@@ -144,7 +144,7 @@ def doubled(shop: Shop) -> Iterator[Anomaly]:
 
 
 def late(shop: Shop, grace: float) -> Iterator[Anomaly]:
-    """An order that exists, but was first asked for when its offer had certainly ended."""
+    """Yield an anomaly for each existing order that was first requested after its offer had certainly ended."""
     for which, asked in shop.orders.items():
         (offer, order), opened = which, shop.offers.get(which[0])
         if opened is None or not opened.ok or which not in shop.units:
@@ -163,7 +163,7 @@ def late(shop: Shop, grace: float) -> Iterator[Anomaly]:
 
 
 def missing(shop: Shop) -> Iterator[Anomaly]:
-    """Each acknowledged offer, order or text that a later read misses, once: lost if such a read is a final one, else stale."""
+    """Yield one anomaly per acknowledged offer, order or text that a later read misses: lost if a final read misses it, else stale."""
     by_offer: dict[str, list[tuple[str, Act]]] = {}
     for (offer, order), asked in shop.orders.items():
         if acknowledged := [act for act in asked if act.ok]:
@@ -184,7 +184,7 @@ def missing(shop: Shop) -> Iterator[Anomaly]:
 
 
 def _no_offer(shop: Shop, read: Act, offer: str) -> Anomaly | None:
-    """This read does not have the offer."""
+    """Return the anomaly for a read that lacks this offer, or None if the offer was not acknowledged before the read."""
     act = shop.offers.get(offer)
     if act is None or not act.ok or act.ret > read.call:
         return None
@@ -193,7 +193,7 @@ def _no_offer(shop: Shop, read: Act, offer: str) -> Anomaly | None:
 
 
 def _missing_in(shop: Shop, read: Act, which: Order, act: Act, found: Mapping[str, Any]) -> Anomaly | None:
-    """What this read misses of an order that `act` acknowledged."""
+    """Return an anomaly if this read misses the order that `act` acknowledged, or its latest text."""
     (offer, order), final = which, read.call in shop.final
     if act.ret > read.call:
         return None
@@ -213,7 +213,9 @@ def _missing_in(shop: Shop, read: Act, which: Order, act: Act, found: Mapping[st
 
 
 def standing(shop: Shop, nodes: Sequence[str]) -> list[AtEnd]:
-    """What was acknowledged before the final reads, as each node's last one shows it; without offers that a node gave no answer about."""
+    """Compare what was acknowledged before the final reads with each node's last read. Offers that some node did not answer for are
+    skipped.
+    """
     final: dict[str, dict[str, Act]] = {}
     for read in shop.reads:
         for offer in read.asked["offers"] if read.call in shop.final and read.node else ():
@@ -243,7 +245,7 @@ def standing(shop: Shop, nodes: Sequence[str]) -> list[AtEnd]:
 
 
 def phantoms(shop: Shop) -> Iterator[Anomaly]:
-    """An order that a read shows, though it was never placed, or refused each time."""
+    """Yield an anomaly for each order that a read shows although it was never placed, or was always refused."""
     for (offer, order), texts in shop.shown.items():
         read, asked = next(iter(texts.values())), shop.orders.get((offer, order), [])
         if not _accounted_for(asked, read):
@@ -254,7 +256,7 @@ def phantoms(shop: Shop) -> Iterator[Anomaly]:
 
 
 def phantom_changes(shop: Shop) -> Iterator[Anomaly]:
-    """A text that a read shows, though no client wrote it, or only refused changes did."""
+    """Yield an anomaly for each text that a read shows although no client wrote it, or only refused changes did."""
     for (offer, order), texts in shop.shown.items():
         for text, read in texts.items():
             given = [act for act in shop.changes.get((offer, order), ()) if ident(act.asked["text"]) == text]
@@ -264,12 +266,15 @@ def phantom_changes(shop: Shop) -> Iterator[Anomaly]:
 
 
 def _accounted_for(asked: Sequence[Act], read: Act) -> bool:
-    """Whether one of these may have caused what the read shows."""
+    """Return whether one of these ops may have caused what the read shows."""
     return any(act.outcome != FAIL and act.call < read.ret for act in asked)
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted ops alone break the same rule; if the rule is about a missing op, also with all ops on that offer."""
+    """Return whether the quoted ops alone break the same rule.
+
+    If the rule depends on the absence of an op, all orders and changes of that offer are included.
+    """
     every = acts(history)
     absent = anomaly.type in (LATE, PHANTOM, PHANTOM_CHANGE)
     quoted = [

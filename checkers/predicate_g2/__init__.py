@@ -1,12 +1,13 @@
-"""Predicate G2: two transactions each checked that a key was free, and both took it.
+"""The predicate G2 checker: two transactions each found a key free, and both took it.
 
-Decides    for each key, whether more than one insert succeeded. Each insert reads both tables by predicate, and inserts only if both are
-           empty; so if two succeeded, each must have come before the other.
-Right      in any serial order the second one sees the other's row, and does not insert.
-Unknown    no insert that succeeded; no key that two inserts tried for, one of them with success.
-Rules out  serializable (G2, a cycle of two anti-dependencies). If one had ended before the other began, the later one read a state without
-           it: also strong snapshot isolation, and within one process strong session snapshot isolation.
-Source     Jepsen's adya G2 test; Adya, Weak Consistency, 1999.
+Each insert reads two tables by predicate and inserts only if both are empty. In any serial order the second insert would see the first
+one's row, so at most one insert per key may succeed.
+
+Two successes are a G2, a cycle of two anti-dependencies, and rule out serializable. If one completed before the other began, the later one
+read a stale state, which also rules out strong snapshot isolation and, within one process, strong session snapshot isolation. The verdict
+is unknown unless some key had two attempts and at least one of them succeeded.
+
+Source: Jepsen's adya G2 test; Adya, Weak Consistency, 1999.
 """
 
 from __future__ import annotations

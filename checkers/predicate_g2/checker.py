@@ -1,7 +1,4 @@
-"""The inserts that succeeded, key by key.
-
-The package's docstring says what is decided, and why it is right.
-"""
+"""Count the successful inserts of each key. The package docstring describes the rule."""
 
 from __future__ import annotations
 
@@ -20,12 +17,15 @@ G2 = "G2"
 
 
 class PredicateG2:
-    """Judges `insert`, whose value is {"key": k, "value": [a, b]} or [k, [a, b]], one of a and b being null."""
+    """Checks `insert` ops, whose value is {"key": k, "value": [a, b]} or [k, [a, b]], where one of a and b is null."""
 
     name: ClassVar[str] = "predicate-g2"
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"keys", "ok", "contested": keys that two inserts tried for, one with success}. counts: keys."""
+        """Return the verdict, with the facts "keys", "ok" and "contested" (keys with several attempts and a success).
+
+        Counts are of keys.
+        """
         findings = Findings(context.expected, [G2])
         keys: dict[Hashable, list[Act]] = {}
         for act in acts(history):
@@ -43,7 +43,7 @@ class PredicateG2:
 
 
 def key_of(act: Act) -> Hashable:
-    """The key of an insert. Raises: HistoryError for any other op."""
+    """Return the key of an insert. Raise HistoryError for any other op."""
     if act.f != "insert":
         raise strange(act, f"{act.f!r} is not `insert`")
     value = act.asked
@@ -55,12 +55,12 @@ def key_of(act: Act) -> Hashable:
 
 
 def models_of(kind: str) -> tuple[str, ...]:
-    """The weakest models that two ok inserts of one key rule out."""
+    """Return the weakest models that two ok inserts of one key rule out."""
     return broken_by(G2) if kind == "concurrent" else broken_by(G2, f"G-single-{kind}")
 
 
 def _worst(ok: Sequence[Act], *, timed: bool) -> tuple[Act, Act, str]:
-    """The two that rule out the most, and their kind. timed: positions of different processes show real time."""
+    """Return the two inserts that rule out the most, and how they are ordered. With `timed`, positions show real time."""
     by_call = sorted(ok, key=lambda act: act.call)
     of_process: dict[int | str, Act] = {}
     for act in by_call:  # a process has one op at a time
@@ -88,7 +88,7 @@ def _tell(key: Hashable, first: Act, second: Act, kind: str, times: int) -> Anom
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the two quoted ops are inserts of that key that succeeded, in the order that `kind` says."""
+    """Return whether the two quoted ops are successful inserts of that key, ordered as `kind` says."""
     calls = {call.invoke.index: call for call in history.calls()}
     pair = [calls[index] for index in anomaly.witness["inserts"]]
     keys: list[Any] = [c.invoke.value["key"] if isinstance(c.invoke.value, dict) else c.invoke.value[0] for c in pair]

@@ -1,12 +1,13 @@
-"""Replicas: do all nodes hold the same data at the end?
+"""The replicas checker: do all nodes hold the same data at the end?
 
-Decides    whether the last dumps of the nodes (`dump`, with the node's name) are equal, key by key; which keys differ on which nodes. A
-           dump is a map from key to value; a list is one by position.
-Right      nodes that had time to settle and get no more writes hold the same data, or never will.
-Unknown    fewer than two nodes with a dump; a node of the run without a dump; keys that differ, if a write to them ran during the dumps, or
-           has an unknown outcome and so may have come between them.
-Rules out  no consistency model: eventual convergence is the promise, `replica-divergence`.
-Source     Jepsen's final comparisons of replicas (etcd's and TigerBeetle's convergence checks).
+It compares the last `dump` of each node key by key, and reports which keys differ on which nodes (`replica-divergence`). A dump is a map
+from key to value, or a list, whose keys are its positions. Nodes that have had time to settle and get no more writes either hold the same
+data or never will. The promise is eventual convergence, so no consistency model is ruled out.
+
+The verdict is unknown if fewer than two nodes have a dump, if a node of the run has none, or if a differing key may have been written
+between the dumps, by a concurrent write or one with unknown outcome.
+
+Source: Jepsen's final comparisons of replicas (the convergence checks for etcd and TigerBeetle).
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""The last dump of each node, compared key by key.
-
-The package's docstring says what is decided, and why it is right.
-"""
+"""Compare the last dump of each node, key by key. The package docstring describes the rule."""
 
 from __future__ import annotations
 
@@ -32,12 +29,15 @@ class Dump(NamedTuple):
 
 
 class Replicas:
-    """Judges `dump` ops; other ops only show which keys may still have changed."""
+    """Checks `dump` ops. Other ops only show which keys may still have been changing."""
 
     name: ClassVar[str] = "replicas"
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"nodes": {node: keys}, "differing", "unsettled": keys that differ and may still have changed}. counts: keys."""
+        """Return the verdict, in which counts are of keys.
+
+        The facts are "nodes" ({node: number of keys}), "differing" and "unsettled" (differing keys that may still have been changing).
+        """
         if (verdict := unordered(history)) is not None:
             return verdict
         all_acts = acts(history)
@@ -61,7 +61,7 @@ class Replicas:
 
 
 def last_dumps(all_acts: Sequence[Act]) -> dict[str, Dump]:
-    """Each node's last dump that succeeded, by node."""
+    """Return each node's last successful dump."""
     latest: dict[str, Act] = {}
     for act in all_acts:
         if act.f == "dump" and act.ok:
@@ -84,7 +84,7 @@ def _holds(act: Act) -> dict[Hashable, Hashable]:
 
 
 def _restless(all_acts: Sequence[Act], dumps: Mapping[str, Dump]) -> dict[Any, Act]:
-    """Keys that a write may have changed between the first dump and the last; EVERYTHING, if a write's keys are unknown."""
+    """Map each key that may have changed between the first and the last dump to such a write. ALL_KEYS stands for unknown keys."""
     first, last = min(dump.act.call for dump in dumps.values()), max(dump.act.ret for dump in dumps.values())
     listed = any(isinstance(dump.act.given, list) for dump in dumps.values())  # keys are positions: a write may move any of them
     found: dict[Any, Act] = {}
@@ -96,7 +96,7 @@ def _restless(all_acts: Sequence[Act], dumps: Mapping[str, Dump]) -> dict[Any, A
 
 
 def _touched(act: Act) -> list[Any]:
-    """The keys that an op writes, in a dump's spelling: JSON names of a map's keys are strings."""
+    """Return the keys that an op writes, each also as a string, since that is how a dump's JSON map spells it."""
     value = act.asked
     if isinstance(value, dict) and "key" in value:
         return [ident(value["key"]), str(value["key"])]
@@ -130,7 +130,7 @@ def _show(value: Hashable) -> str:
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted dumps are in the history, belong to the named nodes, and differ in the key."""
+    """Return whether the quoted dumps are in the history, belong to the named nodes, and differ in the key."""
     calls = {call.invoke.index: call for call in history.calls()}
     seen = set()
     for node, index in anomaly.witness["dumps"].items():

@@ -12,6 +12,20 @@ undoes everything from that writer on.
 
 Example: A wrote x = 1 and was executed. B writes x = 2 and y = 2, so it waits for R, which reads x = 1. But R also reads y = 2 and waits
 for B. The soft dependency is B's, so the search records "B before A", undoes A, and arrives at B, A, R.
+
+The working arrays:
+
+    starts                 the first initial version; lower numbers are writes
+    due_place, rank_place  the inverses of `due` and `rank`
+    state                  per transaction: 0 new, 1 on the stack, 2 executed
+    now                    per key: its current version
+    waiting                per version: the index in `reader` of its first reader that may not have been executed
+    head                   per key: the index in `rank` of its first version that may not have been written
+    stack, soft            the waiting transactions; for each, the version whose readers it waits for, or -1
+    place                  per executed transaction: its index in `found`
+    was                    per entry of `write`: the version that it replaced
+    given                  the number of constraints that were inferred, and so may not be dropped
+    waits                  scratch space for `depends_on`
 """
 
 from __future__ import annotations
@@ -25,20 +39,7 @@ def execute(
     call, ret, due, read_at, read, write_at, write, reader_at, reader, key, writer, chain, rank_at, rank, first, last, starts, due_place,
     rank_place, found, state, now, waiting, head, stack, soft, place, was, note, noted, of, following, given, waits,
 ):  # fmt: skip
-    """Fill `found` with a serial order and return its length, or -1 if the search gives up.
-
-    starts                 the first initial version; lower numbers are writes
-    due_place, rank_place  the inverses of `due` and `rank`
-    state                  per transaction: 0 new, 1 on the stack, 2 executed
-    now                    per key: its current version
-    waiting                per version: the index in `reader` of its first reader that may not have been executed
-    head                   per key: the index in `rank` of its first version that may not have been written
-    stack, soft            the waiting transactions; for each, the version whose readers it waits for, or -1
-    place                  per executed transaction: its index in `found`
-    was                    per entry of `write`: the version that it replaced
-    given                  the number of constraints that were inferred, and so may not be dropped
-    waits                  scratch space for `depends_on`
-    """
+    """Fill `found` with a serial order and return its length, or -1 on giving up. The module docstring describes the arrays."""
     count = at = attempt = farthest = tries = 0
     notes = given
     steps = len(found) * 30 + 1000  # a work limit that keeps the search linear

@@ -29,7 +29,7 @@ from splitbrain.checkers.transactions.txns import READ, UNSEEN, Txn
 
 
 class Demand(NamedTuple):
-    """Why t2 must precede t1: `reader` read the value `shown` of key `seen` from t2, but `value` of `key` from t1, though t2 wrote `key`."""
+    """Why t2 must precede t1: `reader` read `shown` in key `seen` from t2, but `value` in `key` from t1, though t2 wrote `key`."""
 
     kind: int
     key: Hashable

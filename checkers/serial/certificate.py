@@ -1,7 +1,8 @@
-"""Executes an order and compares every read with the current version: this proves a valid verdict, or shows what is wrong with the order.
+"""Execute an order of transactions and compare every read with the current version.
 
-Why it exists  a valid verdict depends only on this, not on how the order was found; and the search learns from the errors found here.
-Relies on      no code of the search: only transactions, their external reads and writes, and a sequence of starts and commits.
+This either confirms a valid verdict or shows what is wrong with the order, from which the search learns. A valid verdict depends only on
+this check, not on how the order was found, so no search code is used here: only transactions, their external reads and writes, and a
+sequence of starts and commits.
 """
 
 from __future__ import annotations
@@ -15,7 +16,10 @@ from splitbrain.harness.op import FAIL, OK
 
 
 class Wrong(NamedTuple):
-    """A reader that would find `found`'s version, but saw another; if `reader` is None, two transactions that wrote the key at once."""
+    """An error in an order: `reader` would see the version of `key` written by `found`, but actually saw another, such as `other`'s.
+
+    If `reader` is None, `found` and `other` are two concurrent writers of the key.
+    """
 
     reader: int | None
     key: Hashable
@@ -24,17 +28,17 @@ class Wrong(NamedTuple):
 
 
 class Execution(NamedTuple):
-    """wrong: in order; absent: the optional transactions that did not commit."""
+    """The result of executing an order: its errors in order (`wrong`), and the optional transactions that did not commit (`absent`)."""
 
     wrong: list[Wrong]
     absent: list[int]
 
 
 def execute(problem: Problem, steps: Sequence[tuple[int, bool, bool]], decided: dict[int, bool]) -> Execution:
-    """Run an order. Cost: O(reads + writes).
+    """Execute an order and return its errors, in O(reads + writes).
 
-    steps     (transaction, does it start, does it commit); under serializability both at once
-    decided   optional transactions whose outcome is chosen; the others commit if their reads are right
+    Each step is (transaction, whether it starts, whether it commits); under serializability it does both at once. `decided` says which
+    optional transactions the search chose to commit. The other optional ones commit if their reads are right.
     """
     current: dict[Hashable, int] = {}
     writing: dict[Hashable, int] = {}
@@ -77,9 +81,10 @@ class Moment(NamedTuple):
 def verify_order(
     txns: Sequence[Txn], moments: Sequence[Moment], *, snapshots: bool, sessions: bool, real_time: bool, first: int | None = None
 ) -> bool:
-    """Whether an order is a proof: all ok transactions are in it, none that failed, every read is right, the required orders are kept.
+    """Return whether an order is valid: it has all ok transactions and no failed one, explains every read and keeps the required orders.
 
-    Uses only the definitions: values are stored and read, and a committing transaction had no concurrent writer of its keys.
+    This uses only the definitions: values are stored and read back, and a committing transaction must have had no concurrent writer of its
+    keys.
     """
     started: dict[int, int] = {}
     ended: dict[int, int] = {}
@@ -112,14 +117,14 @@ def verify_order(
 
 
 def keeps(txns: Sequence[Txn], moments: Sequence[Moment], *, by_process: bool) -> bool:
-    """Whether an order keeps that of sessions, or of real time."""
+    """Return whether an order respects session order (`by_process`) or else real-time order."""
     started = {number: step for step, (number, starts, _) in enumerate(moments) if starts}
     ended = {number: step for step, (number, _, commits) in enumerate(moments) if commits}
     return not _late([txn for txn in txns if txn.number in ended], started, ended, by_process=by_process)
 
 
 def _late(txns: Collection[Txn], started: dict[int, int], ended: dict[int, int], *, by_process: bool) -> bool:
-    """Whether a transaction starts before one that precedes it has committed."""
+    """Return whether some transaction starts before one that must precede it has committed."""
     newest: dict[int, int] = {}  # by process: the latest commit so far
     moments = [(txn.call, True, txn) for txn in txns] + [(txn.ret, False, txn) for txn in txns if txn.outcome == OK and txn.ret < NEVER]
     for _, begins, txn in sorted(moments, key=lambda moment: moment[0]):

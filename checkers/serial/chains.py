@@ -1,8 +1,10 @@
-"""The part of the version order that reads prove: a transaction that reads a key and writes it writes the next version.
+"""The part of the version order that reads establish: a transaction that reads a key and then writes it writes the next version.
 
-Why it exists  only the order of a key's chains is left to decide; most keys have one chain, and nothing to decide.
-Relies on      under snapshot isolation and above no version comes between the one that a transaction read and the one that it wrote: two
-               such transactions on one version are a lost update. Chains of a key never mix, so one order of chains orders all versions.
+Under snapshot isolation and stronger models, no version comes between the one that a transaction read and the one that it wrote. Two such
+transactions on one version are a lost update. These links form chains. The chains of a key cannot interleave, so ordering them orders all
+its versions. Most keys have one chain, which leaves nothing to decide.
+
+Example: A writes x = 1, B reads 1 and writes 2, and C writes 3 without reading. The chains are (A, B) and (C).
 """
 
 from __future__ import annotations
@@ -14,9 +16,10 @@ from splitbrain.checkers.serial.problem import START, Finding, Problem
 
 
 class Chain(NamedTuple):
-    """Writers of a key in the order of their versions; `initial` if the first of them read the initial null.
+    """The writers of consecutive versions of a key, in order.
 
-    readers   transactions that surely read the last version and do not write the key
+    initial  whether the first writer read the initial null
+    readers  the transactions that certainly read the last version and do not write the key
     """
 
     number: int
@@ -37,13 +40,14 @@ class Chain(NamedTuple):
 
 
 class Chains:
-    """All chains of a problem; findings: lost updates. Cost: O(reads + writes).
+    """All chains of a problem, built in O(reads + writes).
 
-    of          (key, writer) -> its chain
-    by_key      key -> its chains
-    after       (key, writer or START) -> the writer that surely comes next
-    seen_by     (key, writer or START) -> transactions that surely read that version and do not write the key
-    ambiguous   transaction -> its uncertain reads: several sources, or the reader is optional
+    findings   the lost updates
+    of         (key, writer) -> its chain
+    by_key     key -> its chains
+    after      (key, writer or START) -> the writer that certainly comes next
+    seen_by    (key, writer or START) -> the transactions that certainly read that version and do not write the key
+    ambiguous  transaction -> the indices of its uncertain reads: they have several possible writers, or the reader is optional
     """
 
     def __init__(self, problem: Problem) -> None:
@@ -79,8 +83,10 @@ class Chains:
             self.findings.append(Finding("lost-update", tuple(updates), key, value))
 
     def _link(self, key: Hashable, writers: list[int]) -> None:
-        """Chains of a key, by number of their first writer, the initial one first; transactions that read in a cycle become chains of one
-        each."""
+        """Build the chains of a key: the initial one first, then by the number of their first writer.
+
+        Writers that read from each other in a cycle each become a chain of their own.
+        """
         if len(writers) == 1:
             self._add(key, tuple(writers), self.after.get((key, START)) == writers[0])
             return

@@ -1,11 +1,8 @@
-"""The checker of serializability and snapshot isolation: one of six models, decided completely.
+"""The entry point of the checker for serializability and snapshot isolation; the package docstring describes what it decides.
 
-Decides    see the package's docstring.
-Right      decide.py; an invalid history is also checked against the weaker of the six models, so that `holds` says which remain.
-Unknown    any other model; a spent budget; no reads; a real-time model for a file that has only the order of sessions, if that order is
-           kept.
-Rules out  the requested model and all stronger ones; the models listed for an anomaly's type (checkers/data/models.tsv).
-Source     see the package's docstring.
+It decides one of six models (decide.py). A small invalid history is also checked against the others, so that `holds` says which remain. The
+verdict is unknown for any other model, when the budget is spent, when nothing was read, and for a real-time model if the file has only
+session order and satisfies that.
 """
 
 from __future__ import annotations
@@ -31,12 +28,15 @@ from splitbrain.harness.verdict import Anomaly, Verdict
 
 SHOWN = 8
 MANY = 3_000  # up to this many transactions an invalid history is checked against weaker models too
-SIDE_BUDGET = 2_000  # conflicts for each of those checks
+SIDE_BUDGET = 2_000  # conflicts allowed for each of those checks
 
 
 class Serial(StartsAs):
-    """Options: consistency, the promised model (default: the context's, else serializable for sessions, strict-serializable for the rest);
-    budget, conflicts of the search."""
+    """Checks serializability or snapshot isolation by a complete search, of at most `budget` conflicts.
+
+    `consistency` is the promised model. The default is the context's, or else serializable for a history of sessions and
+    strict-serializable for any other.
+    """
 
     name: ClassVar[str] = "serial"
     options: ClassVar[dict[str, str]] = {
@@ -53,11 +53,11 @@ class Serial(StartsAs):
 
     @staticmethod
     def decides(expected: str) -> bool:
-        """Whether the promised model is one of the six."""
+        """Return whether the promised model is one of the six that this checker decides."""
         return model_named(expected) in MODELS
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"txns", "ok", "fail", "info", "keys", "conflicts", "choices"}."""
+        """Return the verdict, with the facts "txns", "ok", "fail", "info", "keys", "conflicts" and "choices"."""
         default = "serializable" if history.by_sessions else "strict-serializable"
         expected = self.consistency or model_named(context.expected or default)
         first = 0 if history.header.get("first_txn") else None
@@ -79,7 +79,7 @@ def _no_collection() -> Iterator[None]:
 
 
 def judge(txns: Sequence[Txn], expected: str, *, by_sessions: bool = False, first: int | None = None, budget: int = BUDGET) -> Verdict:
-    """The verdict on transactions: by_sessions and first as in decide."""
+    """Return the verdict on these transactions. `by_sessions` and `first` are passed on to the search."""
     outcomes = Counter(txn.outcome for txn in txns)
     keys = len({mop.key for txn in txns for mop in txn.mops})
     facts: dict[str, Any] = {"txns": len(txns), "ok": outcomes["ok"], "fail": outcomes["fail"], "info": outcomes["info"], "keys": keys}
@@ -113,12 +113,12 @@ def judge(txns: Sequence[Txn], expected: str, *, by_sessions: bool = False, firs
 
 
 def above(model: str) -> frozenset[str]:
-    """The model and all that imply it."""
+    """Return the model and all models that imply it."""
     return frozenset(other for other, implied in table().implies.items() if model in implied)
 
 
 def kept(txns: Sequence[Txn], decision: Decision, *, by_sessions: bool) -> frozenset[str]:
-    """The models of MODELS that the order found proves, and those that they imply."""
+    """Return those of the six models that the order found satisfies, and the models that they imply."""
     serial = all(starts and commits for _, starts, commits in decision.moments)
     sessions = keeps(txns, decision.moments, by_process=True)
     real_time = not by_sessions and keeps(txns, decision.moments, by_process=False)
@@ -130,7 +130,7 @@ def kept(txns: Sequence[Txn], decision: Decision, *, by_sessions: bool) -> froze
 
 
 def tell(decision: Decision, txns: Sequence[Txn]) -> tuple[list[Anomaly], dict[str, int]]:
-    """The anomalies of an invalid decision, at most 8 of a type, and how many there are of each."""
+    """Return the anomalies of an invalid decision, at most 8 of each type, and the count of each type."""
     told = [tell_finding(finding, txns) for finding in _first_of_each(decision)]
     counts = dict(Counter(finding.type for finding in decision.findings))
     if decision.refutation is not None:

@@ -1,8 +1,7 @@
-"""The open choices as variables: which of two chains comes first, which writer a read saw, which optional transactions committed.
+"""The open choices as SAT variables: which of two chains comes first, which writer a read saw, which optional transactions committed.
 
-Why it exists  variables are created only where an order turned out wrong: a history has millions of pairs, a search needs few.
-Relies on      a read of writer w comes before every other writer that comes after w: the edge from the reader to such a writer is a
-               variable of its own that two choices imply.
+A history has millions of pairs but a search needs few, so a variable is created only where an order turned out to be wrong. A reader of w's
+version precedes every writer that follows w. That edge depends on two choices, so it gets a variable of its own, which they imply.
 """
 
 from __future__ import annotations
@@ -18,14 +17,14 @@ from splitbrain.checkers.serial.search import Search, negated
 
 
 class Before(NamedTuple):
-    """Chain `first` comes before chain `second` (or after it, if it does not hold)."""
+    """The choice that chain `first` precedes chain `second`. If it is false, the opposite order holds."""
 
     first: int
     second: int
 
 
 class Saw(NamedTuple):
-    """The reader saw the writer's version of the key."""
+    """The choice that the reader saw the writer's version of the key."""
 
     reader: int
     key: Hashable
@@ -33,13 +32,13 @@ class Saw(NamedTuple):
 
 
 class Committed(NamedTuple):
-    """The optional transaction committed."""
+    """The choice that an optional transaction committed."""
 
     txn: int
 
 
 class Overwritten(NamedTuple):
-    """The reader's event comes before `writer` committed, since it saw what `writer` overwrote; follows from one or two other choices."""
+    """The edge by which a reader starts before `writer` commits, since `writer` overwrote what it saw. One or two choices imply it."""
 
     saw: Saw
     writer: int
@@ -49,7 +48,7 @@ Choice = Before | Saw | Committed | Overwritten
 
 
 class Choices:
-    """Choices and their variables, created on first use."""
+    """The choices and their variables, created on first use. `all` lists the choices by variable, and `number` is its inverse."""
 
     def __init__(self, events: Events, graph: Ordered) -> None:
         self.events, self.graph = events, graph
@@ -64,12 +63,12 @@ class Choices:
         return number
 
     def fate(self, txn: int) -> bool | None:
-        """Whether an optional transaction committed; None if it is not a choice yet."""
+        """Return whether an optional transaction was chosen to commit, or None if that is not a variable yet."""
         number = self.number.get(Committed(txn))
         return None if number is None else self.search.value[number] == 1
 
     def before(self, a: Chain, b: Chain) -> int:
-        """The literal of a before b."""
+        """Return the literal for "a precedes b"."""
         first, second = (a, b) if a.number < b.number else (b, a)
         choice = Before(first.number, second.number)
         number = self.number.get(choice)
@@ -80,14 +79,14 @@ class Choices:
         return 2 * number + (first is not a)
 
     def committed(self, txn: int) -> int | None:
-        """The literal of an optional transaction; None for one that committed for certain."""
+        """Return the literal for "txn committed", or None if the transaction is not optional."""
         if txn not in self.events.problem.optional:
             return None
         number = self.number.get(Committed(txn))
         return 2 * (self._new(Committed(txn), [], []) if number is None else number)
 
     def read(self, read: Read) -> bool:
-        """Add the choice of a read's source. False if it exists already."""
+        """Add the choice of which writer a read saw. Return False if it exists already."""
         if Saw(read.txn, read.key, read.sources[0]) in self.number:
             return False
         clause = []
@@ -98,13 +97,15 @@ class Choices:
             clause.append(literal)
             committed = None if writer == START else self.committed(writer)
             if committed is not None:
+                # Reading from an optional writer means that it committed.
                 self.search.give([negated(literal), committed])
         needed = self.committed(read.txn)
+        # The read saw one of its possible writers, unless the reader did not commit.
         self.search.give(clause if needed is None else [negated(needed), *clause])
         return True
 
     def overwritten(self, saw: Saw, writer: int) -> bool:
-        """Put the reader before `writer`, if it saw `saw.writer` and that comes before `writer`. False if this exists already."""
+        """Require the reader to precede `writer` if it saw `saw.writer` and that precedes `writer`. Return False if already added."""
         choice = Overwritten(saw, writer)
         if choice in self.number:
             return False
@@ -113,7 +114,7 @@ class Choices:
         return True
 
     def needs(self, choice: Overwritten) -> Before | None:
-        """The order of chains that it also needs; None if the writer surely follows."""
+        """Return the order of chains that this edge also depends on, or None if its writer certainly comes later."""
         saw, chains = choice.saw, self.events.chains
         if saw.writer == START:
             return None
@@ -121,7 +122,7 @@ class Choices:
         return None if mine == other else Before(min(mine, other), max(mine, other))
 
     def causes(self, choice: Overwritten) -> list[int]:
-        """Literals that imply it."""
+        """Return the literals that together imply this edge."""
         saw, chains = choice.saw, self.events.chains
         causes = [2 * self.number[saw]]
         if self.needs(choice) is not None:
@@ -129,12 +130,12 @@ class Choices:
         return causes
 
     def grounds(self, literal: int) -> list[int]:
-        """The literal itself, or those that imply it."""
+        """Return the literals that imply a derived literal, or else the literal itself."""
         choice = self.all[literal >> 1]
         return self.causes(choice) if isinstance(choice, Overwritten) else [literal]
 
     def _prefers(self, variable: int) -> bool:
-        """The direction that changes the current order less."""
+        """Return the value to try first for a variable: the one that changes the current order least."""
         choice, place = self.all[variable], self.graph.place
         if isinstance(choice, Saw):
             return self._nearest(choice)
@@ -144,7 +145,7 @@ class Choices:
         return moved[0] <= moved[1]
 
     def _nearest(self, choice: Saw) -> bool:
-        """Whether the writer is the last before the reader, of those that it may have seen."""
+        """Return whether this writer is the last of the read's possible writers before the reader in the current order."""
         events, place = self.events, self.graph.place
         read = next(read for read in events.problem.reads[choice.reader] if read.key == choice.key)
         here = place[events.start[choice.reader]]

@@ -1,11 +1,20 @@
-"""Decides whether register transactions have an order; used by all checkers of transactions.
+"""Decide whether register transactions have an order that a model allows.
 
-Why it exists  serializable, snapshot isolation and their session and real-time variants are one search with different certain edges.
-Right      an order is tried out (certificate.execute); if a read is wrong, the choice behind it becomes a variable, and the search looks
-           for an order that is right for all variables. Every round adds a choice, and there are finitely many, so it
-           ends: with an order that explains all reads, or with choices that contradict each other, so that there is no order.
-Unknown    more conflicts than the budget.
-Source     abstraction refinement: Clarke et al. 2000; the rest in the package's docstring.
+Serializability, snapshot isolation and their session and real-time variants are one search with different certain edges:
+
+1. Find the possible writers of each read (problem.py), and link versions into chains (chains.py).
+2. Build the graph of certain edges (events.py), and add the orders of chains that it forces (prune.py).
+3. Guess an order (guess.py) and execute it (certificate.py). If every read is right, the history is valid.
+4. Otherwise turn the choice behind each wrong read into a variable (choices.py), let the solver find an order that is consistent for all
+variables (search.py), and execute that. Repeat.
+
+Invariant: every clause holds in every valid order, and every round adds a variable. There are finitely many, so the loop ends, either with
+an order that explains all reads or with a contradiction (refute.py). It gives up after `budget` conflicts.
+
+Example: the guess is A, B, R, but R read A's x, which B overwrote. "A before B in x" becomes a variable. If true, it puts R before B; if
+false, it puts B before A. Either removes that error.
+
+Source: abstraction refinement, Clarke et al. 2000; the others are in the package docstring.
 """
 
 from __future__ import annotations
@@ -24,14 +33,14 @@ from splitbrain.checkers.serial.prune import Pruned
 from splitbrain.checkers.serial.refute import Refutation, refute, refute_settled
 from splitbrain.checkers.transactions.txns import Txn
 
-BUDGET = 20_000  # conflicts; the hardest of the recorded histories takes less than a hundredth of it
-LAGS = (200, 4_000)  # by how many positions a system that violates real time may be late, and still be found to keep the rest
-FIRST_BUDGET = 500  # conflicts of the search for an order that is stricter than required: enough for easy histories
+BUDGET = 20_000  # conflicts; the hardest recorded history needs less than a hundredth of this
+LAGS = (200, 4_000)  # for systems that violate real time: try orders that lag it by this many positions
+FIRST_BUDGET = 500  # conflicts for each try at a stricter order than required; enough for easy histories
 
 
 @dataclass(frozen=True)
 class Model:
-    """What an order must respect: snapshots (else one transaction after another); sessions; real time."""
+    """What a model requires of an order: snapshots (otherwise serial execution), session order, real-time order."""
 
     snapshots: bool
     sessions: bool
@@ -50,9 +59,10 @@ MODELS = {
 
 @dataclass
 class Decision:
-    """valid: True with `moments`, an order that explains every read; False with findings or a refutation; None: the budget was spent.
+    """The result of a search.
 
-    conflicts, choices   the work of the search
+    `valid` is True with an order in `moments`, False with `findings` or a `refutation`, or None if the budget was spent. `conflicts` and
+    `choices` measure the work done.
     """
 
     valid: bool | None
@@ -64,11 +74,11 @@ class Decision:
 
 
 def decide(txns: Sequence[Txn], model: str, *, by_sessions: bool = False, first: int | None = None, budget: int = BUDGET) -> Decision:
-    """Decide one of MODELS.
+    """Decide one of MODELS for transactions as returned by `read_register_txns`.
 
-    Args:   txns: as read_register_txns gives them; by_sessions: positions say nothing about real time (real time then means sessions);
-            first: the number of a transaction that precedes all others; budget: conflicts.
-    Cost:   near linear where reads fix the order or the scheduler guesses it; exponential at worst, cut off by the budget.
+    With `by_sessions`, positions say nothing about real time, and a real-time model requires only session order. `first` is the number of a
+    transaction that precedes all others, and `budget` limits the conflicts. The cost is nearly linear if the reads fix the order or the
+    guess is right, and exponential at worst.
     """
     problem = Problem(txns)
     if problem.findings:
@@ -104,7 +114,7 @@ def _decide(chains: Chains, known: Order, snapshots: bool, by_sessions: bool, bu
 
 
 def _steps(events: Events, order: Sequence[int]) -> list[tuple[int, bool, bool]]:
-    """An order of nodes as starts and commits."""
+    """Convert an order of nodes to (transaction, starts, commits) steps."""
     found = []
     for node in order:
         number = events.txn[node]
@@ -139,16 +149,18 @@ def _search(pruned: Pruned, order: list[int], wrong: list[Wrong], budget: int) -
 
 
 def _choose(choices: Choices, values: Sequence[int], wrong: Wrong) -> bool:
-    """Add the choice that an order got wrong. False if this round has added it already."""
+    """Add the choice that would have prevented this error. Return False if this round has added it already."""
     chains, count = choices.events.chains, len(choices.all)
     if wrong.reader is None:
         choices.before(chains.of[wrong.key, wrong.found], chains.of[wrong.key, wrong.other])
         return len(choices.all) > count
     reader, key, found = wrong.reader, wrong.key, wrong.found
     read = next(read for read in chains.problem.reads[reader] if read.key == key)
+    # The read's writer is certain, so only its order relative to the writer that got in the way is open.
     if len(read.sources) == 1 and reader not in chains.problem.optional:
         choices.before(chains.of[key, read.sources[0]], chains.of[key, found])
         return len(choices.all) > count
+    # For an ambiguous read, first choose its writer. If that was chosen already, keep later versions after the reader.
     if choices.read(read):
         return True
     writer = next((w for w in read.sources if values[choices.number[Saw(reader, key, w)]] == 1), None)

@@ -1,13 +1,19 @@
-"""The graph of events that every order must respect: nodes for transactions, edges for what is certain.
+"""The graph that every order must respect: nodes for transaction events, and edges for what is certain.
 
-Why it exists  serializable and snapshot isolation are one question here: does a graph with some choices have an order? Under
-               serializability a transaction is one event. Under snapshot isolation it starts and commits: versions that it read or
-               overwrote were committed before its start; versions that overwrote its reads were committed after it.
-Right          (order ∪ wr ∪ ww) ; rw? has no cycle exactly if these starts and commits have an order: a cycle of events leaves a start
-               by at most one rw, which ends at a commit, where only another kind goes on.
-Relies on      helper nodes: one for each pause between completions and invocations (real time, O(n) edges), one for all readers of a
-               version. A path through a helper is one edge in the explanation.
-Source         Viper, EuroSys 2023 (BC-polygraphs); Cerone & Gotsman 2018.
+Serializability and snapshot isolation both become one question: can a graph with some choices be ordered? Under serializability a
+transaction is one event. Under snapshot isolation it is two, a start and a commit. The versions that it read or overwrote were committed
+before its start, and the versions that overwrote its reads were committed after its start.
+
+Invariant: the starts and commits can be ordered if and only if (order ∪ wr ∪ ww) ; rw? is acyclic. An rw edge leaves a start and ends at a
+commit, from which only other kinds continue, so a cycle of events never has two adjacent rw edges.
+
+Example: write skew, A -rw-> B -rw-> A, is a cycle if each transaction is one event. With two events it only says that each starts before
+the other commits, which snapshot isolation allows.
+
+Helper nodes keep the graph linear in size: one for each run of completions (real time), and one for all readers of a version. A path
+through a helper is one edge in the explanation.
+
+Source: Viper, EuroSys 2023 (BC-polygraphs); Cerone & Gotsman 2018.
 """
 
 from __future__ import annotations
@@ -20,13 +26,13 @@ from splitbrain.checkers.serial.problem import START
 from splitbrain.checkers.transactions.edges import PROCESS, REALTIME, RW, WR, WW
 from splitbrain.harness.op import OK
 
-FIRST = len((WW, WR, RW, PROCESS, REALTIME))  # the file's first transaction precedes all
-INSIDE = FIRST + 1  # from a transaction's start to its commit
+FIRST = len((WW, WR, RW, PROCESS, REALTIME))  # edge kind: the file's first transaction precedes all others
+INSIDE = FIRST + 1  # edge kind: from a transaction's start to its commit
 HELPER = -1
 
 
 class Why(NamedTuple):
-    """What proves an edge. key: of ww, wr, rw; source: the version that an rw's reader saw (START, or its writer)."""
+    """The reason for an edge. `key` is set for ww, wr and rw. For rw, `source` is the writer of the version that was read, or START."""
 
     kind: int
     key: Hashable = None
@@ -34,8 +40,12 @@ class Why(NamedTuple):
 
 
 class Order(NamedTuple):
-    """Orders other than reads and writes. sessions, real_time: those orders must be kept; first: a transaction before all others, or None;
-    lag: how many positions after its completion a transaction is sure to come before those that begin."""
+    """The orders to respect besides reads and writes.
+
+    sessions, real_time  whether session order and real-time order apply
+    first                a transaction that precedes all others, or None
+    lag                  a transaction precedes only those invoked this many positions after its completion
+    """
 
     sessions: bool = False
     real_time: bool = False
@@ -44,10 +54,12 @@ class Order(NamedTuple):
 
 
 class Events:
-    """Nodes and certain edges. start, commit: node of each taken transaction; txn: transaction of each node, or HELPER.
+    """The nodes and the certain edges.
 
-    source, target, why   edges by number
-    pairs                 chain number -> node that stands for all sure readers of its last version, if there are any
+    start, commit        transaction -> its node; the same node under serializability
+    txn                  per node: its transaction, or HELPER
+    source, target, why  per edge
+    readers              chain number -> the node that stands for all certain readers of its last version, if there are any
     """
 
     def __init__(self, chains: Chains, order: Order, *, snapshots: bool) -> None:
@@ -70,7 +82,7 @@ class Events:
             self._chains(key, of_key)
 
     def helper(self) -> int:
-        """A node that belongs to no transaction."""
+        """Add and return a node that belongs to no transaction."""
         self.txn.append(HELPER)
         return len(self.txn) - 1
 
@@ -97,7 +109,7 @@ class Events:
             self._real_time(order.lag)
 
     def _real_time(self, lag: int) -> None:
-        """A chain of helpers: one for each batch of completions that no invocation interrupts."""
+        """Add real-time order as a chain of helpers, one for each run of completions that no invocation interrupts."""
         txns = self.problem.txns
         moments = [(txns[n].call, n, True) for n in self.problem.taken]
         moments += [(txns[n].ret + lag, n, False) for n in self.problem.taken if txns[n].outcome == OK]
@@ -118,7 +130,7 @@ class Events:
                 self._edge(newest, self.start[number], why)
 
     def _reads(self) -> None:
-        """Sure reads: wr, and rw to the version that surely comes next."""
+        """Add the edges of certain reads: wr, and rw to the version that certainly comes next."""
         start, commit = self.start, self.commit
         for (key, source), readers in self.chains.seen_by.items():
             following = self.chains.after.get((key, source))
@@ -136,7 +148,7 @@ class Events:
         self.why += [why] * len(sources)
 
     def _chains(self, key: Hashable, chains: Sequence[Chain]) -> None:
-        """Nodes for the readers of last versions, if a chain may follow; the initial version and its chain come first."""
+        """Add a node for the readers of each chain's last version, and put the initial version and its chain first."""
         if len(chains) > 1:
             for chain in chains:
                 if chain.readers:
@@ -152,6 +164,7 @@ class Events:
                 self._edge(node, self.commit[chain.head], Why(RW, key, START))
 
     def _gather(self, key: Hashable, source: int, readers: Sequence[int]) -> int:
+        """Return one node that follows the starts of all these readers."""
         if len(readers) == 1:
             return self.start[readers[0]]
         node = self.helper()
@@ -160,7 +173,7 @@ class Events:
         return node
 
     def between(self, first: Chain, second: Chain) -> list[tuple[int, int, Why]]:
-        """The edges that hold if `first` comes before `second`."""
+        """Return the edges that hold if chain `first` precedes chain `second`."""
         edges = [(self.commit[first.last], self.start[second.head], Why(WW, first.key))]
         if first.number in self.readers:
             edges.append((self.readers[first.number], self.commit[second.head], Why(RW, first.key, first.last)))

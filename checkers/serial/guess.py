@@ -1,9 +1,9 @@
-"""Guesses an order by running the transactions one after another with a simple scheduler.
+"""Guess an order by running the transactions through a simple greedy scheduler.
 
-Why it exists  an order that explains every read is a proof, however it was found: most valid histories are decided here in linear time, and
-               for the others the search starts from a nearly right order.
-Right      this module proves nothing: the order respects the certain edges, and whether it explains the reads is checked afterwards.
-Relies on  a hint of when each transaction took effect: its completion (real time), or how far its session had come (files of sessions).
+An order that explains every read shows validity however it was found. Most valid histories are decided here in linear time, and for the
+others the search starts from a nearly right order. The guess always respects the certain edges; whether it explains the reads is checked
+afterwards. The scheduler follows an estimate of when each transaction took effect: its real-time position or, in a file of sessions, how
+far its session had progressed.
 """
 
 from __future__ import annotations
@@ -16,11 +16,9 @@ from splitbrain.checkers.serial.events import HELPER, Events
 from splitbrain.checkers.serial.problem import START
 from splitbrain.checkers.transactions.txns import NEVER
 
-Urgency = tuple[float, int]
-
 
 def cycle_free_order(count: int, source: list[int], target: list[int]) -> list[int]:
-    """Nodes in topological order; fewer than all of them if the edges have a cycle. Cost: O(nodes + edges)."""
+    """Return the nodes in topological order, in O(nodes + edges). Some are missing if the edges have a cycle."""
     out: list[list[int]] = [[] for _ in range(count)]
     missing = [0] * count
     for a, b in zip(source, target):
@@ -36,7 +34,7 @@ def cycle_free_order(count: int, source: list[int], target: list[int]) -> list[i
 
 
 def hints(events: Events, *, by_sessions: bool) -> list[float]:
-    """When each node happened: its position, or the finished share of its session."""
+    """Estimate when each node happened: its position in the history, or the fraction of its session that was finished."""
     txns, taken = events.problem.txns, events.problem.taken
     hint = [float(NEVER)] * len(events.txn)
     length = Counter(txns[number].process for number in taken)
@@ -52,10 +50,10 @@ def hints(events: Events, *, by_sessions: bool) -> list[float]:
 
 
 class Guess:
-    """The scheduler. A node waits while it would overwrite a version that is still to be read; if all wait, the most urgent runs."""
+    """The scheduler. A node waits while it would overwrite a version yet to be read; if all nodes wait, the most urgent runs."""
 
     def __init__(self, events: Events, order: Sequence[int], edges: Iterable[tuple[int, int]], hint: list[float]) -> None:
-        """order: the nodes in an order that respects the edges; hint: when each happened."""
+        """`order` is a topological order of `edges`, and `hint` the estimated time of each node."""
         self.events, self.chains = events, events.chains
         count = len(order)
         self._out: list[list[int]] = [[] for _ in range(count)]
@@ -68,22 +66,22 @@ class Guess:
             for following in self._out[node]:
                 self._urgent[node] = min(self._urgent[node], self._urgent[following])
         self._hint = hint
-        self._heads: dict[int, list[int]] = {}
-        self._unread = [len(chain.readers) for chain in self.chains.all]
-        self._unplaced = [len(chain.members) for chain in self.chains.all]
-        self._ends: dict[int, list[int]] = {}
+        self._heads: dict[int, list[int]] = {}  # transaction -> the chains that it begins
+        self._unread = [len(chain.readers) for chain in self.chains.all]  # per chain: readers of its last version that have not run
+        self._unplaced = [len(chain.members) for chain in self.chains.all]  # per chain: writers that have not run
+        self._ends: dict[int, list[int]] = {}  # transaction -> the chains whose last version it reads
         for chain in self.chains.all:
             if len(self.chains.by_key[chain.key]) > 1:
                 self._heads.setdefault(chain.head, []).append(chain.number)
                 for reader in chain.readers:
                     self._ends.setdefault(reader, []).append(chain.number)
         self._current: dict[Hashable, int] = {}  # key -> chain that is being written
-        self._before: list[int] = [-1] * len(self.chains.all)
+        self._before: list[int] = [-1] * len(self.chains.all)  # per chain: the chain that was current when it began
         self._value: dict[Hashable, int] = {}  # key -> writer of the current version
-        self._parked: dict[Hashable, list[int]] = {}
+        self._parked: dict[Hashable, list[int]] = {}  # key -> the nodes that wait for it to change
 
     def order(self) -> list[int]:
-        """All nodes in an order that respects the certain edges."""
+        """Return all nodes in an order that respects the certain edges."""
         ready = [self._entry(node) for node in range(len(self._missing)) if not self._missing[node]]
         heapify(ready)
         waiting: list[tuple[float, float, int]] = []
@@ -114,10 +112,11 @@ class Guess:
         return (self._urgent[node], self._hint[node], node)
 
     def _obstacle(self, node: int) -> tuple[Hashable] | None:
-        """The key for which another node must run first."""
+        """Return, in a 1-tuple, a key for which another node should run first, or None."""
         number = self.events.txn[node]
         if number == HELPER:
             return None
+        # A start waits for the key's current chain to finish, and for an ambiguous read's value to be current.
         if node == self.events.start[number]:
             for head in self._heads.get(number, ()):
                 chain = self.chains.all[head]
@@ -128,6 +127,7 @@ class Guess:
                 read = self.events.problem.reads[number][place]
                 if self._value.get(read.key, START) not in read.sources:
                     return (read.key,)
+        # A commit waits for the readers of the previous chain's last version.
         if node == self.events.commit[number]:
             for head in self._heads.get(number, ()):
                 chain = self.chains.all[head]
@@ -137,7 +137,7 @@ class Guess:
         return None
 
     def _place(self, node: int) -> list[Hashable]:
-        """Run a node; returns the keys that changed."""
+        """Run a node and return the keys whose state changed."""
         number = self.events.txn[node]
         changed: list[Hashable] = []
         if number == HELPER:

@@ -1,10 +1,15 @@
-"""A graph kept in topological order while edges are added and removed; an edge that would close a cycle is refused, and the cycle returned.
+"""A graph that stays in topological order while edges are added and removed, and that refuses an edge that would close a cycle.
 
-Why it exists  the search adds the edges of one choice at a time and must know at once what contradicts it.
-Right      a new edge that agrees with the order costs nothing; for another one only the nodes between its ends are visited and moved.
-           Removing edges keeps the order right.
-Relies on  edges being removed in reverse order of their addition.
-Source     Pearce & Kelly, A dynamic topological sort algorithm for directed acyclic graphs, JEA 2006.
+The search adds the edges of one choice at a time, and must know at once what contradicts it. Edges must be removed in reverse order of
+their addition.
+
+Invariant: place[source] < place[target] for every edge. A new edge that agrees with the order costs nothing. For any other, only nodes
+between its two ends are visited and moved. Removing an edge keeps the order valid.
+
+Example: the order is a, b, c, with an edge a -> b. To add c -> a, the nodes that a reaches (a, b) and those that reach c (c) share out
+their positions anew, giving c, a, b.
+
+Source: Pearce & Kelly, A dynamic topological sort algorithm for directed acyclic graphs, JEA 2006.
 """
 
 from __future__ import annotations
@@ -16,14 +21,17 @@ SURE = -1  # the literal of an edge that holds whatever is chosen
 
 
 class Ordered:
-    """A graph of events in order. place: position of each node.
+    """A directed acyclic graph with a topological order.
 
-    source, target, literal   edges by number; the literal of the choice that added it, SURE for none, a smaller number for a settled pair
-    (prune.py)
+    place           per node: its position in the order
+    source, target  per edge
+    literal         per edge: the literal that added it, CERTAIN if none did, or a lower number for a pair that prune.py settled
+    out, into       per node: its outgoing and incoming edges
+    sure            the number of initial edges
     """
 
     def __init__(self, nodes: Sequence[int], source: Sequence[int], target: Sequence[int], literal: Sequence[int]) -> None:
-        """nodes: all nodes in an order that respects the sure edges (source[i], target[i]); their literals are below 0."""
+        """`nodes` lists all nodes in an order that respects the initial edges, whose literals are negative."""
         count = len(nodes)
         self.place = [0] * count
         for place, node in enumerate(nodes):
@@ -36,10 +44,9 @@ class Ordered:
             self.out[a].append(number)
             self.into[b].append(number)
         self.sure = len(self.source)
-        self.visited = 0  # visited nodes, a measure of work
 
     def add(self, source: int, target: int, literal: int) -> list[int] | None:
-        """Add an edge, or return the path from target to source that forbids it: with the fewest choices, then the shortest."""
+        """Add an edge and return None, or refuse it and return the path from `target` to `source` with which it would form a cycle."""
         if self.place[source] > self.place[target]:
             ahead = self._ahead(target, self.place[source])
             if source in ahead:
@@ -61,7 +68,7 @@ class Ordered:
             self.literal.pop()
 
     def _ahead(self, start: int, limit: int) -> set[int]:
-        """The nodes that `start` reaches, up to a position."""
+        """Return the nodes that `start` reaches at positions up to `limit`."""
         place, target, out = self.place, self.target, self.out
         found, waiting = {start}, [start]
         while waiting:
@@ -70,11 +77,10 @@ class Ordered:
                 if place[node] <= limit and node not in found:
                     found.add(node)
                     waiting.append(node)
-        self.visited += len(found)
         return found
 
     def _behind(self, start: int, limit: int) -> set[int]:
-        """The nodes that reach `start`, down to a position."""
+        """Return the nodes that reach `start` from positions down to `limit`."""
         place, source, into = self.place, self.source, self.into
         found, waiting = {start}, [start]
         while waiting:
@@ -83,11 +89,10 @@ class Ordered:
                 if place[node] >= limit and node not in found:
                     found.add(node)
                     waiting.append(node)
-        self.visited += len(found)
         return found
 
     def _move(self, ahead: set[int], behind: set[int]) -> None:
-        """Reassign the positions of both: first the nodes that lead to the source, then those after the target, each in its old order."""
+        """Reassign the positions of both sets so that `behind` precedes `ahead`, keeping the order within each."""
         place = self.place
         nodes = sorted(behind, key=place.__getitem__) + sorted(ahead, key=place.__getitem__)
         places = sorted(place[node] for node in nodes)
@@ -95,7 +100,7 @@ class Ordered:
             place[node] = free
 
     def path(self, start: int, end: int) -> list[int]:
-        """Edges of a path that uses the fewest choices, and of those the shortest. Cost: linear in the nodes between the two ends."""
+        """Return the edges of a path with the fewest choices, and among those the shortest. Only nodes between its ends are visited."""
         place, limit = self.place, self.place[end]
         best = {start: (0, 0)}
         came: dict[int, int] = {}

@@ -1,9 +1,10 @@
-"""The problem to solve: the transactions that may have committed, their external reads, and the possible writers of these.
+"""The input of the search: the transactions that may have committed, their external reads, and the possible writers of each read.
 
-Why it exists  later steps need writers and readers of keys, not micro-ops; unexplained reads are found here.
-Relies on      a transaction with unknown outcome and unknown reads can always be placed last, where it changes nothing: it is taken if
-               another one may have read it, and left out if not. One with known reads committed only if these are explained: it is
-               optional, unless a read has no other source.
+Reads that no writer explains are also found here.
+
+A transaction with unknown outcome and no known reads can always be placed last, where it changes nothing. So it is included if another one
+may have read from it, and left out otherwise. One with known reads can have committed only if those are explained. It is "optional", unless
+it is the only possible writer of a read that must be explained.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ START = -1  # the writer of every key's initial null
 
 
 class Finding(NamedTuple):
-    """An unexplained read, or several updates of one version; txns: writers first, the reader last."""
+    """An unexplained read, or several updates of one version. `txns` lists the writers first and the reader last."""
 
     type: str
     txns: tuple[int, ...]
@@ -27,9 +28,9 @@ class Finding(NamedTuple):
 
 
 class Body(NamedTuple):
-    """A transaction's external effect: its first read and its last write of each key.
+    """The external effect of a transaction: its first read of each key that it had not written, and its last write to each key.
 
-    trouble   (type, key, value) of a read that contradicts the transaction's own micro-ops
+    `trouble` is (anomaly type, key, value) of a read that contradicts the transaction's own micro-ops, or None.
     """
 
     reads: dict[Hashable, Hashable]
@@ -38,7 +39,7 @@ class Body(NamedTuple):
 
 
 class Read(NamedTuple):
-    """An external read with all its possible sources, in order of number; START comes first."""
+    """An external read with its possible writers (`sources`) in ascending order; START comes first."""
 
     txn: int
     key: Hashable
@@ -47,7 +48,7 @@ class Read(NamedTuple):
 
 
 def body_of(txn: Txn) -> Body:
-    """The outside of a transaction. Cost: O(micro-ops)."""
+    """Return the external effect of a transaction."""
     reads: dict[Hashable, Hashable] = {}
     writes: dict[Hashable, Hashable] = {}
     trouble = None
@@ -65,18 +66,21 @@ def body_of(txn: Txn) -> Body:
 
 
 class Problem:
-    """txns by number; taken: those in the order, ascending; optional: those of them that may not have committed, but have known reads.
+    """The transactions to order, with their reads and writes.
 
-    bodies     of every transaction, by number
-    reads      external reads of the taken, by transaction; a read has one or more sources
-    writers    key -> taken transactions that write it, ascending
+    txns, bodies  every transaction and its external effect, by number
+    taken         the transactions that are included in the order, ascending
+    optional      those of them that have known reads and may not have committed
+    reads         included transaction -> its external reads
+    writers       key -> the included transactions that write it, ascending
+    findings      the unexplained reads
     """
 
     def __init__(self, txns: Sequence[Txn]) -> None:
         self.txns = txns
         self.bodies = [body_of(txn) for txn in txns]
         self.findings: list[Finding] = []
-        self._finals: dict[tuple[Hashable, Hashable], list[int]] = {}
+        self._finals: dict[tuple[Hashable, Hashable], list[int]] = {}  # (key, value) -> its possible writers
         for txn, body in zip(txns, self.bodies):
             if txn.outcome != FAIL and not (body.trouble and txn.outcome != OK):
                 for item in body.writes.items():
@@ -93,6 +97,7 @@ class Problem:
         for number in self.taken:
             body, reads = self.bodies[number], []
             for item in body.reads.items():
+                # Readers of one value share their sources, except that no transaction is its own source.
                 sources = known.get(item)
                 if sources is None or number in sources:
                     sources = tuple(w for w in self._sources(number, *item) if w not in left_out)
@@ -110,7 +115,10 @@ class Problem:
         return [writer for writer in found if writer != reader] if reader in found else found
 
     def _drop_impossible(self) -> None:
-        """Remove writers with unknown outcome and unexplained reads: they did not commit. Repeats as others lose their source."""
+        """Remove writers with unknown outcome and an unexplained read, which cannot have committed.
+
+        Repeat until nothing changes, since other reads may lose their only source.
+        """
         infos = [t.number for t in self.txns if t.outcome not in (OK, FAIL) and self.bodies[t.number].reads]
         waiting = [number for number in infos if not self.bodies[number].trouble]
         dropped = True
@@ -127,7 +135,11 @@ class Problem:
                 dropped = True
 
     def _choose(self) -> tuple[list[int], frozenset[int]]:
-        """The taken, and which of them are optional: followed from the ok ones along all sources, and along sole sources."""
+        """Return the transactions to include, and the optional ones among them.
+
+        Starting from the ok transactions, following all possible writers gives those to include, and following sole writers those that
+        certainly committed.
+        """
         unsure = {item for item, writers in self._finals.items() if any(self.txns[writer].outcome != OK for writer in writers)}
         certain = self._follow(unsure, sole=True)
         possible = self._follow(unsure, sole=False)
@@ -135,7 +147,10 @@ class Problem:
         return sorted(possible), optional
 
     def _follow(self, unsure: set[tuple[Hashable, Hashable]], *, sole: bool) -> set[int]:
-        """unsure: values that transactions with unknown outcome may have written."""
+        """Return the ok transactions and, transitively, the writers of their reads; with `sole`, only a read's sole possible writer.
+
+        `unsure` are the (key, value) pairs that a transaction with unknown outcome may have written.
+        """
         found = {txn.number for txn in self.txns if txn.outcome == OK}
         waiting = sorted(found) if unsure else []
         while waiting:
@@ -149,7 +164,7 @@ class Problem:
         return found
 
     def _find(self) -> None:
-        """Unexplained reads of ok transactions."""
+        """Record the unexplained reads of ok transactions."""
         for txn, body in zip(self.txns, self.bodies):
             if txn.outcome != OK:
                 continue
@@ -173,7 +188,7 @@ class Problem:
         return Finding("future-read" if wrote else "garbage-read", (reader,), key, value)
 
     def _why_impossible(self, number: int) -> Finding:
-        """The unexplained read of a transaction with unknown outcome that must have committed, because its write was read."""
+        """Return the unexplained read of a transaction with unknown outcome that must have committed, as its write was read."""
         trouble = self.bodies[number].trouble
         if trouble:
             return Finding(trouble[0], (number,), *trouble[1:])

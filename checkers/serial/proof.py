@@ -1,8 +1,7 @@
-"""Verifies a witness from the ops that it quotes, by the definitions alone.
+"""Verify a witness of the serial checker against the history, using only the definitions.
 
-Why it exists  a second, simple implementation must agree that each edge of each cycle holds under the named choices, and that no
-               combination of choices avoids all cycles.
-Relies on      no other code of the package: it reads the history's ops itself, and looks up possible writers naively.
+This second, simple implementation confirms that each edge of each cycle holds under the stated choices, and that no combination of choices
+avoids all cycles. It uses no other code of the package: it reads the ops itself and looks up possible writers naively.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ class _Txn(NamedTuple):
 
 
 def _name(value: Any) -> str:
-    """A value by type and JSON."""
+    """Return a string that identifies a value by its type and JSON text."""
     return f"{type(value).__name__} {msgspec.json.encode(value, enc_hook=str, order='deterministic').decode()}"
 
 
@@ -64,7 +63,7 @@ def _txns(history: History) -> Iterable[_Txn]:
 
 
 class _World:
-    """Which transactions may have committed, which surely did, and which may have been read."""
+    """The transactions of a history by invocation index, with those that may have committed (`possible`) or did (`certain`)."""
 
     def __init__(self, history: History) -> None:
         self.history = history
@@ -85,20 +84,20 @@ class _World:
             self.certain = self.certain | fresh
 
     def sources(self, reader: _Txn, key: str) -> list[int | None]:
-        """The possible writers of a read value; None: the initial null."""
+        """Return the possible writers of the value that the reader read from the key. None stands for the initial null."""
         value = reader.reads[key]
         found: list[int | None] = [None] if value == NULL else []
         return found + [call for call in self.wrote.get((key, value), ()) if call in self.possible and call != reader.call]
 
     def saw(self, reader: _Txn, key: str) -> tuple[bool, int | None]:
-        """Whether it is certain which writer the reader saw in the key, and which."""
+        """Return whether the writer that the reader saw in the key is certain, and that writer."""
         if reader.call not in self.certain or key not in reader.reads:
             return False, None
         sources = self.sources(reader, key)
         return len(sources) == 1, sources[0]
 
     def before(self, writer: int, key: str) -> list[int | None]:
-        """The versions that surely led to a writer's, itself first: each read by the one that wrote the next; None is the initial null."""
+        """Return the writer and the writers that certainly led to it, newest first. Each read the next; None is the initial null."""
         found: list[int | None] = [writer]
         while True:
             last = found[-1]
@@ -109,7 +108,7 @@ class _World:
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted ops are in the history and prove the anomaly. Cost: O(size of the history + of the witness)."""
+    """Return whether the quoted ops are in the history and demonstrate the anomaly. The cost is O(history + witness)."""
     world = _World(history)
     named = {quoted["name"]: world.txns.get(quoted["ops"][0]) for quoted in anomaly.witness["txns"]}
     cast = {name: txn for name, txn in named.items() if txn is not None}
@@ -159,17 +158,17 @@ def _edge(world: _World, edge: dict[str, Any], cast: Mapping[str, _Txn], told: l
 
 
 def _saw(world: _World, reader: _Txn, key: str, writer: int | None, told: list[tuple[Any, ...]]) -> bool:
-    """Whether the reader saw the writer's version, for certain or by a choice."""
+    """Return whether the reader saw the writer's version, either certainly or by an assumed choice."""
     return world.saw(reader, key) == (True, writer) or ("saw", key, reader.call, writer, True) in told
 
 
 def _ordered(world: _World, key: str, first: int, second: int, told: list[tuple[Any, ...]]) -> bool:
-    """Whether first's version came before second's, for certain or by a choice."""
+    """Return whether `first`'s version precedes `second`'s, either certainly or by an assumed choice."""
     mine, other = world.before(first, key), world.before(second, key)
     if first in other[1:]:
         return True
     if mine[-1] is None and other[-1] is not None:
-        return True  # first's grew from the initial null, with nothing between
+        return True  # first's chain begins at the initial null, so it precedes all others
     for kind, of, a, b, holds in told:
         if kind == "order" and of == key:
             begin, end = (a, b) if holds else (b, a)
@@ -179,7 +178,7 @@ def _ordered(world: _World, key: str, first: int, second: int, told: list[tuple[
 
 
 def _closed(world: _World, witness: dict[str, Any], choices: list[tuple[Any, ...]], cast: Mapping[str, _Txn]) -> bool:
-    """Whether no combination of choices avoids all cycles, given that every read saw one of its sources."""
+    """Return whether no combination of choices avoids all cycles, given that every read saw one of its possible writers."""
     clauses = [frozenset(((choices[number], not holds) for number, holds in cycle["when"])) for cycle in witness["cycles"]]
     for read in witness["reads"]:
         reader, key = cast[read["reader"]], _name(read["key"])
@@ -193,6 +192,7 @@ def _closed(world: _World, witness: dict[str, Any], choices: list[tuple[Any, ...
 
 
 def _satisfiable(clauses: list[frozenset[tuple[Any, bool]]]) -> bool:
+    """Return whether the clauses can be satisfied, by backtracking over the literals of the shortest clause."""
     if not clauses:
         return True
     shortest = min(clauses, key=len)
@@ -222,6 +222,7 @@ def _named(type_: str, kinds: set[tuple[str, str]]) -> bool:
 
 
 def _finding(world: _World, anomaly: Anomaly, cast: list[_Txn]) -> bool:
+    """Verify an anomaly without a cycle."""
     key, value = _name(anomaly.witness["key"]), _name(anomaly.witness["value"])
     first, reader = cast[0], cast[-1]
     if anomaly.type == "lost-update":
@@ -242,7 +243,7 @@ def _finding(world: _World, anomaly: Anomaly, cast: list[_Txn]) -> bool:
 
 
 def _must_have_committed(world: _World, txn: _Txn) -> bool:
-    """Whether it is ok, or its outcome is unknown and a transaction that must have committed read its write."""
+    """Return whether the transaction is ok, or has an unknown outcome and one that must have committed read its write."""
     certain, fresh = {t.call for t in world.txns.values() if t.outcome == "ok"}, True
     while fresh:
         fresh = False
@@ -254,12 +255,12 @@ def _must_have_committed(world: _World, txn: _Txn) -> bool:
                     certain.add(writers[0])
                     fresh = True
                 if writers and txn.call in writers and not world.sources(reader, key):
-                    return True  # one of several that cannot have been seen: none of them can
+                    return True  # one of the read's candidate writers, none of which can have committed
     return txn.call in certain
 
 
 def _contradicts_itself(txn: _Txn, key: str, value: Any, *, later: bool) -> bool:
-    """Whether it read that value in contradiction to its own micro-ops; if `later`, whether it wrote it afterwards."""
+    """Return whether the transaction read this value against its own micro-ops and, with `later`, wrote it afterwards."""
     known: dict[str, Any] = {}
     for place, (kind, k, v) in enumerate(txn.everything):
         if kind == "w":

@@ -1,10 +1,17 @@
-"""Finds the pairs of chains whose order is already forced, all at once, until no more follow.
+"""Find, in bulk, the pairs of chains whose order is already forced.
 
-Why it exists  the search would find these pairs one by one; a closure of the graph settles nine in ten of them in a tenth of a second.
-Right      if the edges of "a before b" would close a cycle with certain edges, b comes before a, and its edges are certain, too. `reasons`
-           explains a pair: the pairs settled before it, on the path that forbade the other order.
-Relies on  sets of nodes as bits of integers, only for the nodes that a pair needs; numpy if there are many pairs.
-Source     Tan et al., Cobra, OSDI 2020 (pruning).
+The search would find these pairs one by one. A transitive closure settles nine in ten of them in a tenth of a second.
+
+Idea: if the edges of "a before b" would close a cycle with certain edges, then b precedes a, and those edges become certain too. This is
+repeated in rounds. Invariant: every added edge holds in every valid order, and depends only on pairs settled in earlier rounds, so it can
+be explained without circularity.
+
+Example: A and B both write x without reading it, and B reads y from A. "B before A" would close a cycle with that wr edge, so A's x comes
+first, and its readers precede B.
+
+Reachability is stored as bits of integers, only for the nodes that some pair needs. Many pairs are tested with numpy.
+
+Source: Tan et al., Cobra, OSDI 2020 (pruning).
 """
 
 from __future__ import annotations
@@ -19,14 +26,14 @@ from splitbrain.checkers.serial.guess import cycle_free_order
 if TYPE_CHECKING:
     import numpy as np
 
-MOST_PAIRS = 4_000_000  # with more pairs, or more bits, the search decides them
+MOST_PAIRS = 4_000_000  # with more pairs, or more bits, pruning is skipped and the search decides them
 MOST_BITS = 1 << 31
 FEW = 3_000  # up to this many pairs plain Python is faster than importing numpy
-FRUITFUL = 20  # rounds go on while they settle at least one in 20 remaining pairs; if there are few, while they settle any
+FRUITFUL = 20  # continue while a round settles at least one in 20 open pairs, or any if few are open
 
 
 class Settled(NamedTuple):
-    """`first` comes before `second`, as was found in that round."""
+    """A pair of chains whose order was forced in the given round: `first` precedes `second`."""
 
     first: Chain
     second: Chain
@@ -34,11 +41,11 @@ class Settled(NamedTuple):
 
 
 class Pruned:
-    """The certain edges of `events` and those of settled pairs.
+    """The certain edges of `events` together with those of the settled pairs.
 
-    source, target, tag   edges; tag: SURE of an edge of `events`, else -2 - (number of the settled pair)
-    order                 nodes in topological order; fewer than all if the edges have a cycle
-    dead                  a pair that can have neither order
+    source, target, tag  per edge; tag is -1 for an edge of `events`, else -2 - the index of its pair in `settled`
+    order                the nodes in topological order; some are missing if the edges have a cycle
+    dead                 a pair for which neither order is possible, or None
     """
 
     def __init__(self, events: Events) -> None:
@@ -76,7 +83,7 @@ class Pruned:
                 return
 
     def reasons(self, tags: Iterable[int]) -> list[Settled]:
-        """The settled pairs of some edges, and all that these depend on, in the order in which they were settled."""
+        """Return the settled pairs behind these edge tags and all pairs that they depend on, in the order in which they were settled."""
         numbers = {-2 - tag for tag in tags if tag < -1}
         waiting = sorted(numbers)
         while waiting:
@@ -88,7 +95,7 @@ class Pruned:
         return [self.settled[number] for number in sorted(numbers)]
 
     def forbids(self, first: Chain, second: Chain, before: int) -> list[int]:
-        """Tags of the edges of a path that forbids `first` before `second`, among those from before a round; the shortest."""
+        """Return the edge tags of a shortest path that rules out `first` preceding `second`, using only rounds before `before`."""
         out: dict[int, list[tuple[int, int]]] = {}
         for source, target, tag in zip(self.source, self.target, self.tag):
             if tag == -1 or self.settled[-2 - tag].round < before:
@@ -98,7 +105,7 @@ class Pruned:
 
 
 def _path(out: dict[int, list[tuple[int, int]]], start: int, end: int) -> list[int] | None:
-    """Tags of the edges of a shortest path; [] from a node to itself."""
+    """Return the edge tags of a shortest path, [] from a node to itself, or None if there is no path."""
     came: dict[int, tuple[int, int]] = {}
     layer = [start]
     while layer and end != start and end not in came:
@@ -119,7 +126,12 @@ def _path(out: dict[int, list[tuple[int, int]]], start: int, end: int) -> list[i
 
 
 class Closure:
-    """Which ends of chains reach which others: `reach`, by node, bits by `column`; `place`: their positions in the order."""
+    """Reachability between the end nodes of chains.
+
+    column  end node -> its bit
+    reach   per node: the bits of the end nodes that it reaches, including itself
+    place   end node -> its position in the topological order
+    """
 
     def __init__(self, pruned: Pruned, chains: Iterable[Chain]) -> None:
         self.events = pruned.events
@@ -139,18 +151,26 @@ class Closure:
             self.reach[node] = bits
 
     def has(self, source: int, target: int) -> bool:
-        """Whether one reaches another."""
+        """Return whether `source` reaches `target`."""
         return bool(self.reach[source] >> self.column[target] & 1)
 
 
 def ends(events: Events, chain: Chain) -> tuple[int, int, int, int]:
-    """start and commit of its head, commit of its last, its readers (its last again, if it has none)."""
+    """Return a chain's end nodes: the start and commit of its first writer, the commit of its last, and its readers' node.
+
+    Without readers, the last commit is repeated.
+    """
     last = events.commit[chain.last]
     return events.start[chain.head], events.commit[chain.head], last, events.readers.get(chain.number, last)
 
 
 class Judged(NamedTuple):
-    """news: settled pairs (the first comes first) with the edges that were not implied yet; left: how many are open."""
+    """The result of one round.
+
+    dead  a pair for which neither order is possible, or None
+    news  the newly settled pairs, earlier chain first, each with those of its edges that were not already implied
+    left  the number of pairs that are still open
+    """
 
     dead: tuple[Chain, Chain] | None
     news: list[tuple[tuple[Chain, Chain], list[tuple[int, int]]]]
@@ -162,7 +182,7 @@ def _few_pairs(keys: Iterable[Sequence[Chain]]) -> FewPairs:
 
 
 class FewPairs:
-    """Pairs in plain Python."""
+    """The open pairs, tested in plain Python."""
 
     def __init__(self, pairs: list[tuple[Chain, Chain]]) -> None:
         self._pairs = pairs
@@ -186,7 +206,13 @@ class FewPairs:
 
 
 class ManyPairs:
-    """Pairs as arrays of places in `chains`; of each chain its ends as nodes, and whether it has readers; of each key what is settled."""
+    """The open pairs, tested with numpy. Pair i is (chains[_a[i]], chains[_b[i]]).
+
+    _ends    the four end nodes of each chain, one row for each kind
+    _read    per chain: whether it has readers
+    _starts  per key: the index of its first chain
+    _known   per key: a matrix of the orders settled so far
+    """
 
     def __init__(self, events: Events, chains: Sequence[Chain]) -> None:
         import numpy as np
@@ -223,6 +249,7 @@ class ManyPairs:
             return np.asarray((rows[source, target >> 3] >> (target & 7).astype(np.uint8) & 1) != 0)
 
         a, b = self._a, self._b
+        # "a before b" is impossible if its ww edge or its rw edge would close a cycle.
         not_ab = reach(head_start[b], last[a]) | (self._read[a] & reach(head_commit[b], readers[a]))
         not_ba = reach(head_start[a], last[b]) | (self._read[b] & reach(head_commit[a], readers[b]))
         if (dead := np.flatnonzero(not_ab & not_ba)).size:
@@ -242,7 +269,7 @@ class ManyPairs:
         return Judged(None, news, len(self._a))
 
     def _direct(self, first: np.ndarray, second: np.ndarray, closure: Closure) -> np.ndarray:
-        """Which of the settled pairs do not follow from two others, by a chain that stands between them in the present order, too."""
+        """Return a mask of the settled pairs that do not follow from two others through a chain between them in the current order."""
         import numpy as np
 
         starts = np.array(self._starts)
@@ -255,6 +282,7 @@ class ManyPairs:
             places = np.array([closure.place[int(node)] for node in self._ends[0, start : start + len(known)]])
             by_place = np.argsort(places)
             rank = np.argsort(by_place)
+            # The square of this matrix counts the two-step paths, and a pair with such a path needs no edges of its own.
             upward = np.triu(known[np.ix_(by_place, by_place)], 1).astype(np.float32)
             direct[mine] = (upward @ upward)[rank[first[mine] - start], rank[second[mine] - start]] == 0
         return direct

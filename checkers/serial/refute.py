@@ -1,9 +1,8 @@
-"""Explains why there is no order: cycles, at least one for every combination of choices.
+"""Build a small refutation: a set of cycles with at least one for every combination of choices.
 
-Why it exists  an invalid verdict names the transactions and the reason for every edge; unneeded choices only confuse.
-Right      a cycle holds under the choices that added its edges; together the cycles cover every combination of choices. If the rest is
-           still contradictory without a choice, that choice was not needed; this ends with a set that needs all of its choices.
-Relies on  each cycle being found with the fewest choices and then the fewest edges (ordered.path).
+An invalid verdict names the transactions and the reason for every edge, and unneeded choices only confuse. Each cycle holds under the
+choices that added its edges. To minimise the set, each choice is dropped in turn and the solver is run again; if the rest is still
+contradictory, that choice was not needed. Each cycle has the fewest choices and then the fewest edges (ordered.py).
 """
 
 from __future__ import annotations
@@ -21,15 +20,15 @@ from splitbrain.checkers.serial.prune import Pruned
 from splitbrain.checkers.serial.search import Cycle, Search
 from splitbrain.checkers.transactions.edges import RW, WR
 
-TRIES, TRY_BUDGET = 200, 2_000  # attempts to leave a choice out, and conflicts of each: after these, a witness may be larger than necessary
-NEAR = 4_000  # in components with up to this many nodes the shortest cycle is searched for, else one through the first nodes
+TRIES, TRY_BUDGET = 200, 2_000  # attempts to drop a choice, and conflicts for each; beyond them a witness may not be minimal
+NEAR = 4_000  # the shortest cycle is searched for through at most this many nodes
 
 
 Item = Before | Read | Overwritten
 
 
 class Step(NamedTuple):
-    """An edge between transactions. kind: ww, wr, rw, process, realtime, FIRST; key, source: as in Why."""
+    """An edge between transactions. `kind` is ww, wr, rw, process, realtime or `FIRST`; `key` and `source` are as in events.py."""
 
     first: int
     kind: int
@@ -39,14 +38,19 @@ class Step(NamedTuple):
 
 
 class Ring(NamedTuple):
-    """A cycle of steps that exists if all of `when` do: (choice, whether it holds)."""
+    """A cycle of steps that exists if all conditions in `when` are met, each given as (choice, whether it is true)."""
 
     steps: tuple[Step, ...]
     when: tuple[tuple[Before | Saw | Committed, bool], ...]
 
 
 class Refutation(NamedTuple):
-    """rings: cycles that no combination of choices avoids; reads: those whose source had to be chosen; chains: by number, of `Before`."""
+    """The evidence that no order exists.
+
+    rings   cycles, at least one of which exists under any combination of choices
+    reads   the reads whose writer had to be chosen
+    chains  the chains that the choices mention, by number
+    """
 
     rings: tuple[Ring, ...]
     reads: tuple[Read, ...]
@@ -54,7 +58,7 @@ class Refutation(NamedTuple):
 
 
 def _shortest(source: Sequence[int], target: Sequence[int], tag: Sequence[int], outside: frozenset[int]) -> list[tuple[int, int, int]]:
-    """The edges (source, target, tag) of the shortest cycle; `outside`: nodes that are on none."""
+    """Return the edges (source, target, tag) of a shortest cycle. `outside` are nodes known to be on no cycle."""
     out: dict[int, list[int]] = {}
     tags: dict[tuple[int, int], int] = {}
     for a, b, mark in zip(source, target, tag):
@@ -71,7 +75,7 @@ def _shortest(source: Sequence[int], target: Sequence[int], tag: Sequence[int], 
 
 
 def _core(out: dict[int, list[int]]) -> list[int]:
-    """Nodes that may be on a cycle, ascending: nodes without an edge out are removed until none is left."""
+    """Return the sorted nodes that may be on a cycle, by repeatedly removing nodes without outgoing edges."""
     into: dict[int, list[int]] = {}
     left = {node: len(following) for node, following in out.items()}
     for node, following in out.items():
@@ -87,7 +91,7 @@ def _core(out: dict[int, list[int]]) -> list[int]:
 
 
 def _ring_through(out: dict[int, list[int]], start: int, shorter_than: int | None) -> list[int] | None:
-    """The shortest cycle through a node, if it has fewer nodes than that."""
+    """Return a shortest cycle through `start` if it has fewer than `shorter_than` nodes, else None."""
     came: dict[int, int] = {}
     layer, length = [start], 1
     while layer and (shorter_than is None or length < shorter_than):
@@ -107,7 +111,7 @@ def _ring_through(out: dict[int, list[int]], start: int, shorter_than: int | Non
 
 
 def refute_settled(pruned: Pruned) -> Refutation:
-    """For certain edges with a cycle, or a pair that can have neither order."""
+    """Return the refutation when pruning found a cycle, or a pair for which neither order is possible."""
     events = pruned.events
     if pruned.dead is not None:
         a, b = pruned.dead
@@ -122,7 +126,7 @@ def refute_settled(pruned: Pruned) -> Refutation:
 
 
 def refute(choices: Choices, pruned: Pruned) -> Refutation:
-    """For choices that contradict each other."""
+    """Return the refutation when the solver found the choices contradictory."""
     assert choices.search.failed is not None
     cycles = [clause for clause in map(choices.search.clauses.__getitem__, choices.search.failed) if isinstance(clause, Cycle)]
     tags = [literal for cycle in cycles for _, _, literal in cycle.edges if literal < 0]
@@ -138,7 +142,7 @@ def _before(a: Chain, b: Chain) -> Before:
 
 
 def _minimal(events: Events, items: list[Item]) -> Refutation:
-    """Reduce a contradiction to what is needed, and convert it to transactions."""
+    """Drop the choices that the contradiction does not need, and express it in terms of transactions."""
     order = cycle_free_order(len(events.txn), events.source, events.target)
     graph = Ordered(order, events.source, events.target, [SURE] * len(events.source))
     choices = _again(events, graph, items, None)
@@ -156,7 +160,7 @@ def _minimal(events: Events, items: list[Item]) -> Refutation:
 
 
 def _items(choices: Choices) -> list[Item]:
-    """The choices that the contradiction depends on, in the order in which they were made."""
+    """Return the choices that the contradiction depends on, in the order in which they were created."""
     assert choices.search.failed is not None
     used: set[int] = set()
     for clause in choices.search.failed:
@@ -176,7 +180,7 @@ def _read(choices: Choices, saw: Saw) -> Read:
 
 
 def _again(events: Events, graph: Ordered, items: Sequence[Item], budget: int | None) -> Choices | None:
-    """The contradiction from these items alone; None if they have an order, or none was found within the budget."""
+    """Solve with only these choices. Return them if they are contradictory, or None if they are not or the budget runs out."""
     graph.take_back(graph.sure)
     fresh, chains = Choices(events, graph), events.chains.all
     for item in items:
@@ -192,7 +196,7 @@ def _again(events: Events, graph: Ordered, items: Sequence[Item], budget: int | 
 
 
 def _caused(choices: Choices, item: Overwritten) -> bool:
-    """Whether the order of chains that it needs, if any, is among the choices."""
+    """Return whether the order of chains that this edge depends on, if any, is among the choices."""
     before = choices.needs(item)
     return before is None or before in choices.number
 
@@ -215,13 +219,14 @@ def _told(choices: Choices) -> Refutation:
 
 
 def _needed(choices: Choices) -> list[Cycle]:
-    """Cycles that are all needed."""
+    """Return the cycles of the contradiction, without those that it does not need."""
     search = choices.search
     assert search.failed is not None
     given = [clause for clause, learned in zip(search.clauses, search.from_) if not learned and not isinstance(clause, Cycle)]
     cycles = [clause for clause in map(search.clauses.__getitem__, search.failed) if isinstance(clause, Cycle)]
     for cycle in list(cycles):
         less = [other for other in cycles if other is not cycle]
+        # A solver without a graph tests whether the remaining clauses are contradictory on their own.
         words = Search(Ordered([], [], [], []), lambda _: False)
         for _ in search.value:
             words.variable()
@@ -233,8 +238,10 @@ def _needed(choices: Choices) -> list[Cycle]:
 
 
 def _steps(events: Events, edges: Sequence[tuple[int, int, int]], choices: Choices | None) -> list[Step]:
-    """Edges of events as steps of transactions: a path through helpers is one step; from a transaction's start to its commit there is
-    none."""
+    """Convert edges between events to steps between transactions.
+
+    A path through helpers becomes one step, and an edge from a transaction's start to its commit becomes none.
+    """
     sure: dict[tuple[int, int], Why] = {}
     wanted = {edge[:2] for edge in edges if edge[2] == SURE}
     for source, target, why in zip(events.source, events.target, events.why):

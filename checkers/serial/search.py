@@ -1,11 +1,18 @@
-"""A SAT solver with the order of events as theory: it learns clauses from cycles.
+"""A conflict-driven clause-learning SAT solver whose theory is the acyclicity of a graph.
 
-Why it exists  the open choices are a satisfiability problem; each cycle that a choice closes is a clause that forbids it.
-Right      every learned clause follows from cycles and given clauses (first unique implication point); so a contradiction without any
-           decision proves that no choice has an order, and a complete assignment has one: the order that the graph is kept in.
-Relies on  fixed order of decisions (most active first, then oldest) and no restarts: the same input takes the same steps. A choice is first
-           tried in the direction of the current order.
-Source     Marques-Silva & Sakallah 1999; Moskewicz et al. 2001 (watched literals, activity); Bayless et al., MonoSAT, AAAI 2015.
+Idea: each literal adds edges to the graph when it is assigned. If an edge would close a cycle, the literals on that cycle cannot all be
+true, which is a conflict clause like any other.
+
+Invariant: every learned clause follows from the cycles and the given clauses. So a conflict without any decision shows that no choice has
+an order, and a complete assignment has one: the order in which the graph is kept.
+
+Example: literal p adds a -> b, q adds c -> a, and b -> c is certain. With p assigned, assigning q closes a cycle and gives the clause (not
+p or not q). The solver jumps back and assigns not q.
+
+Variables are decided in a fixed order (most active, then oldest) and there are no restarts, so the same input takes the same steps. A
+variable is first tried in the direction of the current order.
+
+Source: Marques-Silva & Sakallah 1999; Moskewicz et al. 2001 (watched literals, activity); Bayless et al., MonoSAT, AAAI 2015.
 """
 
 from __future__ import annotations
@@ -15,47 +22,47 @@ from heapq import heappop, heappush
 
 from splitbrain.checkers.serial.ordered import Ordered
 
-DECAY = 1.05  # how much more a later conflict counts
+DECAY = 1.05  # each conflict weighs this much more than the previous one
 HUGE = 1e100  # larger activities are scaled down
 
 
 class Cycle(list[int]):
-    """A clause that a cycle proves: its literals; `edges`, those of the cycle, as (source, target, literal)."""
+    """A clause that forbids a cycle. `edges` are the cycle's edges as (source, target, literal)."""
 
     edges: tuple[tuple[int, int, int], ...] = ()
 
 
 def negated(literal: int) -> int:
-    """The opposite of a literal: variable v has 2 v (it holds) and 2 v + 1 (it does not)."""
+    """Return the opposite literal. Variable v has the literals 2v (true) and 2v + 1 (false)."""
     return literal ^ 1
 
 
 class Search:
-    """Variables with edges, clauses, decisions. `conflicts` counts learned clauses."""
+    """The solver. `conflicts` counts the conflicts so far."""
 
     def __init__(self, graph: Ordered, prefers: Callable[[int], bool]) -> None:
-        """prefers: whether a variable should first be tried true; called when it is decided."""
+        """`prefers` is called when a variable is first decided, and returns the value to try."""
         self.graph, self._prefers = graph, prefers
-        self.edges: list[list[tuple[int, int]]] = []  # by literal
-        self.value: list[int] = []  # by variable: 1, 0, or -1 for open
-        self._saved: list[int] = []
-        self._level: list[int] = []
-        self._reason: list[int] = []
+        self.edges: list[list[tuple[int, int]]] = []  # per literal: the edges that it adds
+        self.value: list[int] = []  # per variable: 1, 0, or -1 if unassigned
+        self._saved: list[int] = []  # per variable: its previous value, which is tried first
+        self._level: list[int] = []  # per variable: the decision level of its assignment
+        self._reason: list[int] = []  # per variable: the clause that implied it, or -1 for a decision
         self._activity: list[float] = []
         self._weight = 1.0
-        self._open: list[tuple[float, int]] = []
+        self._open: list[tuple[float, int]] = []  # a heap of (-activity, variable); may contain assigned variables
         self.clauses: list[list[int]] = []
-        self.from_: list[tuple[int, ...]] = []  # by clause: those that it was learned from; () if it was given, or is a cycle's
-        self._watches: list[list[int]] = []
-        self._trail: list[int] = []
-        self._marks: list[tuple[int, int]] = []  # by level: lengths of trail and graph before its decision
-        self._next = 0
+        self.from_: list[tuple[int, ...]] = []  # per clause: those it was learned from; () if given or a cycle
+        self._watches: list[list[int]] = []  # per literal: the clauses that watch it
+        self._trail: list[int] = []  # the true literals in order of assignment
+        self._marks: list[tuple[int, int]] = []  # per level: the lengths of trail and graph before its decision
+        self._next = 0  # the first entry of the trail that has not been propagated
         self._base = len(graph.source)
         self.conflicts = 0
         self.failed: list[int] | None = None  # clauses that together contradict each other
 
     def variable(self, when_true: Sequence[tuple[int, int]] = (), when_false: Sequence[tuple[int, int]] = ()) -> int:
-        """A new variable with the edges that it adds. Returns: its number."""
+        """Add a variable with the edges that each of its values adds, and return its number."""
         number = len(self.value)
         self.edges += [list(when_true), list(when_false)]
         self.value.append(-1)
@@ -77,7 +84,7 @@ class Search:
         self.clauses.append(literals)
         self.from_.append(learned_from)
         if len(literals) > 1:
-            # Watched: two that are open, or the last to become false.
+            # Watch two literals that are not false or, failing that, those that became false last.
             literals.sort(key=self._watch_order)
             self._watches[literals[0]].append(number)
             self._watches[literals[1]].append(number)
@@ -102,7 +109,11 @@ class Search:
         self._trail.append(literal)
 
     def run(self, budget: int | None) -> bool | None:
-        """True: all variables are assigned, the graph is in order. False: `failed` says why not. None: the budget of conflicts is spent."""
+        """Search for an assignment.
+
+        Return True if all variables are assigned, so that the graph's order is a solution; False if there is none, with the reason in
+        `failed`; or None if the budget of conflicts is spent.
+        """
         while self.failed is None:
             conflict = self._propagate()
             if conflict is not None:
@@ -129,7 +140,7 @@ class Search:
         return False
 
     def _propagate(self) -> int | None:
-        """Follow every assignment; the clause that it breaks, if any."""
+        """Add the edges and implications of all new assignments. Return a violated clause, or None."""
         while self._next < len(self._trail):
             literal = self._trail[self._next]
             self._next += 1
@@ -152,10 +163,11 @@ class Search:
         return len(self.clauses) - 1
 
     def _follow(self, false: int) -> int | None:
-        """Clauses that watch a literal which became false."""
+        """Update the clauses that watch a literal that just became false. Return a violated clause, or None."""
         watching, kept = self._watches[false], []
         for at, number in enumerate(watching):
             clause = self.clauses[number]
+            # The watched literals are the first two. Move the false one to position 1.
             if clause[0] == false:
                 clause[0], clause[1] = clause[1], clause[0]
             if self._is(clause[0], 1):
@@ -167,6 +179,7 @@ class Search:
                 self._watches[clause[1]].append(number)
                 continue
             kept.append(number)
+            # There is no other literal to watch, so the first is either implied or false too.
             if self._is(clause[0], 0):
                 self._watches[false] = kept + watching[at + 1 :]
                 return number
@@ -175,11 +188,12 @@ class Search:
         return None
 
     def _learn(self, conflict: int) -> None:
-        """The clause of the first unique implication point; go back to where it decides something."""
+        """Learn the clause of the first unique implication point, and jump back to the level where it implies a literal."""
         level, here = len(self._marks), 0
         seen: set[int] = set()
         learned: list[int] = []
         used: list[int] = []
+        # Resolve backwards along the trail until one literal of the current level is left; `pending` counts them.
         at, clause = len(self._trail), conflict
         while True:
             used.append(clause)
@@ -195,7 +209,7 @@ class Search:
                     learned.append(literal)
                     self._bump(variable)
                 else:
-                    used.append(~variable)  # assigned for good: its reason counts, too
+                    used.append(~variable)  # assigned at level 0: not in the clause, but part of its derivation
             while True:
                 at -= 1
                 if self._trail[at] >> 1 in seen and self._level[self._trail[at] >> 1] == level:
@@ -234,8 +248,9 @@ class Search:
         self._next = trail
 
     def _contradiction(self, clause: int) -> None:
-        """Collect the given clauses and cycles that cause the contradiction at level 0."""
+        """Set `failed` to the given clauses and cycles from which a conflict at level 0 was derived."""
         seen: set[int] = set()
+        # An item is a clause number, or ~variable for the reason of an assignment.
         waiting, leaves = [clause], []
         for literal in self.clauses[clause]:
             waiting.append(~(literal >> 1))

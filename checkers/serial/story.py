@@ -1,8 +1,7 @@
-"""Explains why there is no order: the transactions by name, a sentence for each edge, and the result of every choice.
+"""Explain why there is no order: name the transactions, give a sentence for each edge, and show the result of every choice.
 
-Why it exists  a verdict convinces only readers who can follow it; and the verifier checks the same witness.
-Relies on      a type that all cycles of a refutation share being present in every version order; if they differ, only the requested model
-               is certainly violated, and those that forbid every one of the cycles.
+The verifier checks the same witness. If all cycles of a refutation have one type, that anomaly is present under every version order. If
+they differ, only the requested model and those that forbid every one of the cycles are certainly violated.
 """
 
 from __future__ import annotations
@@ -21,12 +20,12 @@ from splitbrain.checkers.transactions.edges import KINDS, PROCESS, REALTIME, RW,
 from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Txn, plain, show
 
 NAMES = (*KINDS, "first")
-QUOTED = 8  # transactions, choices and cycles in a message; the witness has all
+QUOTED = 8  # the most transactions and cycles in a message; the witness has all
 Choice = Before | Saw | Committed
 
 
 def ring_type(steps: Sequence[Step]) -> str:
-    """The name of a cycle by its edges."""
+    """Return the anomaly type of a cycle."""
     kinds = [step.kind for step in steps]
     rw = kinds.count(RW)
     if rw == 0:
@@ -40,8 +39,7 @@ def ring_type(steps: Sequence[Step]) -> str:
 
 
 def refutation_type(refutation: Refutation) -> tuple[str, frozenset[str]]:
-    """The type of a refutation, and the models that it rules out: those that forbid each of its cycles, and the orders that the cycles
-    use."""
+    """Return the anomaly type of a refutation, and the models that it rules out: those that forbid each of its cycles."""
     types = sorted({ring_type(ring.steps) for ring in refutation.rings})
     models = frozenset.intersection(*(ruled_out([type_]) for type_ in types))
     suffix = next((suffix for suffix in ("-realtime", "-process") if any(type_.endswith(suffix) for type_ in types)), "")
@@ -54,7 +52,10 @@ def refutation_type(refutation: Refutation) -> tuple[str, frozenset[str]]:
 
 
 def _rests_on_chains(refutation: Refutation) -> bool:
-    """Whether an order of versions follows from updates coming next to what they read, which models that allow G-single do not promise."""
+    """Return whether the refutation assumes that an update directly follows the version it read.
+
+    Models that allow G-single do not promise that.
+    """
     if any(len(chain.members) > 1 or chain.initial for chain in refutation.chains.values()):
         return True
     sure = [ring for ring in refutation.rings if not any(isinstance(choice, Before) for choice, _ in ring.when)]
@@ -62,28 +63,28 @@ def _rests_on_chains(refutation: Refutation) -> bool:
 
 
 class Cast:
-    """Transactions by name, in the order in which the message mentions them."""
+    """Names the transactions of an explanation in order of first mention, and formats them."""
 
     def __init__(self, txns: Sequence[Txn]) -> None:
         self._txns = txns
         self.names: dict[int, str] = {}
 
     def name(self, number: int) -> str:
-        """T1, T2, ..: the first transaction that is named is T1."""
+        """Return the transaction's name, assigning the next of T1, T2, ... on first use."""
         return self.names.setdefault(number, f"T{len(self.names) + 1}")
 
     def wrote(self, number: int, key: Hashable) -> Hashable:
-        """The last value that a transaction wrote to a key."""
+        """Return the last value that a transaction wrote to a key."""
         writes = [mop.value for mop in self._txns[number].mops if mop.kind == WRITE and mop.key == key]
         value: Hashable = writes[-1]
         return value
 
     def version(self, number: int, key: Hashable) -> str:
-        """A version as text."""
+        """Format the version of a key that this transaction wrote."""
         return "the initial null" if number == START else f"{self.name(number)}'s {_shown(self.wrote(number, key))}"
 
     def quoted(self) -> str:
-        """The transactions: name, micro-ops, process, ops."""
+        """Format the named transactions with their micro-ops, processes and op indices."""
         told = []
         for number, name in list(self.names.items())[:QUOTED]:
             txn = self._txns[number]
@@ -94,14 +95,14 @@ class Cast:
         return ". ".join(told) + (f". {more} more in the witness" if more else "")
 
     def witness(self) -> list[dict[str, Any]]:
-        """The same for the verifier."""
+        """Return the named transactions as the verifier reads them."""
         return [
             {"name": name, "process": txn.process, "ops": txn.ops, "outcome": txn.outcome, "value": _value(txn)}
             for name, txn in ((name, self._txns[number]) for number, name in self.names.items())
         ]
 
     def ops(self) -> list[int]:
-        """Indices of all ops named."""
+        """Return the op indices of all named transactions."""
         return sorted({index for number in self.names for index in self._txns[number].ops})
 
 
@@ -128,7 +129,7 @@ class Explanation(NamedTuple):
 
 
 def tell_refutation(refutation: Refutation, txns: Sequence[Txn]) -> Explanation:
-    """A refutation as an anomaly."""
+    """Return the explanation of a refutation."""
     cast = Cast(txns)
     for ring in refutation.rings:
         for step in ring.steps:
@@ -218,14 +219,14 @@ def _if(choice: Choice, holds: bool, refutation: Refutation, cast: Cast) -> str:
 
 
 def rules_out(models: Iterable[str]) -> list[str]:
-    """Models, the weakest first."""
+    """Return the models sorted with the weakest first."""
     chosen = frozenset(models)
     first = weakest(chosen)
     return first + sorted(chosen - set(first))
 
 
 def tell_finding(finding: Finding, txns: Sequence[Txn]) -> Explanation:
-    """An unexplained read, or a lost update, as an anomaly."""
+    """Return the explanation of an unexplained read or a lost update."""
     cast = Cast(txns)
     names = [cast.name(number) for number in finding.txns]
     key, value, reader = show(finding.key), _shown(finding.value), names[-1]

@@ -1,16 +1,18 @@
-"""Total queue: does every enqueued element come out?
+"""The total-queue checker: does every enqueued element come out?
 
-Decides    per element of a queue (enqueue, dequeue, drain): lost, dequeued but never enqueued, dequeued more often than enqueued.
-Right      an ok drain, and an ok dequeue that found nothing, show that the queue was empty: an element acknowledged before it began that
-           never came out is lost. A crashed dequeue may have taken one element, a crashed drain any number; only elements missing beyond
-           that are lost. Values are counted: one that was enqueued twice must come out twice, each time after an enqueue. With
-           acknowledged deliveries an element may come out again until an ack of it has succeeded.
-Unknown    elements missing that a crashed dequeue or drain may have taken; elements enqueued after the queue was last found empty that did
-           not come out; no element at all.
-Rules out  linearizable. Lost and phantom elements violate every queue; duplicates are legal (at least once) unless the option asks for
-           exactly-once.
-Limits     the order of elements is not judged here.
-Source     Jepsen's total-queue, which also calls an element lost if a crashed dequeue took it, or if it is still in the queue.
+From the enqueues, dequeues and drains, it finds elements that were lost, dequeued but never enqueued, or dequeued more often than enqueued.
+Their order is not checked.
+
+An ok drain, or an ok dequeue that found nothing, shows that the queue was empty. An element that was acknowledged before it began and never
+came out is lost. A crashed dequeue may have taken one element and a crashed drain any number, so only elements missing beyond that are
+lost. A value that was enqueued twice must come out twice, each time after an enqueue. With acknowledged deliveries, an element may come out
+again until an ack of it has succeeded.
+
+Violations rule out linearizable. Lost and phantom elements violate every queue; duplicates are allowed (at least once) unless the option
+asks for exactly-once. The verdict is unknown if a crashed op may have taken the missing elements, if they were enqueued after the queue was
+last found empty, or if there are no elements at all.
+
+Source: Jepsen's total-queue, which also calls an element lost if a crashed dequeue took it or if it is still in the queue.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Compares enqueued and dequeued elements of each queue.
-
-The package's docstring says what is decided, and why it is right.
-"""
+"""Compare the enqueued and dequeued elements of each queue. The package docstring describes the rules."""
 
 from __future__ import annotations
 
@@ -29,14 +26,14 @@ LINEARIZABLE = ("linearizable",)
 
 
 class Queue:
-    """One queue's ops, indexed.
+    """An index of one queue's ops.
 
-    attempts     element -> enqueues of it that may have happened, by invocation
-    acked        element -> completions of its ok enqueues, ascending
-    taken        element -> (completion, dequeue or drain) that gave it, by completion
-    emptied      the last op, by invocation, that found the queue empty
-    crashed      dequeues with unknown outcome; drains with unknown outcome
-    settled      if deliveries are acknowledged: element -> completions of its ok acks, ascending; else None
+    attempts       element -> its enqueues that may have happened, in order of invocation
+    acked          element -> the completion positions of its ok enqueues, ascending
+    taken          element -> the dequeues and drains that returned it, in order of completion
+    emptied        the last op, by invocation, that found the queue empty
+    crashed        "dequeue" or "drain" -> such ops with unknown outcome
+    delivery_acks  element -> the completion positions of its ok acks, ascending; None if deliveries are not acknowledged
     """
 
     def __init__(self, acts: list[Act]) -> None:
@@ -80,23 +77,25 @@ class Queue:
             self.emptied = act
 
     def explained(self, element: Hashable) -> int:
-        """How often the element came out after an enqueue of it had begun."""
+        """Return how often the element came out after an enqueue of it had begun."""
         tries = self.attempts.get(element)
         return sum(taker.ret > tries[0].call for taker in self.taken.get(element, ())) if tries else 0
 
     def missing(self) -> Counter[Hashable]:
-        """Element -> how many acknowledged before the queue was last found empty never came out."""
+        """Count, for each element, the copies that were acknowledged before the queue was last found empty and never came out."""
         moment = self.emptied.call if self.emptied is not None else -1
         return +Counter({e: self._inside(e, moment) for e in self.acked})
 
     def unaccounted(self) -> int:
-        """How many acknowledged elements never came out, whenever they were enqueued."""
+        """Return how many acknowledged elements never came out, whenever they were enqueued."""
         return sum(self._inside(e, NEVER) for e in self.acked)
 
     def _inside(self, element: Hashable, moment: int) -> int:
-        """How many enqueues of the element, acknowledged before the moment, were certainly not taken: each needs a separate op that
-        returned it and ended after the enqueue began. The enqueue that began last has the fewest such ops, and all of them also fit the
-        earlier ones."""
+        """Return how many enqueues of the element that were acknowledged before `moment` were certainly not taken.
+
+        Each needs its own op that returned the element and completed after the enqueue began. The enqueue that began last has the fewest
+        such ops, and all of them also fit the earlier ones, so matching greedily from the last is optimal.
+        """
         ends = [taker.ret for taker in self.taken.get(element, ())]
         put = [act.call for act in self.attempts[element] if act.ret < moment]
         given = 0
@@ -105,11 +104,11 @@ class Queue:
         return len(put) - given
 
     def repeats(self, element: Hashable) -> Iterator[tuple[int, int]]:
-        """(number of an op among those that returned the element, enqueues that it may have taken): each op that returned it once too
-        often.
+        """Yield (index in `taken`, number of enqueues it may have taken) for each op that returned the element once too often.
 
-        Each op needs a separate enqueue that began before the op ended; the op that ended first is matched first. With acknowledged
-        deliveries, an element may come out again until an ack of it has succeeded."""
+        Each op needs its own enqueue that began before the op completed, and ops are matched in order of completion. With acknowledged
+        deliveries, an element may come out again until an ack of it has succeeded.
+        """
         tries, had = [act.call for act in self.attempts.get(element, ())], 0
         for number, taker in enumerate(self.taken.get(element, ())):
             begun = bisect_left(tries, taker.ret)
@@ -121,8 +120,11 @@ class Queue:
 
 
 class TotalQueue:
-    """Judges `enqueue v`, `dequeue` (gives v, or null of an empty queue) and `drain` (gives all that it took until the queue was empty);
-    after `ack v` the element must not come out again."""
+    """Checks `enqueue v`, `dequeue`, `drain` and `ack v`.
+
+    A dequeue returns an element, or null if the queue is empty. A drain returns everything that it took until the queue was empty. After an
+    ack, the element must not come out again.
+    """
 
     name: ClassVar[str] = "total-queue"
     options: ClassVar[dict[str, str]] = {"delivery": "at-least-once (an element may come out twice) or exactly-once"}
@@ -134,9 +136,11 @@ class TotalQueue:
         self.delivery = delivery
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts, in elements: {"attempted", "acknowledged", "dequeued", "lost", "unexpected", "duplicated", "recovered"}; the last:
-        elements that came out although the outcome of their enqueue is unknown. counts: elements, each as often as it is missing or
-        duplicated."""
+        """Return the verdict. Counts are of elements, each as often as it is missing or duplicated.
+
+        The facts count elements: "attempted", "acknowledged", "dequeued", "lost", "unexpected", "duplicated" and "recovered" (those that
+        came out although the outcome of their enqueue is unknown).
+        """
         if (verdict := unordered(history)) is not None:
             return verdict
         findings = Findings(context.expected, [LOST, PHANTOM, DUPLICATE], () if self.delivery == "exactly-once" else (DUPLICATE,))
@@ -158,7 +162,7 @@ class TotalQueue:
         return verdict
 
     def _look_at_taken(self, key: Hashable, queue: Queue, findings: Findings) -> None:
-        """Phantoms and duplicates."""
+        """Add the findings for phantom and duplicate elements."""
         for element, takers in queue.taken.items():
             tries = queue.attempts.get(element, [])
             early = [taker for taker in takers if not tries or taker.ret < tries[0].call]
@@ -166,19 +170,19 @@ class TotalQueue:
                 findings.add(PHANTOM, LINEARIZABLE, partial(_tell_phantom, key, element, taker, tries), always=True)
             models = LINEARIZABLE if self.delivery == "exactly-once" else ()
             for number, begun in queue.repeats(element):
-                given = takers[len(early) : number + 1]  # sorted
+                given = takers[len(early) : number + 1]  # the phantoms come first, since `takers` is sorted
                 findings.add(DUPLICATE, models, partial(_tell_duplicate, key, element, given, tries[:begun]), always=True)
 
 
 def _describe_duplicates(count: int, context: CheckContext) -> str:
-    """What a verdict that allows duplicates must say about them."""
+    """Return the note about duplicates for a verdict that allows them, or "" if there are none."""
     option = "`splitbrain check RUN -o delivery=exactly-once`" if context.is_run else "-o delivery=exactly-once"
     allowed = "which no linearizable queue does but at-least-once delivery allows"
     return f"an element came out again {times(count)} ({DUPLICATE}), {allowed}; {option} forbids it" if count else ""
 
 
 def _look_at_missing(key: Hashable, queue: Queue, findings: Findings) -> str | None:
-    """Lost elements; or why it cannot be decided."""
+    """Add the findings for lost elements. Return the reason if it cannot be decided whether any were lost."""
     missing = queue.missing()
     number, excuses = sum(missing.values()), len(queue.crashed["dequeue"])
     if queue.crashed["drain"] and number:
@@ -253,7 +257,7 @@ def _tell_duplicate(key: Hashable, element: Hashable, given: list[Act], tries: l
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted ops are in the history and prove the anomaly, with every op counted again."""
+    """Return whether the quoted ops are in the history and demonstrate the anomaly, recounting every op."""
     acts, witness = of_key(history, anomaly.key), anomaly.witness
     puts, takes, unclear = _by_element(history, anomaly.key)
     if anomaly.type == LOST:
@@ -264,7 +268,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         for value, _ in witness["elements"]:
             before = sorted(act.call for act in puts.get(ident(value), ()) if act.ret < emptied.call)
             ends = [act.ret for act in takes.get(ident(value), ())]
-            # For the last enqueues, however many: there are at least as many ops that ended later and can have taken one each.
+            # The enqueues from the n-th on need as many ops that completed after it began; the largest deficit was not taken.
             lacking += max([0, *(len(before) - n - sum(end > call for end in ends) for n, call in enumerate(before))])
         return lacking > len(unclear) and not any(act.f == "drain" for act in unclear)
     element = ident(witness["element"])
@@ -277,7 +281,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
 @remembered
 def _by_element(history: History, key: Any) -> tuple[dict[Hashable, list[Act]], dict[Hashable, list[Act]], list[Act]]:
-    """For the verifier: each element's enqueues that did not fail, the ops that returned it, and the takes of unknown outcome."""
+    """Return, for the verifier, each element's enqueues that did not fail, the ops that returned it, and the crashed takes."""
     puts: dict[Hashable, list[Act]] = {}
     takes: dict[Hashable, list[Act]] = {}
     unclear = []

@@ -1,10 +1,9 @@
-"""Unique ids: was any id returned twice?
+"""The unique-ids checker: was any id returned twice?
 
-Decides    whether two `generate` ops that succeeded gave the same id (compared by type and value).
-Right      two ok ops with the same id violate uniqueness, whatever their order in time.
-Unknown    no generate returned an id.
-Rules out  no consistency model: the finding is called `duplicate-id`.
-Source     Jepsen's unique-ids.
+Two successful `generate` ops with the same id, compared by type and value, are a `duplicate-id`, whatever their order in time. This rules
+out no consistency model. The verdict is unknown if no op returned an id.
+
+Source: Jepsen's unique-ids.
 """
 
 from __future__ import annotations

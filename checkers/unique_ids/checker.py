@@ -1,7 +1,4 @@
-"""Finds the ops that returned each id.
-
-The package's docstring says what is decided, and why it is right.
-"""
+"""Find the ops that returned each id. The package docstring describes the rule."""
 
 from __future__ import annotations
 
@@ -21,13 +18,16 @@ SHOWN_IDS = 48
 
 
 class UniqueIds:
-    """Judges `generate` ops, whose completion is the id; with keys, ids are unique within their key."""
+    """Checks `generate` ops, whose completion is the id. With keys, ids need only be unique within their key."""
 
     name: ClassVar[str] = "unique-ids"
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"attempted", "acknowledged", "duplicated": {id: times} of the first 48, "range": [lowest, highest] of ids of one type}.
-        counts: ids that were returned more than once."""
+        """Return the verdict, in which counts are of ids that were returned more than once.
+
+        The facts are "attempted", "acknowledged", "duplicated" ({id: times}, for at most 48 ids) and, if all ids have one type, "range"
+        ([lowest, highest]).
+        """
         findings = Findings(context.expected, [DUPLICATE])
         attempted, given, duplicated = 0, 0, {}
         values: list[Any] = []
@@ -71,7 +71,7 @@ def _tell(key: Hashable, id_: Hashable, owners: list[Act]) -> Anomaly:
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if two or more of the quoted ops succeeded and returned that id."""
+    """Return whether at least two ops are quoted, and all succeeded and returned that id."""
     given = {act.call: act.given for act in of_key(history, anomaly.key) if act.ok}
     quoted = set(anomaly.witness["given"])
     return len(quoted) > 1 and all(call in given and ident(given[call]) == ident(anomaly.witness["id"]) for call in quoted)

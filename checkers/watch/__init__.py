@@ -1,17 +1,26 @@
-"""Watch: does a stream of changes deliver every write once and in order?
+"""The watch checker: does a stream of changes deliver every write once and in order?
 
-Decides    for each watch that delivered something, nine rules against the sequence of writes that the revisions give: ordered
-           (revisions never go back), unique (no event twice), atomic (all events of a revision in one delivery), reliable (none missing
-           between two that came), resumable (from revision r, all after r), bookmarkable (a progress mark at r comes after all events up to
-           r, and none follows), previous value right, is-create right, filter right. And whether writes got revisions
-           in the order of real time.
-Right      a write that was acknowledged with a revision, or that any stream delivered, must be in every stream whose filter it matches.
-           Events of unacknowledged revisions must come from a write with unknown outcome.
-Unknown    no watch delivered an event. The end of a stream proves nothing: missing events might still have come.
-Rules out  linearizable, if revisions contradict real time; all other rules are promises of the stream itself.
-Limits     keys are absent before the history (a run's keys have a prefix of their own). If a crashed write may explain a previous value,
-           nothing is reported.
-Source     the nine guarantees that etcd's robustness tests check.
+Each watch that delivered something is compared with the sequence of writes given by their revisions, under nine rules:
+
+    ordered         revisions never go back
+    unique          no event is delivered twice
+    atomic          all events of a revision come in one delivery
+    reliable        no event is missing between two delivered ones
+    resumable       a watch from revision r gets everything after r
+    bookmarkable    a progress mark at r comes after all events up to r, and none of them follows it
+    previous value, is-create and filter are correct
+
+It also checks that writes got their revisions in real-time order. A violation of that rules out linearizable; the other rules are promises
+of the stream itself.
+
+A write that was acknowledged with a revision, or that any stream delivered, must be in every stream whose filter it matches. An event with
+an unacknowledged revision must come from a write with unknown outcome. The end of a stream shows nothing, since missing events might still
+have come. The verdict is unknown if no watch delivered an event.
+
+Keys are assumed absent before the history (a run's keys have their own prefix). A previous value that a crashed write may explain is not
+reported.
+
+Source: the nine guarantees that etcd's robustness tests check.
 """
 
 from __future__ import annotations

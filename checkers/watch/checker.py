@@ -1,10 +1,6 @@
-"""The watch checker: every stream by the rules, the writes' revisions against real time, and the messages.
+"""The entry point of the watch checker; the package docstring describes what it decides.
 
-Decides    see the package's docstring.
-Right      delivered events are checked one by one, missing ones by the model; a write's revision by those acknowledged before it began.
-Unknown    no watch delivered an event.
-Rules out  linearizable, for revisions against real time.
-Source     see the package's docstring.
+It applies the rules to every stream, compares each write's revision with those acknowledged before it began, and formats the messages.
 """
 
 from __future__ import annotations
@@ -41,13 +37,16 @@ SEVERITY = (PHANTOM, WRONG, GAP, RESUME, BOOKMARK, SPLIT, DUPLICATE, UNORDERED, 
 
 
 class Watch:
-    """Judges `watch` streams against `put`, `delete` and `txn`; shapes in streams.py and docs/checkers.md."""
+    """Checks `watch` streams against `put`, `delete` and `txn` ops. Their formats are in streams.py and docs/checkers.md."""
 
     name: ClassVar[str] = "watch"
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"streams", "events", "marks", "writes", "unplaced": writes with unknown revision, "revisions"}. counts: wrong or missing
-        events; writes. Cost: O((events + revisions) · streams)."""
+        """Return the verdict, in O((events + revisions) * streams).
+
+        The facts are "streams", "events", "marks", "writes", "unplaced" (writes with unknown revision) and "revisions". Counts are of wrong
+        or missing events, or of writes.
+        """
         if (verdict := unordered(history)) is not None:
             return verdict
         writes, streams = read(history)
@@ -75,7 +74,7 @@ class Watch:
 
 
 def misnumbered(writes: Sequence[Write]) -> Iterator[tuple[str, Write, Write]]:
-    """(type, earlier write, later one): two with one revision; one that began after another had ended, and got no higher revision."""
+    """Yield (type, earlier write, later write) for writes that share a revision, or whose revisions contradict real time."""
     numbered = [write for write in writes if write.revision is not None]
     holder: dict[int, Write] = {}
     for write in numbered:

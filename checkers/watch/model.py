@@ -1,8 +1,7 @@
-"""The sequence of writes by revision: what happened at each revision, and what is uncertain.
+"""Reconstruct the sequence of writes by revision, against which every stream is compared.
 
-Why it exists  every rule compares a stream with the events that it should have delivered.
-Relies on      an acknowledged revision is certain; so is a delivered event that a write with unknown revision explains, and then all
-               changes of this write have that revision. A write without a delivered event may have any free revision, or none.
+An acknowledged revision is certain. So is the revision of a delivered event that a write with unknown revision explains, and then all
+changes of that write have this revision. A write without a delivered event may have any free revision, or none.
 """
 
 from __future__ import annotations
@@ -17,9 +16,9 @@ from splitbrain.checkers.watch.streams import ABSENT, DELETE, PUT, Event, Stream
 class Change(NamedTuple):
     """What happened to a key at a revision.
 
-    sure    it certainly made an event (a txn's delete of a key that may have been absent may have made none)
-    by      invocation of the write that was acknowledged with it, or of the watch that delivered it first; or of the only write that
-    explains another key's event at this revision
+    sure  whether it certainly produced an event; a txn's delete of a key that may have been absent might not have
+    by    the invocation that shows it: of the acknowledged write, of the watch that delivered it first, or of the only write
+          that explains another key's event at this revision
     """
 
     kind: str
@@ -29,15 +28,15 @@ class Change(NamedTuple):
 
 
 class Model:
-    """All that is known about the sequence of writes.
+    """Everything that is known about the sequence of writes.
 
-    at          revision -> key -> what happened
-    revisions   those, ascending
-    of_key      key -> its revisions, ascending
-    loose       writes whose revision neither an acknowledgement nor an event shows
-    unsure      revisions with an event that several of them explain, so that the other changes there are unknown
-    strangers   (stream, event) that no write explains
-    different   (stream, event) that differs from what happened to that key at that revision
+    at                   revision -> key -> what happened
+    revisions            the keys of `at`, ascending
+    of_key               key -> its revisions, ascending
+    unplaced_writes      the writes whose revision neither an acknowledgement nor an event shows
+    ambiguous_revisions  revisions with an event that several such writes explain, so that their other changes are unknown
+    phantom_events       (stream, event) pairs that no write explains
+    wrong_events         (stream, event) pairs that differ from what happened to that key at that revision
     """
 
     def __init__(self, writes: Sequence[Write], streams: Sequence[Stream]) -> None:
@@ -52,7 +51,7 @@ class Model:
         waiting = [write for write in writes if write.revision is None]
         self.unsure: set[int] = set()
         placed: set[tuple[int, Hashable]] = set()  # changes of waiting writes whose revision an event shows
-        for stream in sorted(streams, key=lambda stream: stream.ret):  # so that the writes that may explain an event only grow
+        for stream in sorted(streams, key=lambda stream: stream.ret):  # so that the set of candidate writes only grows
             for event in stream.events:
                 self._place(stream, event, waiting, placed)
         self.loose = [write for write in waiting if any((write.call, key) not in placed for key in write.changes)]
@@ -64,10 +63,10 @@ class Model:
                 self.of_key.setdefault(key, []).append(revision)
 
     def _place(self, stream: Stream, event: Event, waiting: Sequence[Write], placed: set[tuple[int, Hashable]]) -> None:
-        """Compare an event with its revision; add it there if a waiting write explains it."""
+        """Compare an event with what is known of its revision, and add it there if a write with unknown revision explains it."""
         change = self.at.get(event.revision, {}).get(event.key)
         if change is not None:
-            if change.by > stream.ret:  # begun after the stream had ended, so that it cannot have been delivered
+            if change.by > stream.ret:  # the write began after the stream had ended
                 self.strangers.append((stream, event))
             elif (change.kind, change.value) != (event.kind, event.value):
                 self.different.append((stream, event))
@@ -91,7 +90,7 @@ class Model:
                 placed.add((write.call, key))
 
     def before(self, key: Hashable, revision: int) -> tuple[Hashable, int]:
-        """(the key's known value before the revision, the revision that wrote it, or 0)."""
+        """Return the key's last known value before this revision, and the revision that wrote it, or 0."""
         revisions = self.of_key.get(key, [])
         at = bisect_left(revisions, revision)
         if at == 0:
@@ -100,8 +99,10 @@ class Model:
         return self.at[made][key].value, made
 
     def unsettled(self, key: Hashable, made: int, revision: int) -> list[tuple[str, Hashable]]:
-        """Possible changes of the key between these two revisions by writes with unknown revision; none if no revision between them is
-        free."""
+        """Return the changes that writes with unknown revision may have made to the key between two revisions.
+
+        There are none if no revision between the two is free.
+        """
         taken = bisect_left(self.revisions, revision) - bisect_right(self.revisions, made)
         taken -= sum(made < unsure < revision for unsure in self.unsure)
         if revision - made - 1 <= taken:

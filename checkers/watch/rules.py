@@ -1,10 +1,10 @@
-"""The rules for one stream, each with the type of its violation.
+"""The rules for one watch stream.
 
-Why it exists  one pass over a stream checks its events; missing ones are looked up in the model afterwards.
-Relies on      an event counting as missing only if the stream passed it: it delivered a later revision, or a mark at or after it.
+One pass over a stream checks its delivered events; missing ones are then looked up in the sequence of writes. An event counts as missing
+only if the stream passed it, by delivering a later revision or a progress mark at or after it.
 
-Each event that is missing has one name: `watch-bookmark` if a mark claims that it was delivered, else `watch-split` if others of its
-revision were, else `watch-resume` if none was delivered before it, else `watch-gap`.
+Each missing event gets one type: `watch-bookmark` if a mark claims that it was delivered, else `watch-split` if others of its revision
+were, else `watch-resume` if nothing was delivered before it, else `watch-gap`.
 """
 
 from __future__ import annotations
@@ -22,9 +22,10 @@ WRONG, PHANTOM = "watch-wrong-event", "watch-phantom-event"
 
 
 class Broken(NamedTuple):
-    """A rule that a stream violated: by a delivered event, or by a missing one (revision and key).
+    """A rule that a stream violated, by a delivered `event` or by a `missing` one (revision, key).
 
-    reference   what it contradicts: the earlier event, mark or revision; for a previous value the correct one
+    `reference` is what it contradicts: the earlier event or mark, the correct previous value, or the invocation that shows a missing
+    change.
     """
 
     type: str
@@ -35,7 +36,7 @@ class Broken(NamedTuple):
 
 
 def broken(stream: Stream, model: Model) -> Iterator[Broken]:
-    """All violations of a stream: first by delivered events, then by missing ones, by revision."""
+    """Yield all violations of a stream: first those of delivered events, then the missing events by revision."""
     yield from _came(stream, model)
     yield from _missing(stream, model)
 
@@ -69,7 +70,7 @@ def _came(stream: Stream, model: Model) -> Iterator[Broken]:
 
 
 def _previous(stream: Stream, event: Event, model: Model) -> Iterator[Broken]:
-    """Previous value and is-create, unless a write with unknown revision may explain them."""
+    """Yield violations of the previous value and is-create, unless a write with unknown revision may explain them."""
     before, made = model.before(event.key, event.revision)
     others = model.unsettled(event.key, made, event.revision)
     if event.prev is not None and event.prev != _as_prev(before) and not any(event.prev == _as_prev(value) for _, value in others):
@@ -81,7 +82,7 @@ def _previous(stream: Stream, event: Event, model: Model) -> Iterator[Broken]:
 
 
 def _as_prev(value: Hashable) -> Hashable:
-    """An absent key's previous value is null."""
+    """Return the value as it appears in an event's `prev`, which is null for an absent key."""
     return NULL if value == ABSENT else value
 
 

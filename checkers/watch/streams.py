@@ -1,11 +1,11 @@
-"""Reads watches and writes from a history.
+"""Parse the watches and writes of a history.
 
-Why it exists  the rules need events and writes; only this file knows their format in an op.
-Relies on      events that a client got count even if the watch's outcome is unknown.
+A `watch` is invoked with {"from": r, "key"?, "prefix"?, "kinds"?} and completes with its deliveries in order. Each is a list of events, one
+event, or a progress mark {"progress": r}. An event is {"revision", "key", "kind": put | delete, "value", "prev"?, "create"?}. Events that a
+client received count even if the watch's outcome is unknown.
 
-A `watch` is invoked with {"from": r, "key"?, "prefix"?, "kinds"?} and completes with deliveries in order: each a list of events, one event,
-or a mark, {"progress": r}. An event is {"revision", "key", "kind": put | delete, "value", "prev"?, "create"?}. `put {key, value}`, `delete
-{key}` and `txn [["put", k, v], ["delete", k]]` carry ext {"revision": r} when ok; r is null if nothing changed (a delete of an absent key).
+`put {key, value}`, `delete {key}` and `txn [["put", k, v], ["delete", k]]` carry ext {"revision": r} when ok. r is null if nothing changed,
+as for a delete of an absent key.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ WAY_OUT = "see docs/checkers.md for the format of watches and their writes"
 
 
 class Write(NamedTuple):
-    """A put, delete or txn that may have happened; `revision` None if unknown; changes: key -> (kind, value)."""
+    """A put, delete or txn that may have happened. `revision` is None if unknown; `changes` maps each key to (kind, value)."""
 
     f: str
     call: int
@@ -36,7 +36,7 @@ class Write(NamedTuple):
 
 
 class Event(NamedTuple):
-    """A delivered event: `prev` and `create` are None if it does not have them; `at`: number of the delivery."""
+    """A delivered event. `prev` and `create` are None if it lacks them; `at` is the number of its delivery."""
 
     revision: int
     key: Hashable
@@ -55,7 +55,7 @@ class Mark(NamedTuple):
 
 
 class Stream(NamedTuple):
-    """A watch that delivered something: invocation and completion, filter, and deliveries."""
+    """A watch that delivered something: its invocation and completion, start revision, filter and deliveries."""
 
     call: int
     ret: int
@@ -66,7 +66,7 @@ class Stream(NamedTuple):
     items: list[Event | Mark]
 
     def wants(self, key: Hashable, kind: str) -> bool:
-        """Whether an event matches its filter."""
+        """Return whether an event matches the watch's filter."""
         if kind not in self.kinds or (self.key is not None and key != self.key):
             return False
         return self.prefix is None or (isinstance(key, str) and key.startswith(self.prefix))
@@ -79,7 +79,7 @@ class Stream(NamedTuple):
 
 @remembered
 def read(history: History) -> tuple[list[Write], list[Stream]]:
-    """Writes and watches by invocation. Raises: HistoryError naming an op with an invalid value."""
+    """Return the writes and the watches in order of invocation. Raise HistoryError for an op with an invalid value."""
     writes, streams = [], []
     for call in history.calls():
         if call.invoke.f == "watch":
@@ -95,7 +95,7 @@ def read(history: History) -> tuple[list[Write], list[Stream]]:
 
 
 def _write(call: Call, changes: dict[Hashable, tuple[str, Hashable]]) -> Write | None:
-    """None for a write that is known to have changed nothing."""
+    """Return the parsed write, or None if it is known to have changed nothing."""
     invoke, done = call
     if done is None or call.outcome == INFO:
         return Write(invoke.f, invoke.index, NEVER, None, changes)

@@ -1,7 +1,6 @@
-"""Verifies a watch's witness from the quoted stream and the writes alone.
+"""Verify a watch witness from the quoted stream and the writes alone.
 
-Why it exists  a second, simple implementation must agree that the quoted ops show the violation.
-Relies on      streams.py for the format of ops, and no code of model.py or rules.py.
+This second, simple implementation uses only the parser (streams.py), and not model.py or rules.py.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from splitbrain.harness.verdict import Anomaly
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted watch, or the quoted writes, violate the rule that the type names. Cost: a pass over all writes and streams."""
+    """Return whether the quoted watch or writes violate the rule that the anomaly's type names, in a pass over all ops."""
     writes, streams = read(history)
     witness = anomaly.witness
     if "writes" in witness:
@@ -37,7 +36,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
 
 def _is_missing(anomaly: Anomaly, stream: Stream, name: tuple[int, Hashable], writes: list[Write], streams: list[Stream]) -> bool:
-    """The event is known, and the stream passed its revision without delivering it."""
+    """Return whether the event is known to exist, and the stream passed its revision without delivering it."""
     revision, key = name
     by = anomaly.witness["known_by"]
     known = (
@@ -58,7 +57,7 @@ def _is_missing(anomaly: Anomaly, stream: Stream, name: tuple[int, Hashable], wr
 
 
 def _belongs(by: int, revision: int, key: Hashable, writes: list[Write], streams: list[Stream]) -> bool:
-    """Whether this write with unknown revision is the only one that explains another key's event at that revision."""
+    """Return whether the write invoked at `by`, whose revision is unknown, alone explains another key's event at this revision."""
     loose = [write for write in writes if write.revision is None]
     mine = [write for write in loose if write.call == by and key in write.changes]
     if not mine:
@@ -98,7 +97,7 @@ def _breaks(type_: str, stream: Stream, at: int, writes: list[Write], streams: l
 
 
 def _before(anomaly: Anomaly, name: tuple[int, Hashable], writes: list[Write], streams: list[Stream]) -> list[Hashable]:
-    """The value that the quoted op gave the key before; nothing if it did not, or if an acknowledged write changed it since."""
+    """Return the values that the quoted op gave the key earlier; none if it gave none, or an acknowledged write changed it since."""
     made, by, (revision, key) = anomaly.witness["made"], anomaly.witness["known_by"], name
     if any(w.revision is not None and made < w.revision < revision and key in w.changes for w in writes):
         return []
@@ -117,8 +116,11 @@ def _unlike(type_: str, event: Event | Mark, before: Hashable) -> bool:
 
 
 def _unexplained(event: Event, stream: Stream, writes: list[Write], streams: list[Stream]) -> bool:
-    """Whether the streams that ended by then show this change, or others of the same write, at more revisions than there are possible
-    writes with unknown revision."""
+    """Return whether no write can explain the event.
+
+    Either the write with its revision began after the stream ended, or the streams show this change at more revisions than there are
+    candidate writes with unknown revision.
+    """
     change = (event.kind, event.value)
     holders = [write for write in writes if write.revision is not None and event.key in write.changes]
     told = {write.revision for write in holders}

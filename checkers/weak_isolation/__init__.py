@@ -1,14 +1,24 @@
-"""Weak isolation: read committed, read atomic and causal consistency of transactions on registers, by saturation.
+"""Check read committed, read atomic and causal consistency of register transactions, by saturation.
 
-Decides    whether some commit order, which contains reads-from and session order, explains every read under the axiom of the level.
-Right      the premises of these three axioms do not mention the commit order, so the edges that they force can all be added at once: an
-           order exists exactly if the edges have no cycle, and a cycle is the witness. Each of its edges is proved by ops alone.
-Unknown    nothing was read; a value that was read has several possible writers, and nothing else is wrong.
-Rules out  the level and all above it. A cycle that needs session order ends with -process and leaves levels without sessions alone.
-Source     Biswas & Enea, OOPSLA 2019; Møldrup & Pavlogiannis, AWDIT, PLDI 2025; the treatment of unknown outcomes is our own.
+A history satisfies a level if some commit order contains session order and reads-from, and obeys the level's axiom. All three axioms have
+one form: if t3 reads x from t1, and t2 also writes x, and a premise about t2 and t3 holds, then t2 commits before t1. graph.py lists the
+premises.
 
-reading.py finds the write that each read saw; graph.py the edges that a level demands; causes.py reachability; cycle.py the shortest cycle;
-levels.py the violated level; story.py the explanation; witness.py verifies a witness; checker.py gives the verdict.
+Idea: the premises do not mention the commit order, so all edges that they force can be added at once. Invariant: every edge follows from
+the ops alone and holds in every valid commit order. Such an order exists if and only if the edges have no cycle, and a cycle is the
+witness.
+
+Example: t1 writes x = 1. t2 reads it, then writes x = 2 and y = 2. t3 reads y = 2 and then x = 1. Since t3 had seen t2, the axiom forces t2
+before t1, but t2 read from t1: a cycle.
+
+The verdict is unknown if nothing was read, or if a value that was read has several possible writers and nothing else is wrong. A violation
+rules out its level and all stronger ones. A cycle that needs session order gets the suffix -process and does not rule out models without
+sessions.
+
+reading.py finds the write that each read saw, graph.py the edges that a level forces, causes.py causal predecessors, cycle.py the shortest
+cycle, and levels.py the violated level. story.py explains it, witness.py verifies a witness, and checker.py gives the verdict.
+
+Source: Biswas & Enea, OOPSLA 2019; Møldrup & Pavlogiannis, AWDIT, PLDI 2025. The treatment of unknown outcomes is our own.
 """
 
 from __future__ import annotations

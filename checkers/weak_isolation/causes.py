@@ -1,9 +1,11 @@
-"""Causes: for each read, the writers of its key that reach the reader by session order and reads-from.
+"""Find the causes of each read: the writers of its key that reach the reader through session order and reads-from.
 
-Why it exists  the premise of causal consistency is reachability, and there are too many pairs of transactions to check one by one.
-Relies on      a topological order of the base. Writers of a batch of keys are bits of one integer, in that order; a pass over the part of
-               the order where these keys are used gives every reader its set. Only the members that reach no other member are needed: the
-               highest bit is one, and those that reach it are dropped. Cost: a pass over that part for each WIDTH writers.
+The premise of causal consistency is reachability, and there are too many pairs of transactions to test one by one. So keys are taken in
+batches, and the writers of a batch become the bits of one integer, numbered in topological order. One pass over the part of that order in
+which these keys are used gives every reader its set of causes. This costs one such pass per BITS_PER_PASS writers.
+
+Only the causes that reach no other cause are needed. The highest remaining bit is always one of them, and everything that reaches it is
+then dropped. For example, if A reaches B, and both write x and reach the reader, only B is reported.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ WIDTH = 4096  # bits per pass
 
 
 def topological(order: Order) -> list[int] | None:
-    """The committed transactions so that session order and reads-from go forward; None if they have a cycle."""
+    """Return the committed transactions in a topological order of session order and reads-from, or None if those have a cycle."""
     following: list[list[int]] = [[] for _ in order.reading.txns]
     waiting = [0] * len(order.reading.txns)
     for source, target in order.base():
@@ -36,7 +38,7 @@ def topological(order: Order) -> list[int] | None:
 
 
 def newest_causes(order: Order) -> Iterator[tuple[int, Read, int]]:
-    """(reader, read, cause): the causes of each read, except the writer that it read from; none reaches another."""
+    """Yield (reader, read, cause) for the latest causes of each read, other than the writer that it read from."""
     line = topological(order)
     assert line is not None, "the caller checked that the base has no cycle"
     place = {number: at for at, number in enumerate(line)}
@@ -64,7 +66,7 @@ def newest_causes(order: Order) -> Iterator[tuple[int, Read, int]]:
 
 
 def _batches(writers: dict[Hashable, list[int]], readers: dict[Hashable, list[tuple[int, Read]]]) -> Iterator[list[Hashable]]:
-    """Keys that are written and read, by their first writer, so that the keys of a batch are used at the same time."""
+    """Yield batches of the keys that are both written and read, in order of first writer, so that a batch's keys are used together."""
     batch: list[Hashable] = []
     size = 0
     for key, numbers in writers.items():
@@ -79,7 +81,7 @@ def _batches(writers: dict[Hashable, list[int]], readers: dict[Hashable, list[tu
 
 
 def _reaching(order: Order, line: Sequence[int], bit: dict[int, int]) -> dict[int, int]:
-    """Per transaction of a part of the order: the bits of the writers that reach it."""
+    """Map each transaction in this part of the topological order to the bits of the writers that reach it."""
     reaching: dict[int, int] = {}
     for number in line:
         found = 0
@@ -93,14 +95,18 @@ def _reaching(order: Order, line: Sequence[int], bit: dict[int, int]) -> dict[in
 
 
 def reaching_bits(order: Order, bit: dict[int, int]) -> dict[int, int]:
-    """Per transaction: the bits of those of `bit` that reach it."""
+    """Map each transaction to the bits of the transactions in `bit` that reach it."""
     line = topological(order)
     assert line is not None, "the caller checked that the base has no cycle"
     return _reaching(order, line, bit)
 
 
 def path(order: Order, source: int, target: int) -> list[int]:
-    """A shortest path from a cause to its effect by session order (any number of places is one step) and reads-from, both ends included."""
+    """Return a shortest path from `source` to `target` through session order and reads-from, including both ends.
+
+    Any distance within a session counts as one step.
+    """
+    # Search backwards from the target, because only predecessors are stored.
     came: dict[int, int] = {target: target}
     waiting = [target]
     for number in waiting:
@@ -122,7 +128,7 @@ def path(order: Order, source: int, target: int) -> list[int]:
 
 
 def _shortcut(order: Order, way: list[int]) -> list[int]:
-    """Steps along one session become one."""
+    """Merge consecutive steps along one session."""
     kept = [way[0]]
     for at, number in enumerate(way[1:], 1):
         if at + 1 < len(way) and order.precedes(kept[-1], way[at + 1]) and order.precedes(number, way[at + 1]):

@@ -1,10 +1,10 @@
-"""The weak-isolation checker: the verdict on histories of sessions.
+"""The entry point of the weak-isolation checker; the package docstring describes what it decides.
 
-Decides    see the package's docstring.
-Right      each level implies the weaker ones, so the strongest valid level is enough; a violation of a level violates all stronger ones.
-Unknown    nothing was read; a value that was read has several possible writers; the promised model is stronger than causal.
-Rules out  the violated levels by name; other models by checkers/data/models.tsv.
-Source     Biswas & Enea, OOPSLA 2019; Møldrup & Pavlogiannis, AWDIT, PLDI 2025.
+Each level implies the weaker ones, so only the strongest that holds is reported, and violating a level violates all stronger ones. Other
+models are ruled out according to checkers/data/models.tsv. If the promised model is stronger than causal and not ruled out, the verdict is
+unknown.
+
+Source: Biswas & Enea, OOPSLA 2019; Møldrup & Pavlogiannis, AWDIT, PLDI 2025.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ SEVERITY = (*FINDINGS, *(type_ + suffix for type_ in TYPES.values() for suffix i
 
 
 class WeakIsolation(StartsAs):
-    """Option: consistency, the model promised; without it the context's, else causal."""
+    """Checks the weak isolation levels. `consistency` is the promised model; the default is the context's, or causal."""
 
     name: ClassVar[str] = "weak-isolation"
     options: ClassVar[dict[str, str]] = StartsAs.starting
@@ -40,7 +40,7 @@ class WeakIsolation(StartsAs):
 
     @staticmethod
     def decides(expected: str) -> bool:
-        """Whether the promised model is one of the levels, or weaker."""
+        """Return whether the promised model is one of the three levels, or weaker."""
         return decided(model_named(expected))
 
     @staticmethod
@@ -58,14 +58,16 @@ class WeakIsolation(StartsAs):
 
     @staticmethod
     def compile_kernels(_: object) -> None:
-        """Compile the code for large histories by judging a small one that violates causal consistency."""
+        """Compile the kernels for large histories by checking a small one that violates causal consistency."""
         from splitbrain.checkers.weak_isolation.fast import compile_all
 
         compile_all()
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Facts: {"txns", "ok", "fail", "info", "sessions"}. Holds: the strongest level kept. Counts: reads, or components that have a
-        cycle."""
+        """Return the verdict, with the facts "txns", "ok", "fail", "info" and "sessions".
+
+        `holds` is the strongest level that is satisfied. Counts are of reads, or of components that have a cycle.
+        """
         expected = self.consistency or model_named(context.expected or "causal")
         first = bool(history.header.get("first_txn"))
         judgement = _judge_large(history, first, _wanted(expected), self.initial)
@@ -74,12 +76,12 @@ class WeakIsolation(StartsAs):
 
 
 def _wanted(expected: str) -> Level:
-    """The weakest level that decides a model."""
+    """Return the weakest level that decides this model."""
     return next((level for level, name in NAMES.items() if expected in implied([model_named(name)])), Level.CAUSAL)
 
 
 def _judge_large(history: History, first: bool, wanted: Level, initial: Any) -> Judgement | None:
-    """By the fast path, or None if the history is small or too unusual for it."""
+    """Return the result of the fast path, or None if the history is small or too unusual for it."""
     columns = session_columns(history)
     if columns is not None and initial is not None:
         columns = columns.starting_as(initial)
@@ -91,7 +93,7 @@ def _judge_large(history: History, first: bool, wanted: Level, initial: Any) -> 
 
 
 def compose(judgement: Judgement, expected: str, by_sessions: bool) -> Verdict:
-    """The verdict for the promised model."""
+    """Return the verdict for the promised model."""
     if not judgement.seen:
         reason = "no transaction that read anything succeeded, so nothing was observed"
         return Verdict("unknown", reason=reason, facts=judgement.figures)
@@ -105,7 +107,7 @@ def compose(judgement: Judgement, expected: str, by_sessions: bool) -> Verdict:
     reason = f"{expected} allows what was found: {', '.join(sorted(counts, key=SEVERITY.index))}" if counts else ""
     if not counts and judgement.upto < Level.CAUSAL:
         reason = "whether causal holds too was not checked, as it takes longer and was not asked for"
-    if expected in violated:  # by its own name: a level with sessions implies nothing for other models
+    if expected in violated:  # by name only: a level with sessions implies nothing about other models
         valid, reason = False, ""
     elif judgement.unclear is not None:
         valid, reason, kept = "unknown", _unclear(*judgement.unclear), []
@@ -123,7 +125,7 @@ def compose(judgement: Judgement, expected: str, by_sessions: bool) -> Verdict:
 
 
 def decided(expected: str) -> bool:
-    """Whether a model is one of the levels, or weaker."""
+    """Return whether a model is one of the three levels, or weaker."""
     return expected in table().implies["causal-cerone"]
 
 

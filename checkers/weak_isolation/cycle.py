@@ -1,9 +1,9 @@
-"""Finds the shortest cycle of a strongly connected component: the witness that a level is violated.
+"""Find the shortest cycle in a strongly connected component, as the witness that a level is violated.
 
-Why it exists  the few edges that decide a level are not the easiest for a reader: a session can be one step, and an axiom can be applied to
-               any writer, not only to the newest.
-Relies on      a component being the same for the few edges and for all edges, which they imply. A component with more than WHOLE
-               transactions keeps the few edges, and its witness is the shortest cycle through one of its first STARTS members.
+The minimal edge set that decides a level (graph.py) does not give the clearest cycles. Here a whole session can be one step, and an axiom
+can be applied to any writer, not only the latest. The minimal edges imply all of these, so the components are the same. A component with
+more than MAX_EXHAUSTIVE_SIZE transactions keeps the minimal edges, and its witness is the shortest cycle through one of its first
+MAX_STARTS members.
 """
 
 from __future__ import annotations
@@ -22,7 +22,8 @@ Step = tuple[int, int, Why]
 
 
 def parts(edges: Edges, count: int) -> list[list[int]]:
-    """Strongly connected components that have a cycle, the smallest first; members in order, the initial state as INITIAL."""
+    """Return the cyclic components, smallest first, each sorted. The initial state appears as INITIAL."""
+    # Shift by one so that INITIAL (-1) becomes vertex 0.
     following: list[list[int]] = [[] for _ in range(count + 1)]
     for source, target in edges:
         following[source + 1].append(target + 1)
@@ -31,7 +32,7 @@ def parts(edges: Edges, count: int) -> list[list[int]]:
 
 
 def shortest(order: Order, level: Level, part: Sequence[int], few: Edges) -> list[Step]:
-    """A cycle with the fewest steps within a component; of several the one that begins at the earliest transaction."""
+    """Return a cycle with the fewest steps in the component `part`, preferring the earliest start. `few` is the minimal edge set."""
     members = set(part)
     edges: Edges = {}
     if len(part) <= WHOLE:
@@ -55,7 +56,7 @@ def shortest(order: Order, level: Level, part: Sequence[int], few: Edges) -> lis
 
 
 def _around(start: int, following: dict[int, list[int]], longest: int) -> list[int]:
-    """The vertices of a shortest cycle through `start` with at most `longest` steps, else nothing."""
+    """Return the vertices of a shortest cycle through `start` with at most `longest` steps, or an empty list."""
     came: dict[int, int] = {}
     waiting, steps = [start], 0
     while waiting and steps < longest:
@@ -76,7 +77,7 @@ def _around(start: int, following: dict[int, list[int]], longest: int) -> list[i
 
 
 def _all(order: Order, level: Level, part: Sequence[int]) -> Iterator[Step]:
-    """Every edge between members of a component: reads-from first, then session order, then those that the axiom forces."""
+    """Yield every edge within a component: reads-from first, then session order, then those that the axiom forces."""
     members = set(part)
     reads = order.reading.reads
     for number in part:

@@ -1,8 +1,19 @@
-"""The compiled part of swift.py: the edges that a level demands, and whether they have a cycle.
+"""Kernels for fast.py that compute the edges that a level forces, and test them for cycles.
 
-Why it exists  a million transactions have some ten million edges: in plain Python a minute, compiled a second or two.
-Relies on      numba's cache; the same rules as graph.py and causes.py, which say why each edge suffices. Transactions are numbered session
-               after session; all are ok or failed. A writer below 0 is the initial state.
+A million transactions have some ten million edges, which take a minute in plain Python and a second or two compiled. The rules are those of
+graph.py and causes.py, which explain why these edges suffice. Transactions are numbered session by session, and all are ok or failed. A
+negative writer is the initial state.
+
+r_start            the reads of transaction t are r_start[t] to r_start[t + 1] - 1
+r_key, r_writer    per read: its key and the transaction that it read from
+w_start, w_key     in the same layout: the keys that each transaction writes, ascending
+k_start, k_writer  in the same layout: the writers of each key, ascending
+chain, place       per transaction: its session, and its position among the committed transactions there
+before             per transaction: the previous committed one in its session, or -1
+line, rank         a topological order of session order and reads-from, and its inverse
+edges              rows of (before, after, the read that forces the edge, the read that is its premise or -1)
+
+Scratch arrays such as `read_by` are stamped with the current transaction, so they never need clearing.
 """
 
 from __future__ import annotations
@@ -14,7 +25,7 @@ from splitbrain.harness.compiled.kernels import njit
 
 @njit(cache=True, nogil=True, _nrt=False)
 def writes(w_start, w_key, t, k):  # type: ignore[no-untyped-def]
-    """Whether a transaction writes a key."""
+    """Return whether transaction t writes key k, by binary search."""
     low, high = w_start[t], w_start[t + 1]
     while low < high:
         middle = (low + high) >> 1
@@ -27,7 +38,7 @@ def writes(w_start, w_key, t, k):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def _room(edges, count):  # type: ignore[no-untyped-def]
-    """The edge array, doubled if it is full."""
+    """Return the edge array, doubled in size if it is full."""
     if count < len(edges):
         return edges
     more = np.empty((2 * len(edges), 4), np.int32)
@@ -39,7 +50,7 @@ def _room(edges, count):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _note(edges, count, before, after, read, premise):  # type: ignore[no-untyped-def]
-    """Store an edge if there is room; returns their number."""
+    """Store an edge if there is room, and return the number of edges, stored or not."""
     if count < len(edges):
         edges[count, 0], edges[count, 1], edges[count, 2], edges[count, 3] = before, after, read, premise
     return count + 1
@@ -47,13 +58,15 @@ def _note(edges, count, before, after, read, premise):  # type: ignore[no-untype
 
 @njit(cache=True, nogil=True)
 def read_committed(low, high, r_start, r_key, r_writer, w_start, w_key, keys, edges):  # type: ignore[no-untyped-def]
-    """Edges (before, after, place of the read, place of the premise) that RC forces by the reads of the transactions from low to high.
-    Returns their number; if `edges` is too small, call again with a larger one."""
+    """Store the edges that read committed forces for the reads of transactions `low` to `high` - 1.
+
+    Return their number. If it exceeds len(edges), call again with a larger array.
+    """
     count = 0
     by = np.full(keys, -1, np.int64)
-    following = np.empty(keys, np.int64)  # the next read of a key, seen from the current position of the backward pass
-    first = np.empty(len(r_start), np.int32)
-    distinct = np.empty(keys, np.int64)
+    following = np.empty(keys, np.int64)  # per key: its next read after the current one, in the backward pass
+    first = np.empty(len(r_start), np.int32)  # per writer: the transaction's first read from it
+    distinct = np.empty(keys, np.int64)  # the `found` keys that are read later in the transaction
     for t in range(low, high):
         begin, end = r_start[t], r_start[t + 1]
         if end - begin < 2:
@@ -65,8 +78,11 @@ def read_committed(low, high, r_start, r_key, r_writer, w_start, w_key, keys, ed
         for r in range(end - 1, begin - 1, -1):
             k, writer = r_key[r], r_writer[r]
             seen = by[k] == t
+            # Successive reads of one key must not go back in the commit order.
             if writer >= 0 and seen and r_writer[following[k]] != writer:
                 count = _note(edges, count, writer, r_writer[following[k]], following[k], r)
+            # Once a writer has been seen, it precedes the writer of the next read of each key that it wrote. Iterating over
+            # the smaller of the two key sets gives the O(n^1.5) bound.
             if found and writer >= 0 and first[writer] == r:
                 if w_start[writer + 1] - w_start[writer] <= found:
                     for w in range(w_start[writer], w_start[writer + 1]):
@@ -88,23 +104,24 @@ def read_committed(low, high, r_start, r_key, r_writer, w_start, w_key, keys, ed
 
 @njit(cache=True, nogil=True)
 def read_atomic(chain, r_start, r_key, r_writer, w_start, w_key, keys, sessions):  # type: ignore[no-untyped-def]
-    """Edges that RA forces; the place of the premise is -1 for session order. `chain`: per transaction its session, ascending.
+    """Return the edges that read atomic forces. The premise is -1 if it is session order.
 
-    If a key was read from several writers, all others come before the first and the first before them: always a cycle.
+    If a key was read from several writers, edges lead both ways between the first and each other one, which is always a cycle.
     """
     edges, count = np.empty((1 << 16, 4), np.int32), 0
     n = len(r_start) - 1
-    owner = np.full(keys, -1, np.int64)
+    owner = np.full(keys, -1, np.int64)  # per key: the session that wrote it last; `newest` is that writer
     newest = np.empty(keys, np.int64)
     by = np.full(keys, -1, np.int64)
-    at = np.empty(keys, np.int64)
-    done = np.full(n, -1, np.int64)
+    at = np.empty(keys, np.int64)  # per key: the current transaction's first read of it
+    done = np.full(n, -1, np.int64)  # per writer: the last reader for which it was handled
     distinct = np.empty(len(r_key), np.int64)
     for t in range(n):
         begin, end = r_start[t], r_start[t + 1]
         found = 0
         for r in range(begin, end):
             k, writer = r_key[r], r_writer[r]
+            # The session's latest writer of the key precedes the writer that was read.
             if sessions and owner[k] == chain[t] and newest[k] != writer:
                 edges = _room(edges, count)
                 edges[count] = newest[k], writer, r, -1
@@ -119,6 +136,7 @@ def read_atomic(chain, r_start, r_key, r_writer, w_start, w_key, keys, sessions)
                         edges = _room(edges, count)
                         edges[count] = r_writer[one], r_writer[other], other, one
                         count += 1
+        # Each transaction that was read precedes the writers that were read for its other keys.
         if end - begin > 1:
             for r in range(begin, end):
                 writer = r_writer[r]
@@ -139,9 +157,10 @@ def read_atomic(chain, r_start, r_key, r_writer, w_start, w_key, keys, sessions)
 
 @njit(cache=True, nogil=True)
 def base(r_op, r_writer, of, before, source, target):  # type: ignore[no-untyped-def]
-    """Edges from each writer to its readers, then from the transaction `before` each one; returns their number."""
+    """Write the reads-from edges and then the session edges to `source` and `target`, and return their number."""
     count = 0
     for r in range(len(r_op)):
+        # Always write the edge, but keep it only if its source is a transaction.
         source[count], target[count] = r_writer[r], of[r_op[r]]
         count += r_writer[r] >= 0
     for t in range(len(before)):
@@ -152,7 +171,8 @@ def base(r_op, r_writer, of, before, source, target):  # type: ignore[no-untyped
 
 @njit(cache=True, nogil=True)
 def adjacency(n, source, target):  # type: ignore[no-untyped-def]
-    """The targets of each vertex below n: their start in the second array (n + 1 entries), and that array."""
+    """Return (offsets, targets): the successors of vertex v are targets[offsets[v] : offsets[v + 1]]."""
+    # A counting sort. Counting at v + 2 and filling at v + 1 leaves the final offsets in place.
     head = np.zeros(n + 2, np.int64)
     for e in range(len(source)):
         head[source[e] + 2] += 1
@@ -167,7 +187,7 @@ def adjacency(n, source, target):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def sort(n, source, target, line):  # type: ignore[no-untyped-def]
-    """A topological order of the vertices below n into `line`; returns how many it has (n: no cycle)."""
+    """Write a topological order of the n vertices to `line` and return its length, which is less than n if there is a cycle."""
     waiting = np.zeros(n, np.int32)
     for e in range(len(source)):
         waiting[target[e]] += 1
@@ -190,7 +210,7 @@ def sort(n, source, target, line):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def clocks(line, chain, place, before, r_start, r_writer, clock):  # type: ignore[no-untyped-def]
-    """Per transaction and session: how many of its transactions reach this one (they are the first of it)."""
+    """Compute vector clocks: clock[t, s] is how many transactions of session s reach t. They always form a prefix of the session."""
     for t in line:
         row = clock[t]
         if before[t] >= 0:
@@ -199,7 +219,7 @@ def clocks(line, chain, place, before, r_start, r_writer, clock):  # type: ignor
             row[chain[t]] = place[t]
         for r in range(r_start[t], r_start[t + 1]):
             writer = r_writer[r]
-            if writer >= 0 and row[chain[writer]] <= place[writer]:
+            if writer >= 0 and row[chain[writer]] <= place[writer]:  # else its clock is included already
                 other = clock[writer]
                 for s in range(len(row)):
                     if other[s] > row[s]:
@@ -209,7 +229,7 @@ def clocks(line, chain, place, before, r_start, r_writer, clock):  # type: ignor
 
 @njit(cache=True, nogil=True)
 def writers_of(w_start, w_key, keys, k_start, k_writer):  # type: ignore[no-untyped-def]
-    """Per key its writers, ascending."""
+    """Fill `k_start` and `k_writer` with the writers of each key, ascending."""
     for w in range(len(w_key)):
         k_start[w_key[w] + 2] += 1
     for k in range(keys):
@@ -222,16 +242,20 @@ def writers_of(w_start, w_key, keys, k_start, k_writer):  # type: ignore[no-unty
 
 @njit(cache=True, nogil=True)
 def causal(chain, place, session_end, r_start, r_key, r_writer, k_start, k_writer, clock):  # type: ignore[no-untyped-def]
-    """Edges that CC forces, less those that the base implies. `session_end`: past the last transaction of a session."""
+    """Return the edges that causal consistency forces, except those that the base order implies, using vector clocks.
+
+    session_end[s] is the number after the last transaction of session s.
+    """
     edges, count = np.empty((1 << 16, 4), np.int32), 0
     for t in range(len(r_start) - 1):
         row = clock[t]
         for r in range(r_start[t], r_start[t + 1]):
             writer, at, end = r_writer[r], k_start[r_key[r]], k_start[r_key[r] + 1]
+            # A key's writers are grouped by session. From each session only the latest that reaches t is needed.
             while at < end:
                 s = chain[k_writer[at]]
                 low, high, past = at, end, session_end[s]
-                if k_writer[end - 1] >= past:  # the end of this session's writers
+                if k_writer[end - 1] >= past:  # find the end of this session's writers
                     while low < high:
                         middle = (low + high) >> 1
                         if k_writer[middle] < past:
@@ -240,7 +264,7 @@ def causal(chain, place, session_end, r_start, r_key, r_writer, k_start, k_write
                             high = middle
                     high = low
                 low, after = at, high
-                while low < high:  # the first of them that does not reach t
+                while low < high:  # find the first of them that does not reach t
                     middle = (low + high) >> 1
                     if place[k_writer[middle]] < row[s]:
                         low = middle + 1
@@ -248,6 +272,7 @@ def causal(chain, place, session_end, r_start, r_key, r_writer, k_start, k_write
                         high = middle
                 if low > at:
                     cause = k_writer[low - 1]
+                    # The edge is redundant if the cause already reaches the writer.
                     if cause != writer and (writer < 0 or clock[writer, s] <= place[cause]):
                         edges = _room(edges, count)
                         edges[count] = cause, writer, r, -1
@@ -258,10 +283,10 @@ def causal(chain, place, session_end, r_start, r_key, r_writer, k_start, k_write
 
 @njit(cache=True, nogil=True)
 def batches(rank, r_start, r_key, k_start, k_writer, width, batch, spans):  # type: ignore[no-untyped-def]
-    """Number the keys that are written and read so that those of a batch have about `width` writers and are used at the same time.
+    """Group the keys into batches that have about `width` writers and are used at the same time. Return the number of batches.
 
-    rank: per transaction its place in a topological order. batch: per key, -1 if the key does not matter. spans: per batch the first and
-    last rank that matter, and its writers. Returns how many batches.
+    Fill `batch` with each key's batch, or -1 if the key does not matter. Fill `spans` with each batch's first rank, last rank and number of
+    writers.
     """
     keys = len(batch)
     first, last = np.full(keys, len(rank), np.int64), np.full(keys, -1, np.int64)
@@ -287,9 +312,9 @@ def batches(rank, r_start, r_key, k_start, k_writer, width, batch, spans):  # ty
 
 @njit(cache=True, nogil=True)
 def _pass(line, rank, before, sessions, r_start, r_key, r_writer, w_start, w_key, batch, here, low, high, words, edges, count):  # type: ignore[no-untyped-def]
-    """The edges of one batch: per transaction the bits of the batch's writers that reach it, in topological order."""
-    reach = np.zeros((high - low + 1, words), np.uint64)
-    bit = np.full(high - low + 1, -1, np.int64)
+    """Add the edges of batch `here`, by computing which of its writers reach each transaction of rank `low` to `high`."""
+    reach = np.zeros((high - low + 1, words), np.uint64)  # per rank - low: the bits of the writers that reach it
+    bit = np.full(high - low + 1, -1, np.int64)  # per rank - low: its bit if it is a writer; `writer_at` is the inverse
     writer_at = np.empty(64 * words, np.int64)
     bits = 0
     one = np.uint64(1)
@@ -304,6 +329,7 @@ def _pass(line, rank, before, sessions, r_start, r_key, r_writer, w_start, w_key
     for at in range(low, high + 1):
         t = line[at]
         row = reach[at - low]
+        # The extra first iteration stands for the session predecessor.
         for r in range(r_start[t] - 1, r_start[t + 1]):
             step = r_writer[r] if r >= r_start[t] else before[t] if sessions else -1
             if step >= 0 and rank[step] >= low:
@@ -318,6 +344,7 @@ def _pass(line, rank, before, sessions, r_start, r_key, r_writer, w_start, w_key
                 continue
             for j in range(words):
                 left[j] = row[j]
+            # Take causes from the latest down, and drop whatever reaches one that was taken (see causes.py).
             for j in range(words - 1, -1, -1):
                 while left[j]:
                     high_bit = 63
@@ -338,7 +365,10 @@ def _pass(line, rank, before, sessions, r_start, r_key, r_writer, w_start, w_key
 
 @njit(cache=True, nogil=True)
 def causal_by_passes(line, rank, before, sessions, r_start, r_key, r_writer, w_start, w_key, batch, spans):  # type: ignore[no-untyped-def]
-    """Edges that CC forces: writers that reach a reader (with `sessions`, by session order too), less those that reach another of them."""
+    """Return the edges that causal consistency forces, using bit sets instead of vector clocks.
+
+    Only the latest writers that reach each reader get an edge. With `sessions`, paths may use session order.
+    """
     edges, count = np.empty((1 << 12, 4), np.int32), 0
     for here in range(len(spans)):
         low, high, words = spans[here, 0], spans[here, 1], (spans[here, 2] + 63) >> 6
@@ -350,9 +380,10 @@ def causal_by_passes(line, rank, before, sessions, r_start, r_key, r_writer, w_s
 
 @njit(cache=True, nogil=True)
 def shortest_way(source, goal, head, beside, inside, jumps, chain, session_end, lowest, came, waiting):  # type: ignore[no-untyped-def]
-    """A path with the fewest steps over vertices `inside`; with `jumps` any distance within a session is one step.
+    """Search breadth first from `source` to `goal` over the vertices marked `inside`.
 
-    came (all -1) leads back from the goal; lowest: per session, all from there on are reached (at first its end).
+    `came` must be all -1, and receives each vertex's predecessor. With `jumps`, any distance within a session is one step. lowest[s] starts
+    as the end of session s; everything from there on has been reached, so each session is scanned once.
     """
     came[source] = source
     waiting[0] = source

@@ -1,10 +1,11 @@
-"""The fast path: a large history of sessions as arrays, each level decided by compiled code.
+"""The fast path: decide each level for a large history of sessions on arrays, with compiled code.
 
-Why it exists  a million transactions are judged in a few seconds; the exact rules in plain Python take minutes.
-Relies on      the rules of reading.py, graph.py and causes.py, compiled in kernels.py and edge_kernels.py. This module only decides which
-               levels are violated and by which transactions: the exact rules then find the shortest cycle among these few and explain it.
-Limits         whether causal consistency is violated without session order too is checked only up to WORK: beyond, the cycle is reported as
-               one that needs it, and models without sessions are not ruled out. Nothing false is reported.
+A million transactions take a few seconds here, and minutes in plain Python. kernels.py and edge_kernels.py implement the rules of
+reading.py, graph.py and causes.py. This module only determines which levels are violated and by which transactions. The plain rules then
+find the shortest cycle among those few and explain it.
+
+Whether causal consistency is also violated without session order is checked only if that takes at most MAX_BITSET_WORDS. Otherwise the
+cycle is reported as needing session order, and models without sessions are not ruled out. Nothing false is reported.
 """
 
 from __future__ import annotations
@@ -32,17 +33,22 @@ if TYPE_CHECKING:
     Flags = NDArray[np.bool_]
     Steps = tuple[Ints, Small]
 
-CLOCKS = 400_000_000  # entries of all clocks (1.6 GB): transactions times sessions
-MANY = 200_000  # transactions; causes of fewer take no time that anybody notices
-MOST = 1 << 31  # transactions and micro-ops fit into 32 bits
-WORK = 3_000_000_000  # words of bits that passes may take
-WIDTH = 512  # writers per pass
-PASS = 100_000_000  # words of bits in one pass (0.8 GB)
+CLOCKS = 400_000_000  # transactions times sessions (1.6 GB)
+MANY = 200_000  # up to this size, causal consistency is cheap enough to check even if not asked for
+MOST = 1 << 31  # transaction and micro-op numbers must fit in 32 bits
+WORK = 3_000_000_000  # 64-bit words, summed over all passes
+WIDTH = 512
+PASS = 100_000_000  # 0.8 GB
 
 
 class _Paths(NamedTuple):
-    """Session order: per transaction its session (dense), its place among the committed ones there, the one before it or -1; per session
-    its end."""
+    """Session order as arrays.
+
+    chain        per transaction: its session, numbered from 0
+    place        per transaction: its position among the committed transactions of its session
+    before       per transaction: the previous committed one in its session, or -1
+    session_end  per session: the number after its last transaction
+    """
 
     chain: Ints
     place: Ints
@@ -51,10 +57,11 @@ class _Paths(NamedTuple):
 
 
 def judge_columns(columns: SessionColumns, first: bool, wanted: Level = Level.CAUSAL) -> Judgement | None:
-    """Judge a history up to causal consistency, or None if the exact rules must. If a weaker level is wanted, a very large one is judged up
-    to that alone, and one whose causes cost too much up to read atomic.
+    """Check a history up to causal consistency. Return None if the plain rules must check it instead.
 
-    Cost: O(n^1.5 + n k), k sessions, and 4 n k bytes for their clocks; if that exceeds CLOCKS, causes are found by passes instead.
+    If only a weaker level is wanted, a very large history is checked only up to that level, and one whose causes cost too much only up to
+    read atomic. With k sessions this takes O(n^1.5 + n k) time and 4 n k bytes for vector clocks. Beyond MAX_CLOCK_ENTRIES, causes are
+    found with bit sets instead.
     """
     try:
         from splitbrain.checkers.weak_isolation import edge_kernels, kernels  # noqa: F401
@@ -70,11 +77,11 @@ def judge_columns(columns: SessionColumns, first: bool, wanted: Level = Level.CA
 
 
 class _TooMuch(Exception):
-    """Causes with session order would take more than WORK."""
+    """Raised when finding the causes with session order would take too much work."""
 
 
 def compile_all() -> None:
-    """Read and judge a small history whose causal violation needs no session order: that calls every kernel."""
+    """Compile every kernel by checking a small history whose causal violation needs no session order."""
     text = b"w(1,1,0,0)\nr(1,1,1,1)\nw(1,2,1,1)\nw(2,1,1,1)\nr(2,1,2,2)\nw(3,1,2,2)\nr(3,1,3,3)\nr(1,1,3,3)\nw(4,1,0,4)\n"
     history = read_plume(text, lambda: History([]))
     log = b"S" + bytes(8) + b"W" + bytes(24) + b"C" + bytes(8)
@@ -86,7 +93,7 @@ def compile_all() -> None:
 
 
 class _Analysis:
-    """The analysis of one history."""
+    """The analysis of one history. The "base" is session order plus reads-from; `line` is a topological order of it."""
 
     def __init__(self, columns: SessionColumns, first: bool, wanted: Level) -> None:
         self.columns, self.n, self.wanted = columns, len(columns.ok), wanted
@@ -111,7 +118,7 @@ class _Analysis:
         return _Paths(chain, place, before, np.r_[starts[1:], self.n].astype(np.int64))
 
     def judgement(self, upto: Level) -> Judgement:
-        """The violated levels, with a few of the transactions that show it."""
+        """Return the violated levels, each with a few of the transactions that show it."""
         shown, counts, unclear = self.resolved.odd_reads()
         seen = int((~self.columns.write & self.columns.ok[self.of]).sum())
         outcomes = {"ok": int(self.columns.ok.sum()), "fail": int((~self.columns.ok).sum()), "info": 0}
@@ -127,12 +134,14 @@ class _Analysis:
             if self._violated(upto, sessions=True) is None:
                 return []
         asked = [level for level in Level if level <= upto]
+        # Report the weakest level that is violated without session order, and any still weaker one that is violated with
+        # it.
         plain = self._weakest(asked, False)
         strict = self._weakest([level for level in asked if plain is None or level < plain.level], True)
         return [found for found in (plain, strict) if found is not None]
 
     def _sorted(self, sessions: bool) -> Ints | None:
-        """The transactions in topological order of the base; None if it has a cycle."""
+        """Return the transactions in topological order of the base, or None if it has a cycle."""
         import numpy as np
 
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
@@ -141,7 +150,7 @@ class _Analysis:
         return line if kernels.sort(self.n, *self._base(sessions), line) == self.n else None
 
     def _base(self, sessions: bool) -> tuple[Small, Small]:
-        """Reads-from and the steps of sessions."""
+        """Return the sources and targets of the reads-from edges and, with `sessions`, the session edges."""
         import numpy as np
 
         from splitbrain.checkers.weak_isolation.edge_kernels import base
@@ -151,7 +160,7 @@ class _Analysis:
         return source[:count], target[:count]
 
     def _edges(self, level: Level, sessions: bool) -> Small:
-        """The edges that the axiom forces: before, after, place of the read, place of the premise or -1."""
+        """Return the edges that the level's axiom forces, as rows of (before, after, read, premise read or -1)."""
         import numpy as np
 
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
@@ -168,7 +177,7 @@ class _Analysis:
         return np.concatenate([kernels.read_atomic(paths.chain, *by_read, *by_write, sessions), self._over_first()])
 
     def _read_committed(self, low: int, high: int) -> Small:
-        """The edges that the reads of these transactions force."""
+        """Return the edges that read committed forces for the reads of these transactions."""
         import numpy as np
 
         from splitbrain.checkers.weak_isolation.edge_kernels import read_committed
@@ -181,7 +190,7 @@ class _Analysis:
                 return edges[:count]
 
     def _causal(self, sessions: bool) -> Small:
-        """For a base without a cycle."""
+        """Return the edges that causal consistency forces. The base must be acyclic."""
         import numpy as np
 
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
@@ -214,7 +223,7 @@ class _Analysis:
         return rank
 
     def _over_first(self) -> Small:
-        """Reads of the initial state in keys that the first transaction wrote."""
+        """Return the edges for reads of the initial state in keys that the first transaction wrote."""
         import numpy as np
 
         if self.first == INITIAL:
@@ -227,7 +236,10 @@ class _Analysis:
         return edges
 
     def _graph(self, edges: Small, sessions: bool) -> tuple[Small, Small]:
-        """The base and the edges; the initial state is vertex n. The first transaction has edges to all if anything is before it."""
+        """Return the base and these edges as (sources, targets), with the initial state as vertex n.
+
+        The initial state and the first transaction get edges to all others only if some edge leads into them.
+        """
         import numpy as np
 
         source, target = self._base(sessions)
@@ -256,7 +268,10 @@ class _Analysis:
         return None
 
     def _violated(self, level: Level, sessions: bool) -> Small | None:
-        """The level's edges if they have a cycle with the base. Without session order they have none unless they have one with it."""
+        """Return the level's edges if they form a cycle with the base, else None.
+
+        Without session order there can be a cycle only if there is one with it.
+        """
         if (level, sessions) not in self.violated:
             if not sessions and level < Level.CAUSAL and self._violated(level, True) is None:
                 return None
@@ -266,7 +281,7 @@ class _Analysis:
         return self.violated[level, sessions]
 
     def _shown(self, level: Level, edges: Small, sessions: bool) -> Cycles:
-        """The strongly connected components; for the smallest few a cycle, explained by the exact rules."""
+        """Count the cyclic components, and explain one cycle in each of the smallest few by the plain rules."""
         import numpy as np
 
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
@@ -281,7 +296,7 @@ class _Analysis:
         return Cycles(TYPES[level] + ("-process" if sessions else ""), level, len(cyclic), cycles)
 
     def _cycle(self, edges: Small, inside: Flags, steps: Steps, sessions: bool) -> list[int]:
-        """A short cycle of a strongly connected component: the shortest through one of its first edges that are not session order."""
+        """Return a short cycle in a component: the shortest through one of its first edges that are not session edges."""
         import numpy as np
 
         forced = np.where(edges[:, :2] < 0, self.n, edges[:, :2])
@@ -312,7 +327,7 @@ class _Analysis:
         return found[::-1]
 
     def _exact(self, level: Level, edges: Small, sessions: bool, way: list[int]) -> tuple[Order, list[Any]]:
-        """The shortest cycle among the transactions of a cycle and of its proofs."""
+        """Apply the plain rules to a cycle's transactions and those that force its edges, and return their shortest cycle."""
         import numpy as np
 
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
@@ -325,7 +340,7 @@ class _Analysis:
         committed = np.r_[self.columns.ok, False]
         for before, after, read, _ in edges[near[edges[:, 0]]].tolist():
             if ahead.get(before) == (after if after >= 0 else self.n):
-                del ahead[before]  # one proof is enough
+                del ahead[before]  # one reason per edge is enough
                 reader = int(self.of[self.reads.op[read]])
                 cast.add(reader)
                 if base is not None and before != self.first:
@@ -341,7 +356,7 @@ class _Analysis:
         return order, shortest(order, level, part, few)
 
     def _known(self, numbers: list[int], cast: set[int]) -> set[tuple[int, int]]:
-        """(number, place) of the reads of these transactions that saw one of them, or the initial state."""
+        """Return (number, micro-op position) of these transactions' reads from one of them or from the initial state."""
         known = set()
         for number, t in enumerate(numbers):
             for r in range(int(self.reads.start[t]), int(self.reads.start[t + 1])):

@@ -1,15 +1,22 @@
-"""The commit order that a level demands: session order, reads-from, and a sufficient subset of the edges that its axiom forces.
+"""The commit order that a level requires: session order, reads-from, and enough of the edges that its axiom forces.
 
-Why it exists  a history satisfies a level exactly if these edges have no cycle (saturation), without searching for an order.
-Relies on      premises that do not mention the commit order: for read committed, read atomic and causal it suffices to add the implied
-               edges once. Only the strongest of them are added; the others follow along session order and other edges.
-Source         Biswas & Enea, On the complexity of checking transactional consistency, OOPSLA 2019 (axioms); Møldrup & Pavlogiannis, AWDIT,
-               PLDI 2025 (minimal edges, O(n^1.5)).
+The axiom: if t3 reads x from t1, another transaction t2 writes x, and the level's premise holds, then t2 precedes t1.
 
-Axiom: t3 reads x from t1, another t2 writes x, and the premise holds: then t2 is before t1. Premise of RC: t3 read something from t2
-before it read x from t1. RA: t2 is before t3 in their session, or t3 reads something from t2. CC: t2 reaches t3 by session order and
-reads-from. The initial state, and a first transaction that the file declares, precede all; a transaction with unknown outcome comes after
-its session and before nothing, since it may act at any later time.
+    read committed  t3 read something from t2 before it read x from t1
+    read atomic     t2 precedes t3 in their session, or t3 reads something from t2
+    causal          t2 reaches t3 through session order and reads-from
+
+No premise mentions the commit order, so adding the forced edges once is enough, and a history satisfies a level if and only if they have no
+cycle. Invariant: every forced edge that is left out follows by transitivity from session order and the edges that are added.
+
+Example: A, B and then t3 run in one session, A and B write x, and t3 reads x from t1. Read atomic forces both before t1, but only B -> t1
+is added, since A precedes B.
+
+The initial state precedes everything, as does a first transaction that the file declares. A transaction with unknown outcome follows its
+session but precedes nothing in it, since it may take effect at any later time.
+
+Source: Biswas & Enea, On the complexity of checking transactional consistency, OOPSLA 2019 (axioms); Møldrup & Pavlogiannis, AWDIT, PLDI
+2025 (minimal edges, O(n^1.5)).
 """
 
 from __future__ import annotations
@@ -27,7 +34,7 @@ from splitbrain.harness.op import OK
 
 
 class Level(IntEnum):
-    """From weak to strong; DEPENDENCY demands only that session order and reads-from have no cycle."""
+    """The levels from weak to strong. DEPENDENCY requires only that session order and reads-from have no cycle."""
 
     DEPENDENCY = 0
     READ_COMMITTED = 1
@@ -36,7 +43,7 @@ class Level(IntEnum):
 
 
 def demanded(order: Order, level: Level) -> Edges:
-    """Edges whose cycles are the violations of the level. For CAUSAL the base must have no cycle."""
+    """Return the edges whose cycles are the violations of the level. For CAUSAL, the base order must be acyclic."""
     edges = order.base()
     axiom = {Level.READ_COMMITTED: _read_committed, Level.READ_ATOMIC: _read_atomic, Level.CAUSAL: _causal}.get(level)
     if axiom is not None:
@@ -44,7 +51,7 @@ def demanded(order: Order, level: Level) -> Edges:
             if before != after and before != INITIAL:
                 edges.setdefault((before, after), why)
     late = {target for source, target in edges if target in (INITIAL, order.first) and source != INITIAL}
-    for root in sorted(late):  # the first transaction matters only if something is before it
+    for root in sorted(late):  # edges out of these roots matter only if some edge leads into them
         for txn in order.members:
             if txn.number != root:
                 edges.setdefault((root, txn.number), Why(FIRST))
@@ -55,7 +62,7 @@ Forced = Iterator[tuple[int, int, Why]]
 
 
 def _read_committed(order: Order) -> Forced:
-    """Successive reads of a key; and from the first read of t2 on, the next read of each key that t2 wrote."""
+    """Yield edges between successive reads of a key, and from each t2 to the next read, after it was seen, of each key it wrote."""
     last = order.reading.last
     for txn in order.members:
         reads = order.reading.reads[txn.number]
@@ -76,7 +83,7 @@ def _read_committed(order: Order) -> Forced:
 
 
 def _read_atomic(order: Order) -> Forced:
-    """The newest writer of a key in the session; and each transaction that is read, before the other writers of its keys."""
+    """Yield edges from the session's latest writer of each key read, and from each t2 that was read to the writers read for its keys."""
     last = order.reading.last
     newest: dict[tuple[int, Hashable], int] = {}
     for txn in order.members:
@@ -96,7 +103,7 @@ def _read_atomic(order: Order) -> Forced:
 
 
 def _causal(order: Order) -> Forced:
-    """The writers of each read's key that reach the reader, except those that reach another of them."""
+    """Yield edges from the latest writers of each read's key that reach the reader."""
     for txn in order.members:
         yield from _over_first(order, txn, order.reading.reads[txn.number])
     for reader, read, cause in newest_causes(order):
@@ -104,7 +111,7 @@ def _causal(order: Order) -> Forced:
 
 
 def _over_first(order: Order, txn: Txn, reads: Sequence[Read]) -> Forced:
-    """No read may miss the writes of the first transaction."""
+    """Yield an edge into the initial state, which closes a cycle, for each read that misses a write of the first transaction."""
     if order.first != INITIAL and txn.number != order.first:
         written = order.reading.last[order.first]
         for read in reads:
@@ -120,5 +127,5 @@ def _by_key(reads: Sequence[Read]) -> dict[Hashable, list[Read]]:
 
 
 def _common(one: dict[Hashable, Any], other: dict[Hashable, Any]) -> list[Hashable]:
-    """Keys that both have; iterates over the smaller side."""
+    """Return the keys that both dicts have, iterating over the smaller one."""
     return [key for key in one if key in other] if len(one) < len(other) else [key for key in other if key in one]

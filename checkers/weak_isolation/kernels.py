@@ -1,8 +1,12 @@
-"""The compiled part of resolved.py: finds the write that each read saw.
+"""Kernels for resolved.py that find the write that each read saw, by the rules of reading.py.
 
-Why it exists  a million transactions have some millions of reads: in plain Python half a minute, compiled half a second.
-Relies on      numba's cache; the same rules as reading.py. Transactions are numbered session after session; all are ok or failed. A writer
-               INITIAL is the initial state.
+A million transactions have some millions of reads, which take half a minute in plain Python and half a second compiled. Transactions are
+numbered session by session, and all are ok or failed.
+
+ok, start, size          per transaction: whether it committed, its first micro-op, and how many it has
+write, key, value, null  per micro-op: whether it is a write, its key, its value, and whether that is null
+of                       per micro-op: its transaction
+table                    a hash table with linear probing from (key, value) to a final write's micro-op; -1 marks a free slot
 """
 
 from __future__ import annotations
@@ -11,8 +15,8 @@ import numpy as np
 
 from splitbrain.harness.compiled.kernels import njit
 
-INITIAL, UNCLEAR, UNEXPLAINED = -1, -2, -3
-FEW = 32  # keys that are sorted by insertion, which allocates nothing
+INITIAL, UNCLEAR, UNEXPLAINED = -1, -2, -3  # in place of a writer: the initial state, several writers, no writer
+FEW = 32  # up to this many keys are sorted by insertion, which allocates nothing
 
 
 @njit(cache=True, nogil=True, _nrt=False)
@@ -23,7 +27,7 @@ def _mix(one, other, mask):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def number_keys(key, number):  # type: ignore[no-untyped-def]
-    """Keys by first appearance; how many there are."""
+    """Fill `number` with dense key numbers in order of first appearance, and return the number of keys."""
     table = np.full(1 << 12, -1, np.int64)
     known = np.empty(1 << 11, np.int64)
     count = 0
@@ -36,7 +40,7 @@ def number_keys(key, number):  # type: ignore[no-untyped-def]
             known[count] = key[i]
             count += 1
             number[i] = count - 1
-            if 2 * count >= len(table):
+            if 2 * count >= len(table):  # half full: double the table and rehash
                 known = np.concatenate((known, np.empty(len(known), np.int64)))
                 table = np.full(2 * len(table), -1, np.int64)
                 for k in range(count):
@@ -51,9 +55,11 @@ def number_keys(key, number):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def roles(ok, start, size, write, key, keys, value, null, of, final, external, wrong):  # type: ignore[no-untyped-def]
-    """Per micro-op: its transaction, whether it is the last write of its key there, an external read, or an internal read of a wrong value.
-    Failed transactions have neither reads nor last writes."""
-    by = np.full(keys, -1, np.int64)
+    """Fill `of`, and mark each micro-op that is a `final` write to its key, an `external` read, or a `wrong` internal read.
+
+    The micro-ops of failed transactions are not marked.
+    """
+    by = np.full(keys, -1, np.int64)  # per key: the last transaction that wrote it; `last` is that micro-op
     last = np.empty(keys, np.int64)
     for t in range(len(ok)):
         for i in range(start[t], start[t] + size[t]):
@@ -74,7 +80,7 @@ def roles(ok, start, size, write, key, keys, value, null, of, final, external, w
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _slot(table, key, value, i):  # type: ignore[no-untyped-def]
-    """The slot of the write with a micro-op's key and value, or a free one; successive values of a key share a cache line."""
+    """Return the slot for micro-op i's key and value, or the free slot where it belongs. Consecutive values share a cache line."""
     mask = len(table) - 1
     slot = (_mix(key[i], value[i] >> 4, mask) + (value[i] & 15)) & mask
     while table[slot] >= 0 and (key[table[slot]] != key[i] or value[table[slot]] != value[i]):
@@ -84,7 +90,7 @@ def _slot(table, key, value, i):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def index_writes(final, key, value, table, twice):  # type: ignore[no-untyped-def]
-    """Put the last writes (`final`: their micro-ops) into the table by key and value; `twice` marks duplicates."""
+    """Insert the micro-ops listed in `final` into the table, and mark in `twice` each entry whose key and value are written again."""
     for i in final:
         slot = _slot(table, key, value, i)
         if table[slot] >= 0:
@@ -95,7 +101,7 @@ def index_writes(final, key, value, table, twice):  # type: ignore[no-untyped-de
 
 @njit(cache=True, nogil=True)
 def resolve(reads, key, value, null, of, table, twice, r_writer):  # type: ignore[no-untyped-def]
-    """For each external read (`reads`: their micro-ops) the transaction whose write it saw, INITIAL, UNCLEAR or UNEXPLAINED."""
+    """Fill `r_writer` with the transaction that each micro-op in `reads` read from, or with INITIAL, AMBIGUOUS or UNEXPLAINED."""
     for r in range(len(reads)):
         i, writer = reads[r], INITIAL
         if not null[i]:
@@ -108,7 +114,7 @@ def resolve(reads, key, value, null, of, table, twice, r_writer):  # type: ignor
 
 @njit(cache=True, nogil=True)
 def external_reads(start, size, external, r_start, r_op):  # type: ignore[no-untyped-def]
-    """Per transaction its external reads, as places of `r_op`, which has room for one more."""
+    """Fill `r_op` with each transaction's external reads, starting at r_start[t]. `r_op` needs one spare entry."""
     count = 0
     for t in range(len(start)):
         r_start[t] = count
@@ -120,7 +126,7 @@ def external_reads(start, size, external, r_start, r_op):  # type: ignore[no-unt
 
 @njit(cache=True, nogil=True)
 def last_writes(ok, start, size, key, final, w_start, w_key):  # type: ignore[no-untyped-def]
-    """Per transaction the keys that it writes, ascending."""
+    """Fill `w_key` with the sorted keys that each transaction writes, starting at w_start[t]."""
     count = 0
     for t in range(len(ok)):
         w_start[t] = count

@@ -1,10 +1,8 @@
-"""Decides which levels a history satisfies, with a cycle for each kind of violation.
+"""Decide which levels a history satisfies, with a cycle for each kind of violation.
 
-Why it exists  the checker of session files and rw-register both need to know whether some commit order explains the transactions.
-Relies on      each level implying the weaker ones: the strongest is checked first, and a history that satisfies it needs no other check.
-
-If a cycle needs session order, the anomaly's name ends with -process, and models without sessions may still hold (Biswas & Enea's levels
-include session order).
+Both the weak-isolation and the rw-register checker use this. Each level implies the weaker ones, so the strongest is checked first, and a
+history that satisfies it needs no other check. Biswas & Enea's levels include session order. If a cycle needs it, the anomaly's name ends
+with -process, and models without sessions may still hold.
 """
 
 from __future__ import annotations
@@ -32,7 +30,7 @@ LEVELS = {"read-committed": Level.READ_COMMITTED, "read-atomic": Level.READ_ATOM
 
 
 class Cycles(NamedTuple):
-    """Cycles of one type: the level that they violate; `found` components have one, the first SHOWN are listed."""
+    """The cycles of one type and the level that they violate. `found` components have one; the first MAX_SHOWN are listed."""
 
     type: str
     level: Level
@@ -41,12 +39,15 @@ class Cycles(NamedTuple):
 
 
 class Judgement(NamedTuple):
-    """The results for the reads, and the cycles: at most one type without session order and one with it, which is the weaker one.
+    """The result of checking the levels.
 
-    figures   txns, ok, fail, info, sessions; seen: how many reads of ok transactions returned something
-    counts    reads without an explanation by type; shown: at most SHOWN of each, with transactions numbered as in its order
-    unclear   a read with several explanations
-    upto      the strongest level that was checked
+    figures  the counts txns, ok, fail, info and sessions
+    seen     how many reads of ok transactions returned a result
+    counts   the unexplained reads by type
+    shown    at most MAX_SHOWN of each type, each with the order whose transaction numbers it uses
+    unclear  a read with several possible writers, if there is one
+    cycles   at most one type that needs no session order, and one of a weaker level that does
+    upto     the strongest level that was checked
     """
 
     figures: dict[str, Any]
@@ -66,12 +67,10 @@ class Judgement(NamedTuple):
 
 
 def judge(txns: Sequence[Txn], level: Level = Level.CAUSAL, *, sessions: bool = True, first: bool = False) -> Judgement:
-    """Judge register transactions up to a level.
+    """Check register transactions, as returned by `read_register_txns`, up to a level.
 
-    Args:    txns: of `read_register_txns`, numbered from 0 in order of invocation; sessions: the order within each process counts;
-             first: the first transaction precedes all others.
-    Cost:    O(n^1.5) for read committed and read atomic; for causal a pass over the history for each 4096 writes, limited to the part where
-    their keys are used.
+    With `sessions`, the order within each process counts. With `first`, the first transaction precedes all others. Read committed and read
+    atomic take O(n^1.5). Causal takes one pass per 4096 writes, over the part of the history where their keys are used.
     """
     reading = Reading(txns)
     order = Order(reading, sessions, first)
@@ -101,7 +100,7 @@ def _keeps(order: Order, level: Level) -> bool:
 
 
 def _weakest(order: Order, upto: Level, suffix: str) -> Cycles | None:
-    """The cycles of the weakest violated level."""
+    """Return the cycles of the weakest violated level, or None."""
     for level in Level:
         if level > upto:
             break

@@ -1,7 +1,7 @@
-"""The commit order that is known before any axiom: session order, reads-from, and the first transaction.
+"""The base order: the part of the commit order that is known before any axiom is applied.
 
-Why it exists  causes.py computes reachability in this order, and graph.py adds the edges that a level demands.
-Relies on      reading.py for the write that each read saw.
+It consists of session order, reads-from (reading.py) and the first transaction. causes.py computes reachability in it, and graph.py adds
+the edges that a level forces.
 """
 
 from __future__ import annotations
@@ -16,8 +16,11 @@ SESSION, WR, FIRST, FORCED = "session", "wr", "first", "forced"
 
 
 class Why(NamedTuple):
-    """The reason for an edge. For a read or an axiom: the reader and the place of its read; `by`: the place of the read that is the premise
-    (RC, RA), NO_READ if session order or a causal path is."""
+    """The reason for an edge.
+
+    For reads-from or an axiom, `reader` and `at` identify the read. `by` is the position of the read that is the axiom's premise, or
+    NO_READ if the premise is session order or a causal path.
+    """
 
     kind: str
     reader: int = INITIAL
@@ -30,11 +33,13 @@ Edges = dict[tuple[int, int], Why]
 
 
 class Order:
-    """The known part of a history's commit order.
+    """The base order of a history.
 
-    sessions   True: session order counts
-    first      number of the transaction that precedes all others, or INITIAL
-    before     per transaction the one before it in its session, or INITIAL; place: (process, place in it)
+    sessions  whether session order counts
+    first     the number of the transaction that precedes all others, or INITIAL
+    before    per transaction: the previous acknowledged one in its session, or INITIAL
+    place     per transaction: (process, position in it)
+    members   the committed transactions
     """
 
     def __init__(self, reading: Reading, sessions: bool, first: bool) -> None:
@@ -57,22 +62,22 @@ class Order:
         self.members = [txn for txn in txns if reading.committed[txn.number]]
 
     def precedes(self, earlier: int, later: int) -> bool:
-        """By session order, or as the first transaction."""
+        """Return whether `earlier` precedes `later` in their session, or as the initial state or first transaction."""
         if earlier in (INITIAL, self.first) and later not in (INITIAL, earlier):
             return True
         one, other = self.place[earlier], self.place[later]
         return self.sessions and later != INITIAL and one[0] == other[0] and one[1] < other[1] and self.reading.txns[earlier].outcome == OK
 
     def writes(self, number: int, key: Hashable) -> bool:
-        """The initial state writes every key."""
+        """Return whether a transaction writes a key. The initial state writes every key."""
         return number == INITIAL or key in self.reading.last[number]
 
     def base(self) -> Edges:
-        """Reads-from and the steps of sessions."""
+        """Return the reads-from edges and the edges between consecutive transactions of a session."""
         edges: Edges = {}
         for txn in self.members:
             for read in self.reading.reads[txn.number]:
-                if read.writer != INITIAL:  # `demanded` adds the initial state where it matters
+                if read.writer != INITIAL:  # graph.py adds the initial state's edges where they matter
                     edges.setdefault((read.writer, txn.number), Why(WR, txn.number, read.at))
         for txn in self.members:
             if self.before[txn.number] != INITIAL:

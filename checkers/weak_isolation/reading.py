@@ -1,12 +1,12 @@
-"""Read consistency: finds the write that each read of a committed transaction saw, and the reads that no level explains.
+"""Find the write that each read of an ok transaction saw, and the reads that no level can explain.
 
-Why it exists  every axiom of the levels needs "t3 reads x from t1"; a read without a writer is wrong under all of them.
-Relies on      registers whose values identify their writer. A read with several possible writers is left out, which can only hide an
-               anomaly, so the verdict is then `unknown` unless something else is wrong.
+Every axiom needs the relation "t3 reads x from t1", and a read without a writer violates all levels. Values must identify their writer. A
+read with several possible writers is left out. That can only hide an anomaly, so the verdict is then `unknown` unless something else is
+wrong.
 
-A read of a key that its own transaction wrote before is internal. Any other is explained by a transaction that did not fail, is not
-the reader, and whose last write of the key is the value; of null also by the initial state. No explanation: garbage-read, G1a, G1b or
-future-read, depending on the writers that exist.
+A read is internal if its own transaction wrote the key earlier. An external read is explained by another transaction that did not fail and
+whose last write to the key is that value; a read of null is also explained by the initial state. An unexplained read is garbage-read, G1a,
+G1b or future-read, depending on who wrote the value.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from typing import Any, NamedTuple
 from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Txn
 from splitbrain.harness.op import FAIL, OK
 
-INITIAL = -1  # instead of a transaction's number: the state before all of them
+INITIAL = -1  # in place of a transaction number: the initial state
 INTERNAL, GARBAGE, ABORTED, INTERMEDIATE, FUTURE = "internal", "garbage-read", "G1a", "G1b", "future-read"
 FINDINGS = (GARBAGE, ABORTED, INTERMEDIATE, FUTURE, INTERNAL)
 
 
 class Read(NamedTuple):
-    """An external read: its place among the transaction's micro-ops, its key, the number of the transaction that it saw."""
+    """An external read: its position among the transaction's micro-ops, its key, and the number of the transaction that it read from."""
 
     at: int
     key: Hashable
@@ -31,8 +31,9 @@ class Read(NamedTuple):
 
 
 class Finding(NamedTuple):
-    """A read without an explanation. `writer`: the transaction that wrote the value nevertheless; `own`: the correct value of an internal
-    read."""
+    """An unexplained read. `writer` is a transaction that wrote the value but cannot explain it; `own` is what an internal read should
+    return.
+    """
 
     type: str
     reader: int
@@ -50,17 +51,18 @@ class Unclear(NamedTuple):
 
 
 class Reading:
-    """The results for all reads.
+    """The reads-from relation of a history.
 
-    committed   per transaction: it is ok, or its outcome is unknown and one of its writes was read
-    last        per transaction: key -> the value that it wrote last
-    reads       per transaction: the external reads that have one explanation; none unless it is ok
-    findings    reads that no level explains; unclear: reads with several explanations
-    seen        how many reads of ok transactions returned something
+    committed  per transaction: whether it is ok, or has an unknown outcome and one of its writes was read
+    last       per transaction: key -> the last value that it wrote
+    reads      per transaction: its external reads that have exactly one possible writer; empty unless it is ok
+    findings   the reads that no level explains
+    unclear    the reads with several possible writers
+    seen       how many reads of ok transactions returned a result
     """
 
     def __init__(self, txns: Sequence[Txn], counts: Callable[[int, int], bool] | None = None) -> None:
-        """`counts(number, place)`: whether a read is checked; all are, unless the transactions are only some of a history's."""
+        """`counts(number, position)` selects the reads to check, for use when `txns` is only part of a history. The default is all."""
         self.txns = txns
         self._counts = counts
         self.findings: list[Finding] = []
@@ -94,7 +96,7 @@ class Reading:
         return reads
 
     def _writer(self, reader: int, at: int, key: Hashable, value: Any) -> int | None:
-        """The one transaction that explains the read, or None, with the reason recorded."""
+        """Return the read's only possible writer. Otherwise record why there is none, or several, and return None."""
         written = self._written.get((key, value), ())
         explaining = [
             number for number in written if number != reader and self.txns[number].outcome != FAIL and self.last[number][key] == value

@@ -1,7 +1,7 @@
-"""The reads of a large history of sessions, resolved on arrays: the write that each one saw, and unexplained reads.
+"""Find the write that each read saw, and the unexplained reads, for a large history of sessions in arrays.
 
-Why it exists  the fast path's version of reading.py: the same rules, a million transactions in half a second.
-Relies on      kernels.py. The few reads without exactly one explanation are handled one by one.
+This is the fast path's version of reading.py: the same rules, at half a second for a million transactions (kernels.py). The few "odd"
+reads, which do not have exactly one writer, are handled one by one in Python.
 """
 
 from __future__ import annotations
@@ -26,7 +26,13 @@ if TYPE_CHECKING:
 
 
 class Reads(NamedTuple):
-    """Per transaction its reads with one explanation (start: n + 1 entries): micro-op, key, writer; and the keys that it writes."""
+    """The reads that have exactly one writer, and the written keys, by transaction.
+
+    start            the reads of transaction t are start[t] to start[t + 1] - 1
+    op, key, writer  per read: its micro-op, its key and the transaction that it read from
+    w_start, w_key   in the same layout: the keys that each transaction writes
+    keys             the number of keys
+    """
 
     start: Ints
     op: Ints
@@ -38,8 +44,13 @@ class Reads(NamedTuple):
 
 
 class Resolved:
-    """Per micro-op: key (dense numbers), its transaction (`of`), whether it is a last write (`final`) or an external read. `reads`: those
-    with one explanation."""
+    """The reads-from relation of a history in columns.
+
+    key, of                 per micro-op: its dense key number and its transaction
+    final, external, wrong  per micro-op: whether it is a last write, an external read, or an internal read of a wrong value
+    odd                     the micro-ops of the reads without exactly one writer
+    reads                   all other external reads
+    """
 
     def __init__(self, columns: SessionColumns) -> None:
         import numpy as np
@@ -66,7 +77,7 @@ class Resolved:
         self.reads = Reads(start, op, self.key[op], writer, w_start, w_key, max(1, keys))
 
     def _written(self) -> tuple[NDArray[np.int32], NDArray[np.bool_]]:
-        """The table of last writes, and per micro-op whether another one writes the same."""
+        """Return the hash table of last writes, and a mask of its entries whose key and value are written again."""
         import numpy as np
 
         from splitbrain.checkers.weak_isolation.kernels import index_writes
@@ -77,7 +88,7 @@ class Resolved:
         return table, twice
 
     def _by_transaction(self) -> tuple[Ints, Ints, Ints, Ints]:
-        """Where each transaction's external reads begin, and their micro-ops; the same of the keys that it writes."""
+        """Return offsets and micro-ops of each transaction's external reads, then offsets and keys of its writes."""
         import numpy as np
 
         from splitbrain.checkers.weak_isolation.kernels import external_reads, last_writes
@@ -89,7 +100,7 @@ class Resolved:
         return start, op[:-1], w_start, w_key
 
     def _writers_of_odd(self) -> dict[tuple[int, int], list[int]]:
-        """(key, value) of each read without exactly one explanation -> the micro-ops that write it."""
+        """Map the (key, value) of each odd read to the micro-ops that write it."""
         import numpy as np
 
         value = self.columns.value
@@ -104,7 +115,7 @@ class Resolved:
         return written
 
     def _with_odd(self, op: Ints, writer: Ints, start: Ints) -> tuple[Ints, Ints, Ints]:
-        """The reads, including those with one explanation because the value's other writer is the reader itself."""
+        """Add back the odd reads that have one writer after all, because the value's other writer is the reader itself."""
         import numpy as np
 
         more = [(i, writers[0]) for i in self.odd.tolist() for type_, writers in [self._explain(i)] if not type_ and len(writers) == 1]
@@ -116,7 +127,7 @@ class Resolved:
         return op, writer, np.searchsorted(self.of[op], np.arange(self.n + 1))
 
     def odd_reads(self) -> tuple[list[tuple[Finding, Order]], Counter[str], tuple[Unclear, Sequence[Txn]] | None]:
-        """The findings that are shown, how many there are of each type, and the first read with several explanations."""
+        """Return the findings to show, the count of each type, and the first read with several possible writers."""
         import numpy as np
 
         wrong = np.flatnonzero(self.wrong)
@@ -132,7 +143,7 @@ class Resolved:
         return [self._finding(type_, i, writer) for type_, same in found.items() for i, writer in same[:SHOWN]], counts, unclear
 
     def _explain(self, i: int) -> tuple[str, list[int]]:
-        """(type of the finding, "" if there is an explanation; transactions that wrote the value)."""
+        """Return (the anomaly type of read i, or "" if it has a possible writer; the transactions that wrote its value)."""
         reader = int(self.of[i])
         written = self.written[int(self.key[i]), int(self.columns.value[i])]
         explaining = sorted({int(self.of[w]) for w in written if self.final[w]} - {reader})
@@ -161,7 +172,7 @@ class Resolved:
         return Unclear(cast.index(reader), i - int(self.columns.start[reader]), tuple(cast.index(t) for t in writers)), txns
 
     def txn(self, number: int, t: int) -> Txn:
-        """A transaction with a new number."""
+        """Build transaction t as an object, renumbered as `number`."""
         columns = self.columns
         mops = tuple(Mop(WRITE if f == "w" else READ, key, value) for f, key, value in columns.mops(t))
         return Txn(number, int(columns.session[t]), 2 * t, 2 * t + 1, 2 * t + 1, OK if columns.ok[t] else FAIL, mops)

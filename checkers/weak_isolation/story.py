@@ -1,7 +1,6 @@
-"""Explains anomalies of the weak levels: the transactions, a sentence that proves each edge, the contradiction.
+"""Explain violations of the weak levels: name the transactions, give a sentence for each edge, and end with the contradiction.
 
-Why it exists  a verdict convinces only readers who can follow it.
-Relies on      edges that name the reads that prove them; witness.py verifies the same from the history.
+Each edge names the reads that force it, so witness.py can verify it against the history.
 """
 
 from __future__ import annotations
@@ -21,18 +20,18 @@ from splitbrain.checkers.weak_isolation.reading import ABORTED, FUTURE, GARBAGE,
 from splitbrain.harness.verdict import Anomaly
 
 START = "the initial state"
-QUOTED = 12  # a transaction with at most so many micro-ops is quoted whole
+QUOTED = 12  # a longer transaction is quoted only in part
 LEFT_OUT = Mop("…", None, None)
 NAMES = {Level.READ_COMMITTED: "read-committed", Level.READ_ATOMIC: "read-atomic", Level.CAUSAL: "causal"}
 
 
 def broken_levels(level: Level) -> list[str]:
-    """The names of the levels that are violated with this one, the weakest first."""
+    """Return the names of this level and all stronger ones, the weakest first."""
     return [name for stronger, name in NAMES.items() if stronger >= level]
 
 
 def say(mop: Mop) -> str:
-    """A micro-op."""
+    """Format a micro-op."""
     if mop is LEFT_OUT:
         return mop.kind
     if mop.value is UNSEEN:
@@ -49,7 +48,7 @@ def _plain(mop: Mop) -> Any:
 
 
 class _Cast(NamedTuple):
-    """Transactions by name, in order of appearance; `keys` and `places` (of micro-ops) are those that the message mentions."""
+    """Names transactions in order of first mention, and tracks the `keys` and micro-ops (`places`) that the message mentions."""
 
     order: Order
     names: dict[int, str]
@@ -68,7 +67,7 @@ class _Cast(NamedTuple):
         return mop
 
     def quote(self, number: int) -> str:
-        """A transaction; a long one only with the micro-ops that the message mentions."""
+        """Format a transaction. Of a long one, show only the micro-ops that the message mentions."""
         txn = self.order.reading.txns[number]
         if len(txn.mops) > QUOTED:
             spoken = [mop for at, mop in enumerate(txn.mops) if (number, at) in self.places or (mop.kind == WRITE and mop.key in self.keys)]
@@ -77,7 +76,7 @@ class _Cast(NamedTuple):
 
 
 def tell_cycle(type_: str, level: Level, steps: Sequence[Step], order: Order, by_sessions: bool) -> Anomaly:
-    """A cycle as an anomaly; for a history of sessions it also rules out the levels by name."""
+    """Return the anomaly for a cycle. For a history of sessions, it also rules out the levels by name."""
     cast = _Cast(order, {}, set(), set())
     for source, _, _ in steps:
         cast.name(source)
@@ -133,7 +132,7 @@ def _told(cast: _Cast, way: Sequence[int]) -> str:
 
 
 def tell_finding(finding: Finding, order: Order, by_sessions: bool) -> Anomaly:
-    """A read that no level explains as an anomaly."""
+    """Return the anomaly for a read that no level explains."""
     cast = _Cast(order, {}, set(), set())
     numbers = [finding.reader] if finding.writer in (None, finding.reader) else [finding.writer, finding.reader]
     for number in numbers:
@@ -170,6 +169,6 @@ def _anomaly(type_: str, level: Level, said: str, cast: _Cast, witness: dict[str
 
 
 def weakest_ruled_out(models: set[str], by_sessions: bool) -> list[str]:
-    """The weakest of the models, under their names."""
+    """Return the weakest of these models. For a history of sessions, causal-cerone is called causal."""
     found = weakest({"causal-cerone" if model == "causal" else model for model in models})
     return ["causal" if model == "causal-cerone" and by_sessions else model for model in found]

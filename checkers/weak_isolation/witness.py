@@ -1,7 +1,6 @@
-"""Verifies a witness from the ops that it quotes, by the axioms alone.
+"""Verify a weak-isolation witness against the history, edge by edge, using only the axioms.
 
-Why it exists  a second, simple implementation must agree with each edge of a witness.
-Relies on      no other code of the package: it reads the history's ops itself.
+This second, simple implementation uses no other code of the package, and reads the ops itself.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ class _Txn(NamedTuple):
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
-    """True if the quoted ops are in the history and prove the anomaly. Cost: one pass over the history for each edge."""
+    """Return whether the quoted ops are in the history and demonstrate the anomaly. Each edge takes a pass over the history."""
     txns = _txns(history)
     named = {quoted["name"]: txns.get(quoted["ops"][0]) for quoted in anomaly.witness["txns"]}
     cast = {name: txn for name, txn in named.items() if txn is not None}
@@ -70,7 +69,7 @@ def _external(txn: _Txn, at: int) -> bool:
 
 
 class _Proof:
-    """Checks the edges of a cycle of one level; `used_session` afterwards: an edge or a premise was session order."""
+    """Verifies the edges of a cycle for one level. Afterwards, `used_session` says whether an edge or premise needed session order."""
 
     def __init__(self, txns: list[_Txn], cast: dict[str, _Txn], level: int, first: bool) -> None:
         self.txns, self.cast, self.level, self.first = txns, cast, level, first
@@ -104,7 +103,7 @@ class _Proof:
         return self.level == 3 and all(self.step(*pair, reads=True) for pair in pairwise(way))
 
     def step(self, source: str, target: str, *, reads: bool) -> bool:
-        """One step of session order, from the first transaction, or (with `reads`) of reads-from."""
+        """Verify one step of session order, from the first transaction or, with `reads`, of reads-from."""
         if target == _START or not self.committed(self.cast[target]):
             return False
         if source == _START:
@@ -121,7 +120,7 @@ class _Proof:
         return _external(reader, at) and _same(reader.mops[at][1], key) and _same(reader.mops[at][2], value)
 
     def read_from(self, reader: _Txn, at: int, writer: str) -> bool:
-        """Whether the read has exactly that explanation."""
+        """Return whether `writer` is the read's only possible writer."""
         possible = self.explanations(reader, at)
         return len(possible) == 1 and possible[0] is self.cast.get(writer)
 
@@ -145,7 +144,7 @@ class _Proof:
 
 
 def _phenomenon(anomaly: Anomaly, cast: dict[str, _Txn], txns: list[_Txn]) -> bool:
-    """A read without an explanation, of the kind that the type says."""
+    """Verify that the quoted read is unexplained in the way that the anomaly's type says."""
     reader, at = cast[anomaly.witness["reader"]], anomaly.witness["at"]
     f, key, value = reader.mops[at]
     if f != "r" or reader.outcome != "ok" or not _same(key, anomaly.witness["key"]) or not _same(value, anomaly.witness["value"]):
