@@ -28,7 +28,7 @@ class Compared(NamedTuple):
 
 
 def compare(history):
-    """What the checker says differently from the oracle."""
+    """Return the checker's differences from the oracle, with statistics about the history."""
     txns = read_txns(history)
     versions = Versions(txns)
     cycles = sorted((cycle.type, len(cycle.steps)) for cycle in find_cycles(versions, dependencies(versions)))
@@ -57,7 +57,7 @@ STRICT = "strict-serializable"
 
 
 def by_file(history):
-    """The same history, its arrays made from the bytes of its file."""
+    """Return the same history with columns parsed from its JSON lines."""
     data = b"".join(msgspec.json.encode(msgspec.structs.replace(op, error=None)) + b"\n" for op in history.ops)
     read = History(list(history.ops))
     read.txns = read_txn_columns(data, 0, edn=False, ours=True)
@@ -66,7 +66,7 @@ def by_file(history):
 
 
 def difference(history, exact=None):
-    """What both roads say differently; None if nothing. exact: what the exact rules say, if that is known."""
+    """Return how the array path's verdict differs from the plain path's, or None. `exact` is the plain verdict, if already known."""
     exact = exact or judge(read_txns(history), STRICT)
     swift = judge_lists(lists_of(history), STRICT)
     if swift is None:
@@ -75,7 +75,7 @@ def difference(history, exact=None):
 
 
 def unusual(history, rng):
-    """Spoiled in ways that the generator does not know: values swapped between completions, reads altered, types changed."""
+    """Corrupt a history in ways that the generator does not: change outcomes, and drop, add or reverse elements of reads."""
     ops = [msgspec.structs.replace(op) for op in history.ops]
     for _ in range(rng.randint(1, 3)):
         op = rng.choice([op for op in ops if op.type != "invoke"])

@@ -31,7 +31,7 @@ class Compared(NamedTuple):
 
 
 def compare(history, rng):
-    """What the checker says differently from the oracle, asked for a model that is drawn, with assumptions that are drawn."""
+    """Return the checker's differences from the oracle, for a random model and random assumptions."""
     expected = rng.choice(oracle.MODELS)
     assumed = tuple(name for name in ASSUMABLE if rng.random() < 0.4) if rng.random() < 0.4 else ()
     txns = read_register_txns(history)
@@ -63,7 +63,7 @@ STRICT = "strict-serializable"
 
 
 def by_file(history):
-    """The same history, its arrays made from the bytes of its file."""
+    """Return the same history with columns parsed from its JSON lines."""
     data = b"".join(msgspec.json.encode(msgspec.structs.replace(op, error=None)) + b"\n" for op in history.ops)
     read = History(list(history.ops))
     read.txns = read_txn_columns(data, 0, edn=False, ours=True)
@@ -72,7 +72,7 @@ def by_file(history):
 
 
 def unusual(history, rng):
-    """Spoiled in ways that the generator does not know: types changed, values of reads altered, taken away, or of later writes."""
+    """Corrupt a history in ways that the generator does not: change outcomes, and make reads return null or other values."""
     ops = [msgspec.structs.replace(op) for op in history.ops]
     for _ in range(rng.randint(1, 4)):
         op = rng.choice([op for op in ops if op.type != "invoke"])
@@ -84,7 +84,10 @@ def unusual(history, rng):
 
 
 def difference(history):
-    """(what both roads say differently by rules alone, or None; the types found, None if the rules do not violate the model)."""
+    """Compare the array path with the plain path, without complete searches.
+
+    Return (the difference or None, the anomaly types found or None if the array path gives no verdict).
+    """
     read = by_file(history)
     with mock.patch.object(checker, "settle", return_value=Settled()):
         swift, exact = judge_columns(read.txns, STRICT, few=0), judge(read_register_txns(history), STRICT)

@@ -23,7 +23,7 @@ class Compared(NamedTuple):
 
 
 def compare(history, road="few"):
-    """What the checker says differently from the oracle, on one of the roads that lead to the same verdict."""
+    """Return the checker's differences from the oracle. `road` selects the kind of pruning, which must not affect the verdict."""
     before = {name: getattr(prune, name) for name in ROADS[road]}
     for name, value in ROADS[road].items():
         setattr(prune, name, value)
@@ -74,7 +74,7 @@ def _wrong(history, model, told, truth):
 
 
 def spoilt(history, anomaly: Anomaly) -> bool:
-    """Whether the verifier takes a witness that lacks one of its cycles."""
+    """Return whether the verifier wrongly accepts the witness with one of its cycles removed."""
     cycles = anomaly.witness.get("cycles", [])
     less = Anomaly(anomaly.type, anomaly.message, anomaly.ops, witness={**anomaly.witness, "cycles": cycles[1:]})
     return len(cycles) > 1 and verify_witness(history, less)

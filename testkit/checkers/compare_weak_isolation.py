@@ -24,15 +24,17 @@ class Compared(NamedTuple):
 
 
 def drawn(seed):
-    """(history, whether its first transaction precedes all others)."""
+    """Return a random history, and whether its first transaction precedes all others."""
     rng = random.Random(seed)
     first = rng.random() < 0.2
     return oracle.random_history(rng, first), first
 
 
 def compare(history, first, thorough=True):
-    """What the levels say differently from their definitions, what the witnesses do not prove; `thorough`: also without session order, and
-    which cycle could be shorter."""
+    """Return the checker's differences from the oracle, and any rejected witnesses.
+
+    With `thorough`, also check the levels without session order, and that each cycle is a shortest one.
+    """
     txns = read_register_txns(history)
     differences = []
     broken = []
@@ -85,7 +87,7 @@ def _against_the_shortest(history, judgement, first):
 
 
 def text_of(history):
-    """A random history as Plume's text, without the transactions of unknown outcome, which it cannot say."""
+    """Encode a history in Plume's text format, without the transactions of unknown outcome, which it cannot express."""
     lines = []
     calls = [call for call in history.calls() if call.outcome != "info"]
     for number, call in enumerate(calls):
@@ -98,12 +100,12 @@ def text_of(history):
 
 
 def difference_of_roads(seed):
-    """(what the fast road says otherwise, or "", the types that it finds or its verdict)."""
+    """Compare both paths on a random history. Return (the difference or "", the anomaly types or else the verdict)."""
     return difference_in(text_of(drawn(seed)[0]) or b"r(1,0,1,1)\n")  # all of unknown outcome: nothing to write
 
 
 def difference_in(data):
-    """The same of a file."""
+    """Compare both paths on a file in Plume's format, with the same result as `diff_paths_on_seed`."""
     exact = plume.read_lines(Path("text"), data)
     fast = read_plume(data, lambda: exact)
     if fast is None or fast.header != exact.header or list(fast.ops[:]) != exact.ops:

@@ -1,4 +1,4 @@
-"""The definition of the bank's rules, and random banks whose reads are torn, whose transfers get lost, with accounts that nobody opened."""
+"""A naive oracle for the bank checker, and random histories with torn reads, half-applied transfers and unknown accounts."""
 
 from splitbrain.checkers.bank import Bank
 from splitbrain.harness.checker import CheckContext

@@ -1,4 +1,4 @@
-"""The definition of the causal register by trying, for every crashed write, every moment at which it may have happened, and never."""
+"""A brute-force oracle for the causal register: each crashed write is tried at every possible moment, and not at all."""
 
 from itertools import pairwise, permutations
 
@@ -68,7 +68,7 @@ def expected(history, context, options):
 
 
 def wrong_of(chain):
-    """(op, rule): that breaks in all explanations that come furthest; None if one of them comes through."""
+    """Return (op position, rule) at which the explanations that get furthest fail, or None if one explains everything."""
     crashed = [invoke for invoke, _, outcome in chain if invoke.f == "write" and outcome == "info"]
     ends = set()
     for number in range(len(crashed) + 1):
@@ -81,7 +81,7 @@ def wrong_of(chain):
 
 
 def moments(positions, number, least=0):
-    """All ascending choices of a place before an op (or the end) for each of `number` writes."""
+    """Yield every ascending choice of a position, before an op or at the end, for each of `number` writes."""
     if number == 0:
         yield ()
         return
@@ -91,7 +91,7 @@ def moments(positions, number, least=0):
 
 
 def replay(chain, struck):
-    """(how many ops of the chain fit, the rule that the next one breaks, or None at the end). A write strikes only after it was invoked."""
+    """Return (how many ops fit, the rule that the next one breaks or None). A crashed write takes effect only after its invocation."""
     value, counter, position, left_out = 0, 0, None, set()
     for at, (invoke, done, outcome) in enumerate(chain):
         for place, write in struck:

@@ -1,4 +1,4 @@
-"""The definition of causal reverse, row by row for each read, and random tables that show rows out of order."""
+"""A naive oracle for the causal-reverse checker, and random tables that show rows out of order."""
 
 from splitbrain.checkers.causal_reverse import CausalReverse
 from splitbrain.harness.checker import CheckContext

@@ -1,4 +1,4 @@
-"""The definition of the counter's bounds, read by read and pair by pair, and random counters that lose, repeat and forget adds."""
+"""A naive oracle for the counter checker, and random counters that lose or repeat adds and return stale values."""
 
 from splitbrain.checkers.counter import Counter
 from splitbrain.harness.checker import CheckContext
@@ -88,6 +88,6 @@ PROMISES = {
 
 
 def sums(adds):
-    """The least and the most that they make, each (amount, whether it must be there, whether it may)."""
+    """Return the lowest and highest possible sum. Each add is (amount, whether it must count, whether it may count)."""
     adds = list(adds)
     return [sum(n if must else pick(n, 0) if may else 0 for n, must, may in adds) for pick in (min, max)]

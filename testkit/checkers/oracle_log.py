@@ -1,6 +1,6 @@
-"""The definition of a log's anomalies, value by value and step by step, and random logs that lose, repeat, hide and reorder.
+"""A naive oracle for the log checker, and random logs that lose, repeat, hide and reorder values.
 
-Cycles are looked for by trying every walk; nothing here is imported from the checker but its class.
+Cycles are found by transitive closure. Nothing is imported from the checker except its class.
 """
 
 from splitbrain.checkers.log import Log
@@ -20,7 +20,7 @@ INF = float("inf")
 
 
 class Broker:
-    """Logs by key, consumers' positions by client, broken in ways drawn once."""
+    """A simulated broker with logs by key and positions by client. Its faults are sampled once."""
 
     def __init__(self, rng):
         self.rng, self.logs, self.at, self.keys = rng, {"1": [], "x": []}, {}, {}
@@ -125,7 +125,7 @@ def random_history(rng):
 
 
 class One:
-    """An op, read naively."""
+    """A naively parsed op."""
 
     def __init__(self, invoke, done):
         self.f, self.process, self.call = invoke.f, invoke.process, invoke.index
@@ -217,7 +217,10 @@ def expected(history, context, options):
 
 
 def lost_values(ops, sure, senders, shown, told, spots, rank, repeated):
-    """(key, value) of what certainly was sent, no poll gave, and comes before what an ok poll gave; told: such values, sent once."""
+    """Return the (key, value) pairs that were certainly sent and never polled, but precede a value in `told`.
+
+    `told` are the values that were sent once and returned by an ok poll.
+    """
     lost = set()
     for name, offsets in spots.items():
         if name in shown or len(senders.get(name, [])) != 1 or senders[name][0] not in sure:
@@ -233,7 +236,7 @@ def lost_values(ops, sure, senders, shown, told, spots, rank, repeated):
 
 
 def taken(key, place, ops, spots, rank, repeated):
-    """May a poll of which nobody knows what it gave have moved a consumer past the place? Between its polls before that and after that."""
+    """Return whether a poll with unknown result may have moved a consumer past this rank."""
 
     def index(entry):
         k, v, o = entry
@@ -260,7 +263,7 @@ def taken(key, place, ops, spots, rank, repeated):
 
 
 def logs_of(ops, sure):
-    """(key, offset, value) of all that is known; the rank of each (key, offset); the offsets of each (key, value)."""
+    """Return all known (key, offset, value), the rank of each (key, offset), and the offsets of each (key, value)."""
     entries = [e for op in ops for e in op.polls] + [e for op in sure for e in op.sends]
     placed = {(k, o, v) for k, v, o in entries if o is not None}
     rank = {(k, o): len({p for key, p, _ in placed if key == k and p < o}) for k, o, _ in placed}
@@ -271,7 +274,7 @@ def logs_of(ops, sure):
 
 
 def between(ops, far):
-    """(type, key, whether it is allowed) from op to op of a process."""
+    """Yield (type, key, whether it is allowed) for the anomalies between successive ops of a process."""
     for i, op in enumerate(ops):
         if not op.ok:
             continue
@@ -297,7 +300,7 @@ def between(ops, far):
 
 
 def not_found(name, writer, ops, index, spots, rank):
-    """Did some poll that began after the acknowledgement, by an assigned consumer that was before the value, give nothing?"""
+    """Return whether an assigned consumer positioned before the value began a poll after its acknowledgement and got nothing."""
     key = name[0]
     place = rank[key, spots[name][0]] if len(spots.get(name, [])) == 1 else None
     for i, op in enumerate(ops):
@@ -321,7 +324,7 @@ def not_found(name, writer, ops, index, spots, rank):
 
 
 def circles(ops, sure, senders, placed, ok_reads):
-    """(types of cycles of polls alone, types of cycles that need the log's order)."""
+    """Return the types of cycles made of polls alone, and the types of those that need the log's order."""
     number = {id(op): i for i, op in enumerate(ops)}
     wr, ww = set(), set()
     for op in ops:
@@ -347,7 +350,7 @@ def circles(ops, sure, senders, placed, ok_reads):
 
 
 def names(wr, ww, same, other):
-    """Types of cycles that exist, component by component, those left out that another in the component implies."""
+    """Yield the cycle types of each component, except those that another type in it implies."""
     everything = wr | ww | same | other
     reach = closure(everything)
     components = {frozenset(n for n in reach if n in reach[m] and m in reach[n]) for m in reach}
@@ -365,7 +368,7 @@ def names(wr, ww, same, other):
 
 
 def closure(edges):
-    """Node -> all nodes that it reaches, itself among them."""
+    """Map each node to all nodes that it reaches, including itself."""
     reach = {node: {node} for pair in edges for node in pair}
     for _ in reach:
         for a, b in edges:
@@ -376,7 +379,7 @@ def closure(edges):
 
 
 def exists(suffix, plain, must, same, other):
-    """Is there a closed walk with one of `must`: of plain edges; with one of the process's too; or closed by one step of real time?"""
+    """Return whether a closed walk through an edge of `must` exists, using process or real-time order as `suffix` says."""
     reach = closure(plain | same if suffix == "-process" else plain)
     steps = {"": must, "-process": same, "-realtime": other}[suffix]
     for a, b in must:

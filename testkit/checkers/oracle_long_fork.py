@@ -1,4 +1,4 @@
-"""The definition of a long fork: any two reads of a group of which each sees a key that the other misses; random stores that fork."""
+"""A naive oracle for the long-fork checker that compares all pairs of reads, and random databases that fork."""
 
 from itertools import combinations
 
@@ -66,7 +66,7 @@ def expected(history, context, options):
             continue
         seen = [{k for k, v in read.items() if v is not None} for read in reads if frozenset(read) == group]
         if any(a - b and b - a for a, b in combinations(seen, 2)):
-            counts["long-fork"] = None  # how many neighbours fork depends on the order; that there is a fork does not
+            counts["long-fork"] = None  # the count depends on the sort order, so only presence is compared
     broken = {type_ for type_, count in counts.items() if count != 0}
     if context.expected == "parallel-snapshot-isolation":
         broken -= {"long-fork"}

@@ -1,4 +1,4 @@
-"""The definition of monotonic values, pair by pair, and random counters that go back."""
+"""A naive oracle for the monotonic checker that compares all pairs of ops, and random counters that go back."""
 
 from fractions import Fraction
 

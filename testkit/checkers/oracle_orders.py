@@ -1,4 +1,4 @@
-"""The definition of a shop's rules, read by read and pair by pair, and random shops that break them now and then."""
+"""A naive oracle for the orders checker, and random shops that sometimes break its rules."""
 
 from itertools import combinations
 
@@ -120,6 +120,6 @@ def expected(history, context, options):
             texts = [call.invoke.value["text"] for call in about if call.invoke.f == "change" and call.invoke.value["order"] == order]
             if any(newer > (text if type(text) is int else 0) for newer in texts):
                 found["lost-change" if final else "stale-read"].add((order, "change"))
-    found["stale-read"] -= found["lost-write"] | found["lost-change"]  # what no later read brings is not late
+    found["stale-read"] -= found["lost-write"] | found["lost-change"]  # something that is lost is not also reported as stale
     counts = {type_: len(what) for type_, what in found.items() if what}
     return (False if counts else True if done and reads else "unknown"), counts

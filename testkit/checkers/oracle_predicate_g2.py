@@ -1,4 +1,4 @@
-"""The definition of predicate G2, pair by pair, and random tables in which an insert looks at an older state now and then."""
+"""A naive oracle for the predicate G2 checker, and random tables in which an insert sometimes reads a stale state."""
 
 from splitbrain.checkers.predicate_g2 import PredicateG2
 from splitbrain.harness.checker import CheckContext

@@ -1,4 +1,4 @@
-"""The definition of equal replicas, key by key and pair by pair, and random nodes that lose or keep what others do not."""
+"""A naive oracle for the replicas checker, and random nodes that lose different writes."""
 
 from splitbrain.checkers.replicas import Replicas
 from splitbrain.harness.checker import CheckContext

@@ -1,6 +1,6 @@
-"""The definition of the total queue by counting, and random queues that lose, repeat and invent elements.
+"""A brute-force oracle for the total-queue checker, and random queues that lose, repeat and invent elements.
 
-`excusable` tries every way in which crashed dequeues may have taken what is missing, and so knows nothing of the checker's subtraction.
+`surely_lost` tries every way in which crashed dequeues may have taken the missing elements, instead of subtracting as the checker does.
 """
 
 from itertools import product
@@ -88,7 +88,7 @@ def expected(history, context, options):
 
 
 def most_pairs(puts, takes):
-    """How many of the puts can be paired with takes of the same value, each of its own, that ended after the put began."""
+    """Return the size of a maximum matching between puts and takes of the same value that completed after the put began."""
     holder = {}
 
     def place(put, tried):
@@ -104,7 +104,7 @@ def most_pairs(puts, takes):
 
 
 def surely_lost(missing, dequeues):
-    """The least number of elements that stay missing, over all choices of what each crashed dequeue took, one or none."""
+    """Return the fewest elements that stay missing, over all choices of what each crashed dequeue took."""
     if not missing or not dequeues:
         return len(missing)
     least = len(missing)

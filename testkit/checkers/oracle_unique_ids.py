@@ -1,4 +1,4 @@
-"""The definition of unique-ids, and random services that give an id twice now and then."""
+"""A naive oracle for the unique-ids checker, and random services that sometimes return an id twice."""
 
 from splitbrain.checkers.unique_ids import UniqueIds
 from splitbrain.harness.checker import CheckContext

@@ -1,7 +1,7 @@
-"""The definition of the rules of streams, event by event and revision by revision, and random stores whose streams break them.
+"""A naive oracle for the watch checker, and random databases whose streams break its rules.
 
-An event of a revision that nobody acknowledged is that of the first crashed write with the same change, invoked before the stream ended
-and not used for another revision; streams are taken by their end.
+Streams are processed in order of completion. An event with an unacknowledged revision is attributed to the first crashed write that has the
+same change, was invoked before the stream ended, and is not used for another revision.
 """
 
 from splitbrain.checkers.watch import Watch
@@ -17,7 +17,7 @@ FAULTS = ["drop", "twice", "split", "swap", "prev", "create", "filter", "mark", 
 
 
 class Store:
-    """A store with revisions, and streams of it that are broken in ways drawn once."""
+    """A simulated database with revisions and watch streams. Its faults are sampled once."""
 
     def __init__(self, rng):
         self.rng, self.kv, self.log, self.revision, self.values = rng, {}, [], 0, 0
@@ -28,7 +28,7 @@ class Store:
         return self.fault[name] and self.rng.random() < self.fault[name]
 
     def write(self, changes):
-        """The revision, None if nothing changed."""
+        """Apply the changes and return the revision, or None if nothing changed."""
         changes = [change for change in changes if change[0] == "put" or change[1] in self.kv]
         if not changes:
             return None
@@ -162,7 +162,7 @@ def expected(history, context, options):
 
 
 def parsed(history):
-    """Writes (f, call, ret, revision, {key: (kind, value)}) that may have changed something; streams (call, ret, asked, items)."""
+    """Return the writes as (f, call, ret, revision, {key: (kind, value)}) and the streams as (call, ret, request, items)."""
     writes, streams = [], []
     for invoke, done in history.calls():
         outcome = done.type if done else "info"
@@ -182,7 +182,7 @@ def parsed(history):
 
 
 def wrong(stream, known, loose, shared):
-    """The types that one stream breaks, one for each event that came or is missing."""
+    """Yield an anomaly type for each wrongly delivered or missing event of one stream."""
     _, _, asked, items = stream
     events = [item for item in items if "key" in item]
     for i, item in enumerate(items):

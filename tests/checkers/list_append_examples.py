@@ -9,7 +9,7 @@ from splitbrain.harness.op import Op
 
 
 def history(*txns):
-    """From (process, micro-ops, outcome="ok"): all concurrent, except that the transactions of one process follow each other."""
+    """Build a history from (process, micro-ops, outcome="ok"). All transactions overlap, except those of one process."""
     ops, waiting = [], {}
     for process, mops, *outcome in txns:
         if process in waiting:
@@ -20,7 +20,7 @@ def history(*txns):
 
 
 def serial(*txns):
-    """From (process, micro-ops, outcome="ok"): one after the other."""
+    """Build a history from (process, micro-ops, outcome="ok"), with one transaction after another."""
     ops = []
     for process, mops, *outcome in txns:
         ops.append(Op(0, 0, process, "invoke", "txn", [[f, k, None if f == "r" else v] for f, k, v in mops]))
@@ -71,6 +71,6 @@ ONE_OF_EACH = {
 
 
 def at_once(*txns):
-    """Concurrent transactions of as many processes, acknowledged."""
+    """Build a history of concurrent, acknowledged transactions, each in its own process."""
     rows = [(i, type_, value) for type_ in ("invoke", "ok") for i, value in enumerate(txns)]
     return History([Op(i, i, process, type_, "txn", value) for i, (process, type_, value) in enumerate(rows)])

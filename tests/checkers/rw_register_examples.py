@@ -19,7 +19,7 @@ def r(k, v=None):
 
 
 def overlapped(txns, *long):
-    """The transactions one after the other, and others that overlap them all."""
+    """Build a history in which `txns` run one after another, and the `long` transactions overlap them all."""
     inner = serial(*txns)
     calls = [Op(0, 0, 90 + i, "invoke", "txn", [[f, k, None if f == "r" else v] for f, k, v in mops]) for i, mops in enumerate(long)]
     ops = [*calls, *inner.ops, *(Op(0, 0, 90 + i, "ok", "txn", mops) for i, mops in enumerate(long))]
@@ -51,7 +51,7 @@ ONE_OF_EACH = {
 
 
 def valid_history(count, seed, clients=12, keys=8, writes_a_key=24, stale=0.0):
-    """Strictly serializable, with failed and crashed transactions; with `stale`, that share of transactions reads the version before."""
+    """Build a strictly serializable history with failed and crashed transactions. A share `stale` reads the previous version."""
     return of_clients("w", _act, count, seed, clients, keys, writes_a_key, stale)
 
 
@@ -70,7 +70,7 @@ def _act(mops, store, stale):
 
 
 def late(history, share, far, seed):
-    """Each transaction by a process of its own, a share of them seen to begin and end some positions later than they did."""
+    """Give each transaction its own process, and record a share of them `far` positions later than they ran."""
     rng, moved = random.Random(seed), []
     for number, (invoke, done) in enumerate(history.calls()):
         shift = far + 0.5 if rng.random() < share else 0

@@ -5,7 +5,7 @@ from splitbrain.harness.op import Op
 
 
 def history(*events, header=None):
-    """Events (process, type, micro-ops); two tokens "r x 1" and "w x 1" are micro-ops."""
+    """Build a history from events (process, type, micro-ops), with micro-ops written as "r x 1, w x 2" and "-" for null."""
     ops = []
     for process, type_, text in events:
         mops = [[f, k, None if v == "-" else int(v)] for f, k, v in (mop.split() for mop in text.split(", "))]
@@ -14,6 +14,6 @@ def history(*events, header=None):
 
 
 def together(*texts, outcomes=None):
-    """Transactions that all overlap, one a process."""
+    """Build a history of overlapping transactions, each in its own process."""
     kinds = outcomes or ["ok"] * len(texts)
     return history(*((i, "invoke", text) for i, text in enumerate(texts)), *((i, kinds[i], text) for i, text in enumerate(texts)))

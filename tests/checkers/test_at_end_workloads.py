@@ -1,4 +1,4 @@
-"""What final reads lack, workload by workload: random ends of a run, of which it is known what each node holds."""
+"""Tests that each workload's checker counts what the final reads miss, on random final states with known contents per node."""
 
 import random
 
@@ -21,7 +21,7 @@ def judged(checker, log, final):
 
 
 def kept(dice, things, loses):
-    """Which of the things each node holds at the end, and the counts that follow."""
+    """Sample the items that each node holds at the end. Return them and the expected counts."""
     held = {node: {thing for thing in things if dice.random() >= loses} for node in NODES}
     somewhere, everywhere = set.union(*held.values()), set.intersection(*held.values())
     not_on = {node: len(somewhere - there) for node, there in held.items() if somewhere - there}
@@ -42,7 +42,7 @@ def test_appends(seed):
         log.call("txn", [["append", key, element]], dice.choice(NODES))
     log.call("txn", [["append", "x", 99]], "n1", outcome="info")
     final = len(log.ops)
-    for is_last in [False] * dice.randrange(2) + [True]:  # what a first read missed may have come by the next one
+    for is_last in [False] * dice.randrange(2) + [True]:  # an item that the first final read misses may appear in the next
         for node in NODES:
             shown = {key: [e for k, e in things if k == key and (k, e) in held[node] and (is_last or dice.random() < 0.5)] for key in "xy"}
             log.call("txn", [["r", key, None] for key in "xy"], node, [["r", key, shown[key]] for key in "xy"])

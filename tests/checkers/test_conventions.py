@@ -1,4 +1,4 @@
-"""A finding that goes away under another convention names the option that says so, as it is written there."""
+"""Tests that an anomaly which disappears under another convention suggests the option for it, in a form that can be pasted."""
 
 import json
 import random
@@ -22,7 +22,7 @@ from testkit.checkers.oracle_rw_register import random_history as random_txns
 
 
 def op(process, f, asked, given=None, outcome="ok"):
-    """An invocation and its completion, one after the other."""
+    """Return an invocation and its completion."""
     return [(process, "invoke", f, asked), (process, outcome, f, asked if given is None else given)]
 
 
@@ -126,7 +126,7 @@ def test_what_was_asked_for_is_said_where_it_alone_is_broken(tmp_path, case):
 def test_a_finding_that_rests_on_no_convention_names_none(tmp_path):
     stale = [*op(0, "write", 1), *op(0, "write", 2), *op(1, "read", None, 1)]
     assert judged(write(tmp_path / "h.jsonl", stale), "register", {}).anomalies[0].rests_on == []
-    unread = [*op(0, "write", 1), *op(0, "read", None, 0)]  # 0 came after 1: whatever it started as, it was not there any more
+    unread = [*op(0, "write", 1), *op(0, "read", None, 0)]  # 0 was read after 1 was written, so no initial value explains it
     assert judged(write(tmp_path / "h.jsonl", unread), "register", {}).anomalies[0].rests_on == []
 
 
@@ -137,7 +137,7 @@ def test_one_strange_value_among_keys_that_start_as_null_is_no_convention(tmp_pa
 
 
 def test_what_keys_start_with_changes_no_verdict():
-    """The same random transactions, in which everything starts as 0 instead of null."""
+    """Random histories get the same verdict when the initial value is 0 instead of null."""
     kinds = set()
     for seed in range(300):
         history = random_txns(random.Random(seed))
@@ -164,7 +164,7 @@ def test_it_is_said_in_the_terminal_in_json_and_by_explain(tmp_path, capsys):
 
 
 def test_an_option_is_written_as_a_shell_takes_it(tmp_path):
-    """A text that looks like a number stays a text, and one with a blank stays one word."""
+    """A string that looks like a number stays a string, and one with a space stays one argument."""
     for start in ("7", "a b", "", "it's", [1, 2]):
         lines = [*op(0, "read", None, start), *op(0, "write", 3)]
         path = write(tmp_path / "h.jsonl", lines)
@@ -174,7 +174,7 @@ def test_an_option_is_written_as_a_shell_takes_it(tmp_path):
 
 
 def test_the_same_on_arrays(tmp_path, monkeypatch):
-    """Large files: keys that start as 0, a read that noted nothing."""
+    """The history has keys that start as 0 and reads that recorded no value."""
     lines = []
     for key in range(5):
         for f, asked, given in (("read", None, 0), ("write", 1, 1), ("read", None, 1), ("read", None, None)):

@@ -1,4 +1,4 @@
-"""List-append by hand-made histories: each anomaly by name, null and [], unknown writers, no verdict, weaker promises."""
+"""Tests of the list-append checker on hand-written histories: each anomaly, null and [], unknown outcomes, and weaker models."""
 
 import msgspec
 import pytest
@@ -42,7 +42,7 @@ def test_elle_issue_21_is_a_cycle_by_process_and_one_by_real_time():
 
 
 def graph(*edges):
-    """Concurrent transactions with just these edges ("wr" | "rw", from, to), each by a key of its own."""
+    """Build concurrent transactions with exactly these edges ("wr" or "rw", from, to), each on its own key."""
     txns = {}
     for i, (kind, first, second) in enumerate(edges):
         txns.setdefault(first, []).append(a(i, 1) if kind == "wr" else r(i))
@@ -183,7 +183,7 @@ def test_a_witness_that_was_tampered_with_proves_nothing(type_):
 
 
 def test_a_file_that_knows_only_the_order_of_each_process_has_no_real_time():
-    """The second process reads nothing of what the first one acknowledged before: stale in real time, in any other order fine."""
+    """The second process misses an acknowledged append, which only real time forbids."""
     ops = [
         Op(0, 0, 0, "invoke", "txn", [["append", 1, 1]]),
         Op(1, 0, 0, "ok", "txn", [["append", 1, 1]]),

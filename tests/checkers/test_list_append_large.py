@@ -1,4 +1,4 @@
-"""List-append on larger histories: anomalies planted in valid ones, hard ones of other tools, the same answer twice."""
+"""Tests of the list-append checker on larger histories: planted anomalies, hard cases from other tools, and determinism."""
 
 import random
 from collections import Counter
@@ -37,7 +37,7 @@ def judge(history, consistency=""):
 
 
 def changed(history, change):
-    """The history with the completions that `change` gives another value or type; it returns None to keep one."""
+    """Return the history with each completion replaced by `change(op)`, unless that is None."""
     ops = []
     for op in history.ops:
         new = change(op) if op.type != "invoke" else None
@@ -46,7 +46,7 @@ def changed(history, change):
 
 
 def once(history, wanted, change):
-    """`change` applied to the first completion past the middle that is `wanted`."""
+    """Apply `change` to the first ok completion past the middle whose value satisfies `wanted`."""
     at = next(op.index for op in history.ops[len(history) // 2 :] if op.type == "ok" and wanted(op.value))
     return changed(history, lambda op: change(op) if op.index == at else None)
 
@@ -127,7 +127,7 @@ def test_five_percent_of_stale_transactions_are_judged_exactly_and_twice_the_sam
 
 @pytest.mark.skipif(not CORPORA.is_dir(), reason="the recorded histories of others are not beside this checkout")
 class TestRecorded:
-    """Two histories of Elle's. Its own answers: time-out, and G2-item-realtime only, for the first."""
+    """Two of Elle's histories. On the first, Elle itself times out and reports only G2-item-realtime."""
 
     def test_the_huge_component(self):
         verdict = judge(read_history(CORPORA / "jepsen-io+elle" / "huge-scc.edn"))
@@ -146,7 +146,7 @@ class TestRecorded:
 
 
 def dead_replica(count, seed, late=False):
-    """One key: half of the transactions append to it, half read it and find nothing; late: they read before anybody appended."""
+    """Build a history on one key in which half the transactions append and half read nothing. With `late`, all reads come first."""
     rng, ops, open_ = random.Random(seed), [], {}
     while len(ops) < 2 * count:
         process = rng.randrange(10)
@@ -160,7 +160,7 @@ def dead_replica(count, seed, late=False):
 
 
 def test_who_reads_nothing_of_thousands_of_appends_is_told_so():
-    """Twelve million pairs of a reader and an append that it missed: all of them would take minutes and gigabytes."""
+    """There are twelve million pairs of a reader and a missed append; building all would take minutes and gigabytes."""
     verdict = ListAppend().check(dead_replica(7000, 1), CheckContext())
     assert verdict.valid is False and verdict.counts == {"G-single-item-process": 1, "G-single-item-realtime": 1}
     assert ListAppend().check(dead_replica(7000, 1, late=True), CheckContext()).valid is True

@@ -1,4 +1,4 @@
-"""The list-append checker against its definitions, written down naively (oracle_list_append.py), on random small histories."""
+"""Compares the list-append checker with its brute-force oracle (oracle_list_append.py) on small random histories."""
 
 import random
 

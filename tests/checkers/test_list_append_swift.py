@@ -1,4 +1,4 @@
-"""The road of arrays says, word for word, what the exact rules say: on small random histories, on large ones with each anomaly planted."""
+"""Tests that the list-append fast path gives exactly the plain rules' verdict, on random histories and on planted anomalies."""
 
 import importlib.abc
 import random
@@ -82,7 +82,7 @@ def test_each_anomaly_planted_in_ten_thousand_transactions_is_found(large, type_
 
 
 def test_a_large_valid_history_is_valid_by_arrays_alone(large, monkeypatch):
-    monkeypatch.setattr(checker, "read_txns", None)  # the exact road is closed
+    monkeypatch.setattr(checker, "read_txns", None)  # disable the plain path
     verdict = ListAppend().check(large, CheckContext())
     assert (verdict.valid, verdict.counts, verdict.holds) == (True, {}, [STRICT])
     broken = History([*large.ops, Op(len(large), 0, 77, "ok", "txn", [])])
@@ -134,7 +134,7 @@ def test_an_irregular_history_has_no_arrays(value):
 
 
 def test_all_that_read_nothing_and_appended_lose_their_updates():
-    """Many last readers, many unread appends: the ladder leads each to all but its own."""
+    """With many readers and many unread appends, the ladder must link each reader to all appends but its own."""
     ops = []
     for type_ in ("invoke", "ok"):
         ops += [Op(0, 0, p, type_, "txn", [["r", 1, None], ["append", 1, 2 * p], ["append", 1, 2 * p + 1]]) for p in range(6)]
@@ -145,7 +145,7 @@ def test_all_that_read_nothing_and_appended_lose_their_updates():
 
 
 def test_an_update_may_be_lost_without_a_cycle():
-    """One of the two saw its own append before it made it, so nothing leads from the other back to it."""
+    """One of the two read its own append before making it, so no edge leads back to it."""
     ops = []
     for type_ in ("invoke", "ok"):
         ops.append(Op(0, 0, 0, type_, "txn", [["append", 1, 1]]))
@@ -158,7 +158,7 @@ def test_an_update_may_be_lost_without_a_cycle():
 
 def test_where_no_compiled_code_can_be_kept_the_exact_rules_judge(monkeypatch):
     class Refused(importlib.abc.MetaPathFinder):
-        """As numba behaves where it finds no folder for its cache."""
+        """Fails the import as numba does when it finds no folder for its cache."""
 
         def find_spec(self, name, path, target=None):
             if name == "splitbrain.checkers.list_append.kernels":
@@ -188,7 +188,7 @@ def test_what_is_not_compiled_yet_is_announced_before_the_check(monkeypatch, cap
 
 
 def test_each_kernel_is_compiled_for_one_kind_of_arrays():
-    """Those of files and those of ops: a second kind would be compiled at its first need, inside the checker's budget."""
+    """Arrays from files and from ops must have the same types, or a second version would be compiled within the checker's budget."""
     ListAppend.compile_kernels(None)
     broken = valid_history(400, 1, stale=0.1)
     judge_lists(lists_of(by_file(broken)), STRICT)
@@ -216,7 +216,7 @@ def test_a_large_file_is_judged_without_decoding_it(tmp_path, monkeypatch, stale
 
 
 def test_rules_that_see_a_part_of_the_history_count_nothing_twice():
-    """Key 1 is bad, and its reader brings keys 2 and 3 along, of which another reader saw a half; the failed one saw nothing."""
+    """Key 1 is bad, and its reader pulls keys 2 and 3 into the plain rules. Another reader has a fractured read on those."""
     values = [
         [["append", 1, 1]],
         [["append", 1, 2]],
@@ -244,7 +244,7 @@ def test_a_writer_half_read_in_a_good_and_a_bad_key_is_told_in_their_order():
 
 
 def test_an_unknown_writer_that_only_an_odd_read_shows_committed():
-    """The read that shows it begins otherwise than the longer one before it; so it closes a cycle with its reader."""
+    """The read that shows the writer is no prefix of the earlier, longer read. The writer forms a cycle with that reader."""
     values = [
         [["append", 1, 1], ["append", 1, 2]],
         [["r", 1, [1, 2]]],
@@ -273,7 +273,7 @@ def overlapping(values):
 
 
 def test_of_many_half_reads_the_same_are_told():
-    """Later writers have earlier readers; and two transactions read halves of each other."""
+    """First later writers have earlier readers; then two transactions read each other's intermediate states."""
     writers = [[["append", key, 1], ["append", key, 2]] for key in range(10)]
     assert difference(overlapping([*writers, *([["r", key, [1]]] for key in reversed(range(10)))])) is None
     each_other = [[["append", 1, 1], ["r", 1, [1, 3]], ["append", 1, 2]], [["r", 1, [1]], ["append", 1, 3], ["append", 1, 4]]]

@@ -1,4 +1,4 @@
-"""Appends that nobody read came in some order: a snapshot model holds only if some order of them keeps it, is broken only if none does."""
+"""Tests with unread appends: a snapshot model holds only if some order of them satisfies it, and is violated only if none does."""
 
 import random
 from itertools import permutations, product
@@ -26,7 +26,7 @@ STRICT = "strict-serializable"
 
 
 def write_skew(rng):
-    """Transactions that mostly read nothing of what others append."""
+    """Build a random history whose transactions read nothing of what the others append."""
     keys, ops, open_, processes, started = rng.randint(2, 5), [], {}, list(range(4)), 0
     target = rng.randint(3, 6)
     while started < target or open_:
@@ -44,7 +44,7 @@ def write_skew(rng):
 
 
 def true_models(history):
-    """Those of SNAPSHOTS, and consistent view, that some order of the unread appends keeps, by trying all; None if they are too many."""
+    """Return the snapshot models that some order of the unread appends satisfies, by trying all; None if there are too many."""
     facts = Facts(history)
     choices = []
     for k in facts.keys:
@@ -150,7 +150,7 @@ def test_what_reads_from_a_transaction_starts_after_it_committed():
 
 
 def late():
-    """Either order of the appends to k is wrong in real time; either is a snapshot's, if snapshots may lag."""
+    """Build a history in which both orders of the appends to k violate real time, but plain snapshot isolation holds."""
     values = {
         1: [["append", "k", 1], ["append", "l", 1]],
         2: [["append", "k", 2], ["append", "j", 2], ["r", "l", []], ["r", "z", []]],
@@ -184,7 +184,7 @@ def test_where_only_a_weaker_model_is_kept_the_stronger_are_open(monkeypatch):
 
 
 def is_used(lines, place):
-    """Whether a later line rests on the order that this line leaves."""
+    """Return whether a later line depends on the order that this line establishes."""
     left = lines[place]["second"], lines[place]["first"]
     return any(edge.get("assumed") and (edge["from"], edge["to"]) == left for line in lines[place + 1 :] for edge in line["edges"])
 

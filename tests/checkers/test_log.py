@@ -1,4 +1,4 @@
-"""The log checker on histories written by hand: one for each rule, what is allowed, and large ones with one fault."""
+"""Tests of the log checker on hand-written histories: each rule, what is allowed, and large histories with one fault."""
 
 import json
 
@@ -14,7 +14,7 @@ ASK = '[["poll"]]'
 
 
 def history(*lines):
-    """Lines such as `0 invoke send [["send","a",1]]`; a value has no spaces; ext may follow."""
+    """Build a history from lines such as `0 invoke send [["send","a",1]]`. A value has no spaces, and an ext may follow it."""
     ops = []
     for line in lines:
         process, type_, f, value, ext = [*line.split(maxsplit=4), *["null"] * 2][:5]
@@ -27,7 +27,7 @@ def compact(value):
 
 
 def send(process, *values, key="a", outcome="ok"):
-    """Each value with its offset: (value, offset)."""
+    """Return the lines of a send of these (value, offset) pairs."""
     asked = compact([["send", key, value] for value, _ in values])
     return [f"{process} invoke send {asked}", f"{process} {outcome} send {compact([['send', key, [o, v]] for v, o in values])}"]
 
@@ -177,9 +177,9 @@ def test_a_value_that_is_sent_twice_has_no_known_writer():
 
 def test_a_value_that_stands_twice_has_no_certain_place():
     hidden = [*send(0, (5, None)), *send(0, (6, 4)), *poll(1, (6, 4), (5, 6)), *poll(2, (5, 9), outcome="fail")]
-    assert judge(hidden).counts == {"duplicate": 1}  # whether 6 was sent behind 5, nobody knows
+    assert judge(hidden).counts == {"duplicate": 1}  # it is unknown whether 6 follows 5
     perhaps = [*three(), *poll(2, (2, 3), (2, 20), outcome="fail"), *poll(1, (1, 0)), *assign(1), *poll(1, (3, 4))]
-    assert "lost-write" not in judge(perhaps).counts  # a consumer may still come to its second place
+    assert "lost-write" not in judge(perhaps).counts  # a consumer may still reach its second offset
 
 
 def test_the_lag_of_polls_is_at_least_the_time_for_which_the_next_value_was_known():
@@ -211,7 +211,7 @@ def test_an_option_that_is_none_is_refused():
 
 
 def large(values=3000, keys=5):
-    """Sends in turn to some keys, polled in batches by two consumers that have all of them."""
+    """Build a history of round-robin sends to several keys, which two consumers poll in batches."""
     lines = [line for p in (8, 9) for line in assign(p, compact([f"k{k}" for k in range(keys)]), ext='{"seek_to_beginning":true}')]
     logs = {f"k{k}": [] for k in range(keys)}
     for n in range(values):

@@ -1,4 +1,4 @@
-"""The figures of nodes that send messages, and their limits."""
+"""Tests of the messages checker's metrics and limits."""
 
 import pytest
 
@@ -12,7 +12,7 @@ MS = 10**6
 
 
 def history(*calls):
-    """Each call: f, value, answer (None: it failed), node, begin and end in ms."""
+    """Build a history from calls (f, value, result or None for a failure, node, start in ms, end in ms)."""
     ops = []
     for process, (f, value, answer, node, begin, end) in enumerate(calls):
         ops.append(Op(0, begin * MS, process, "invoke", f, value, node=node))

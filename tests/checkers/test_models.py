@@ -1,4 +1,4 @@
-"""Consistency models: the table against Elle's own, where that is at hand, and the relations that everyone relies on."""
+"""Tests of the table of consistency models: its basic relations, and agreement with Elle's table if that is available."""
 
 import re
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The purpose-made checkers on histories written by hand: the sentence, the reason, the error, the models."""
+"""Tests of the unique-ids, counter, bank, queue, G2, causal-reverse and long-fork checkers on hand-written histories."""
 
 import json
 
@@ -190,7 +190,7 @@ def test_the_figures_name_the_first_the_worst_and_the_last():
 
 
 def test_a_linearizable_bank_or_table_is_one_object():
-    """Each op of it sees and changes the whole: what no strictly serializable one does, a linearizable one does not either."""
+    """Each op acts on the whole object, so linearizable forbids whatever strict serializability forbids."""
     assert judge(Bank(total=2), done(0, "read", balances(a=1)), expected="linearizable").valid is False
     later_alone = [*put(0, "write", 1), *put(1, "write", 2), *done(2, "read", "[2]")]
     assert judge(CausalReverse(), later_alone, expected="linearizable").valid is False
@@ -198,7 +198,7 @@ def test_a_linearizable_bank_or_table_is_one_object():
 
 
 def test_a_bank_in_which_nobody_ever_has_anything_shows_nothing():
-    """Accounts of a run begin with 0, so reads that never see a transfer have the right total, too."""
+    """A run's accounts start at 0, so reads that never see a transfer also have the right total."""
     lines = [*put(0, "transfer", '{"from":"a","to":"b","amount":3}'), *done(1, "read", balances(a=0, b=0))]
     assert judge(Bank(total=0, negative=True), lines).valid == "unknown"
     moved = [*lines, *done(1, "read", balances(a=-3, b=3))]

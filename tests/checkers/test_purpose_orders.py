@@ -1,4 +1,4 @@
-"""Chains, growing values, replicas, errors: the sentence, the reason, the error; and which model a file's ops show."""
+"""Tests of the causal, monotonic, replicas and exceptions checkers on hand-written histories, and of inferring a file's model."""
 
 import json
 
@@ -76,7 +76,7 @@ def test_the_number_of_a_write_is_the_next_one_that_did_not_fail():
 
     assert judge(Causal(), [*step("write", 1, "init", 1), *step("write", 1, 1, 2)]).counts == {"causal-write": 1}
     assert judge(Causal(), [*failing(5), *step("write", 2, "init", 1)]).counts == {"causal-write": 1}
-    late = ['1 invoke write {"key":"x","value":1}', '1 info write {"key":"x","value":1}']  # it strikes after the second write
+    late = ['1 invoke write {"key":"x","value":1}', '1 info write {"key":"x","value":1}']  # takes effect after the second write
     chain = [*step("write", 2, "init", 1), *step("read", 1, "init", 2), *step("write", 3, "init", 3)]
     assert judge(Causal(), [*failing(1), *late, *chain]).valid is True
 
@@ -188,7 +188,7 @@ def test_errors_are_grouped_by_class_the_most_frequent_first():
     assert Exceptions().check(History([]), CheckContext()).valid == "unknown"
 
 
-# files say by their ops what they are
+# model inference
 
 
 @pytest.mark.parametrize(("lines", "model"), [

@@ -1,4 +1,4 @@
-"""Large valid histories with crashed and failed ops stay valid; each anomaly, planted in one place, is found and named."""
+"""Tests that large valid histories with crashed and failed ops stay valid, and that each planted anomaly is detected."""
 
 import copy
 import importlib
@@ -137,7 +137,7 @@ def groups():
 
 
 def chains():
-    """Keys in turn, one client each, a few ops a key."""
+    """Build causal chains: one key after another, each with one client and a few ops."""
     ops, rng = [], random.Random(3)
     for key in range(SIZE // 6):
         position, value = None, 0
@@ -333,7 +333,7 @@ PLANTED = [
 ]
 
 
-# What the same change must show as well.
+# Other anomaly types that planting one may also cause.
 BESIDE = {"nonmonotonic-value": ["nonmonotonic-timestamp"], "duplicate-value": ["nonmonotonic-value", "nonmonotonic-timestamp"]}
 BESIDE |= {"G1a": ["long-fork"], "lost-write": ["duplicate-element"], "counter-out-of-bounds": ["counter-went-back"]}
 NAMES = [f"{entry[3]}-{i}" for i, entry in enumerate(PLANTED)]

@@ -1,4 +1,4 @@
-"""Rw-register by hand-made histories: each anomaly by name, the sources of order, unknown writers, no verdict, weaker promises."""
+"""Tests of the rw-register checker on hand-written histories: each anomaly, version orders, unknown outcomes, and weaker models."""
 
 import random
 from itertools import product
@@ -47,7 +47,7 @@ def test_each_anomaly_is_found_by_its_name(type_):
 
 
 class TestWhereOthersAreWrong:
-    """Cases that existing checkers call valid, or false, by mistake."""
+    """Cases on which existing checkers give the wrong verdict."""
 
     def test_a_transaction_that_reads_what_it_writes_later(self):
         verdict = judge(history((0, [r(1, 1), w(1, 1)])))
@@ -104,7 +104,7 @@ def test_the_message_quotes_the_transactions_and_proves_each_edge():
 
 
 class TestSourcesOfOrder:
-    """What is claimed of versions: unasked only where the anomaly's name says so, assumed where the user says so."""
+    """A version order is used only if the anomaly's suffix names its source, or the user assumed it."""
 
     def test_a_version_read_before_a_write_came_before_it(self):
         recorded = history((0, [w("x", 1)]), (1, [r("x", 1), w("x", 2), w("y", 1)]), (2, [r("x", 1), r("y", 1)]))
@@ -177,7 +177,7 @@ class TestSourcesOfOrder:
         assert judge(across, wfr_keys=True).counts == {"G0": 1}
 
     def test_linearizable_keys_of_a_linearizable_store_have_no_cycle(self):
-        """Elle calls such histories cyclic; here against a version graph that asks every pair."""
+        """Elle calls such histories cyclic. The claims are compared with a version graph built from all pairs."""
         from tests.checkers.rw_register_examples import valid_history
 
         for seed in range(6):
@@ -195,7 +195,7 @@ class TestSourcesOfOrder:
 
 
 def pairs(facts, key):
-    """Version pairs by real time, of every pair of transactions that touch the key."""
+    """Return the version pairs that real time orders, from every pair of transactions that use the key."""
     touching = [t for t in facts.committed if t.final(key) is not None or facts.others_reads(t, key)]
     found = {(t.external(key)[1], t.final(key)) for t in touching if t.external(key)[0] and t.final(key) is not None}
     for a, b in product(touching, touching):
@@ -231,7 +231,7 @@ def test_what_an_aborted_transaction_read_proves_nothing():
         Op(1, 0, 1, "invoke", "txn", [r("y")]),
         Op(2, 0, 1, "ok", "txn", [r("y", 1)]),
     ]
-    assert judge(History(asked)).valid is True  # what an invocation says of reads was not read
+    assert judge(History(asked)).valid is True  # read values in an invocation are ignored
 
 
 @pytest.mark.parametrize("txns", [[], [(0, [w("x", 1)])], [(0, [r("x")], "fail")], [(0, [r("x")], "info"), (1, [w("x", 1)])]])

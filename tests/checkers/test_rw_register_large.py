@@ -1,4 +1,4 @@
-"""Rw-register on larger histories: anomalies planted in valid ones, the same answer twice, all roads."""
+"""Tests of the rw-register checker on larger histories: planted anomalies, determinism, and each way of reaching a verdict."""
 
 from collections import Counter
 
@@ -45,7 +45,7 @@ def test_each_anomaly_planted_in_a_valid_history_is_found_and_nothing_else(large
     recorded = dense([*large.ops[:half], *renamed, *large.ops[half:]])
     verdict = RwRegister().check(recorded, CheckContext())
     alone = RwRegister().check(planted, CheckContext())
-    aside = {"causality-violation"}  # of few transactions other models than the promised one are asked about, too
+    aside = {"causality-violation"}  # a small history is also checked against other models
     assert verdict.counts == {name: count for name, count in alone.counts.items() if name not in aside} and type_ in verdict.counts
     assert verdict.valid is False and (aside & alone.counts.keys() or verdict.not_models == alone.not_models)
     assert all(verify_witness(recorded, anomaly) for anomaly in verdict.anomalies[:3])

@@ -1,4 +1,4 @@
-"""The rw-register checker against its definitions, written down naively (oracle_rw_register.py), on random small histories."""
+"""Compares the rw-register checker with its brute-force oracle (oracle_rw_register.py) on small random histories."""
 
 import random
 

@@ -1,5 +1,4 @@
-"""The fast road of rw-register: an order is only said to exist where it does, plain and compiled loops find the same, ordinary histories
-are found valid."""
+"""Tests of rw-register's serial-order search: it is sound, it succeeds on ordinary histories, and plain and compiled loops agree."""
 
 import random
 
@@ -7,7 +6,7 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.rw_register import RwRegister, checker
-from splitbrain.checkers.rw_register import fast as swift
+from splitbrain.checkers.rw_register import fast as fast_path
 from splitbrain.checkers.rw_register.arrays import steps_from
 from splitbrain.checkers.rw_register.checker import judge
 from splitbrain.checkers.rw_register.compiled import as_arrays, compiled
@@ -49,7 +48,7 @@ def test_an_order_exists_where_it_is_said_to(seed):
 
 
 def test_a_value_written_twice_has_no_version_of_its_own():
-    # The first write of 1 came before the read of 2; were it not told from the second, this would have an order.
+    # The first write of 1 precedes the read of 2. If it were confused with the second, an order would be found.
     again = serial((0, [["w", "x", 2]]), (1, [["w", "x", 1]]), (2, [["r", "x", 2]]), (3, [["w", "x", 1]]))
     assert steps_of(read_register_txns(again)) is None and steps_from(columns_of(again)) is None
     once = serial((0, [["w", "x", 2]]), (1, [["w", "x", 3]]), (2, [["r", "x", 3]]), (3, [["w", "x", 1]]))
@@ -117,17 +116,17 @@ def test_all_roads_give_the_same_verdict(monkeypatch):
     assert exact.valid is True
     large = with_columns(history)
     with monkeypatch.context() as patch:
-        patch.setattr(checker, "read_register_txns", None)  # the exact road is closed
+        patch.setattr(checker, "read_register_txns", None)  # disable the plain path
         assert RwRegister().check(large, CheckContext()) == exact
     with monkeypatch.context() as patch:
-        patch.setattr(swift, "LARGE", 10)
+        patch.setattr(fast_path, "LARGE", 10)
         assert judge(read_register_txns(history), "strict-serializable") == exact
 
     def nowhere():
         raise RuntimeError("cannot cache function: no locator available")
 
     monkeypatch.setattr("splitbrain.checkers.rw_register.compiled.compiled", nowhere)
-    monkeypatch.setattr(swift, "LARGE", 10)
+    monkeypatch.setattr(fast_path, "LARGE", 10)
     assert evident(large) is None
     assert RwRegister().check(large, CheckContext()) == exact
 

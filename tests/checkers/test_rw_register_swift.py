@@ -1,4 +1,4 @@
-"""The road of arrays says of invalid registers, word for word, what the exact rules say; what only a search finds is proved by a part."""
+"""Tests that the rw-register fast path gives exactly the plain rules' verdict on invalid histories, and tests of its local search."""
 
 import random
 
@@ -21,7 +21,7 @@ from tests.checkers.rw_register_examples import ONE_OF_EACH, late, valid_history
 
 
 def compare(history):
-    """The types that both roads found by rules; None if the rules do not violate the model."""
+    """Assert that both paths agree. Return the anomaly types, or None if the fast path gives no verdict."""
     differs, types = difference(history)
     assert differs is None, differs
     return types
@@ -68,7 +68,7 @@ def test_both_roads_say_the_same_of_an_order_that_nearly_keeps_real_time():
 
 
 def test_what_a_failed_transaction_wrote_demands_no_order():
-    """Were it demanded that the writer of x came before the failed one, which came before the writer of z, they would form a cycle."""
+    """If the writer of x had to precede the failed transaction, which precedes the writer of z, they would form a cycle."""
     rounds = [("fail", [["w", "y", 1]]), ("ok", [["r", "y", 1], ["w", "z", 1]]), ("ok", [["r", "z", 1], ["w", "x", 1], ["w", "y", 2]]),
               ("ok", [["r", "x", 1], ["r", "y", 1]])]  # fmt: skip
     ops = [Op(0, 0, i, type_, "txn", mops) for i, (done, mops) in enumerate(rounds) for type_ in ("invoke", done)]
@@ -102,7 +102,7 @@ def test_pairs_of_very_many_readers_of_null_are_chosen_alike(monkeypatch):
 
 
 def with_one_stale_read(seed):
-    """A valid history in which one transaction saw an older version than there was."""
+    """Build an otherwise valid history in which one transaction reads an older version."""
     history, rng = valid_history(400, seed, clients=15, keys=4), random.Random(seed)
     at = next(op.index for op in history.ops[rng.randrange(300, 600) :] if op.type == "ok" and op.value[0][0] == "r" and op.value[0][2])
     (f, key, value), *rest = history.ops[at].value
@@ -121,7 +121,7 @@ def test_what_only_a_search_finds_is_proved_by_a_part_of_the_history(monkeypatch
         verdict = RwRegister().check(history, CheckContext())
         assert verdict.valid is not True
         with monkeypatch.context() as patch:
-            patch.setattr(checker, "read_register_txns", None)  # the exact road is closed
+            patch.setattr(checker, "read_register_txns", None)  # disable the plain path
             verdict = RwRegister().check(history, CheckContext())
         assert verdict.valid is False and verdict.not_models and all(verify_witness(history, anomaly) for anomaly in verdict.anomalies)
         proved += 1

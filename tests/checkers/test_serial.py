@@ -1,4 +1,4 @@
-"""Serializability and snapshot isolation: named anomalies, small and planted in large histories, options, and what is said of them."""
+"""Tests of the serial checker: each anomaly, alone and planted in large histories, its options, and its messages."""
 
 from pathlib import Path
 
@@ -27,7 +27,7 @@ def check(given, model, **options):
 
 
 def holds(given):
-    """The models that hold, each asked by itself."""
+    """Return the models that hold, checking each separately."""
     return {model for model in MODELS if check(given, model).valid is True}
 
 

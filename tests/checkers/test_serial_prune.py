@@ -1,4 +1,4 @@
-"""What is settled before a search, by plain Python and by arrays; and that a refutation tells nothing that could be left out."""
+"""Tests of pruning before the search, in plain Python and with numpy, and of the minimality of refutations."""
 
 import random
 
@@ -21,7 +21,7 @@ BETWEEN = ("w x 1, w q 1", "r x 1, w x 2, r z 1", "w x 3, w z 1, r q 1")  # 3 ha
 
 
 def lagging(seed):
-    """Sessions that read snapshots and overwrite blindly: no order of one after another, and much to settle."""
+    """Build sessions that read snapshots and overwrite blindly, which leaves many pairs to prune and usually no serial order."""
     rng = random.Random(seed)
     txns, keys, processes = rng.randint(20, 80), rng.randint(3, 8), rng.randint(4, 12)
     return valid_history(seed, txns, keys=keys, snapshots=True, reads=0.4, processes=processes, by_sessions=True)

@@ -1,4 +1,4 @@
-"""The serial checker against its definitions, acted out in every order (oracle_serial.py), on random small histories."""
+"""Compares the serial checker with an oracle that tries every order (oracle_serial.py) on small random histories."""
 
 import random
 

@@ -1,4 +1,4 @@
-"""What a completion tells of its transaction, and what the invocation alone knows: clients that report half of it hide nothing."""
+"""Tests of transactions whose completion lists fewer micro-ops than their invocation, or more."""
 
 import msgspec
 import pytest
@@ -15,7 +15,7 @@ from splitbrain.harness.op import Op
 
 
 def half_told(write, value, outcome="info", told=1):
-    """Somebody writes x and y, or x twice, and is seen; his completion has only his first micro-ops."""
+    """Build a history in which a transaction makes two writes and is observed, but its completion has only `told` micro-ops."""
     asked = [[write, "x", 1], [write, *value]]
     seen = [["r", value[0], 1 if write == "w" else [1]]]
     rows = [(0, "invoke", asked), (0, outcome, asked[:told]), (1, "invoke", [["r", value[0], None]]), (1, "ok", seen)]
@@ -40,7 +40,7 @@ def test_an_intermediate_read_is_one_though_the_last_write_was_not_reported(chec
 
 @pytest.mark.parametrize(("checker", "write"), [(ListAppend, "append"), (RwRegister, "w"), (Serial, "w")])
 def test_an_acknowledgement_of_less_than_was_asked_for_is_refused(checker, write):
-    """Who reads the rest would else have read what nobody wrote."""
+    """Otherwise a read of the omitted write would look like a garbage read."""
     with pytest.raises(HistoryError, match=rf"op 1: it acknowledges a transaction without \['{write}', 'y', 1\], which op 0 asked for"):
         checker().check(half_told(write, ("y", 1), "ok"), CheckContext())
 

@@ -1,4 +1,4 @@
-"""The watch checker on histories written by hand: one for each rule, and what is no violation."""
+"""Tests of the watch checker on hand-written histories: each rule, and what is allowed."""
 
 import pytest
 
@@ -174,7 +174,7 @@ def test_an_event_of_a_write_that_began_after_the_stream_had_ended_has_no_explan
 
 
 def half(revision):
-    """A txn of unknown outcome, of which a stream shows one half at this revision."""
+    """Build a history with a txn of unknown outcome, one of whose two puts a stream shows at this revision."""
     both = [["put", "a", 2], ["put", "b", 3]]
     return Ops().add("invoke", "txn", both, process=7).put("a", 4, 2).watch(event(revision, "a", 2), event(2, "a", 4), key="a")
 
@@ -192,7 +192,7 @@ def test_what_a_write_of_unknown_outcome_changed_is_all_at_one_revision():
 
 
 def two_halves():
-    """As half(1), and a put of unknown outcome that explains the same event."""
+    """Build `half_seen_txn(1)` plus a put of unknown outcome that explains the same event."""
     ops = half(1).add("invoke", "put", {"key": "a", "value": 2}, process=8)
     ops.ops.insert(1, ops.ops.pop())
     for place, op in enumerate(ops.ops):

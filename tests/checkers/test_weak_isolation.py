@@ -1,4 +1,4 @@
-"""The weak levels: recorded histories, the rows of other checkers' mistakes, anomalies planted in valid histories, what is unknown."""
+"""Tests of the weak-isolation checker: recorded histories, cases that other checkers get wrong, planted anomalies, and unknown verdicts."""
 
 from pathlib import Path
 
@@ -34,7 +34,7 @@ def check(history, expected="causal"):
 
 
 def sessions(*txns, first=False):
-    """A history from (session, [micro-ops]); a third member is the outcome."""
+    """Build a history from (session, micro-ops, outcome="ok")."""
     return history_of([SessionTxn(txn[0], txn[2] if len(txn) > 2 else "ok", txn[1]) for txn in txns], first)
 
 
@@ -172,7 +172,7 @@ def test_the_first_transaction_precedes_all():
     verdict = check(sessions(*txns, first=True))
     assert verdict.counts == {"fractured-read": 1} and verdict.holds == ["read-committed"]
     assert "T1 writes the initial values" in verdict.anomalies[0].message
-    # Reading x from it after y from another proves that other to be earlier, which nothing is.
+    # Reading x from the first transaction after y from another would put that other one before the first.
     late = [initial, (1, [["w", "x", 1], ["w", "y", 1]]), (2, [["r", "y", 1], ["r", "x", 0]])]
     assert check(sessions(*late)).counts == {"fractured-read": 1}
     assert check(sessions(*late, first=True)).counts == {"non-monotonic-read": 1}
@@ -213,7 +213,7 @@ def test_several_possible_writers():
     verdict = check(sessions(*twice, (2, [["r", "x", 1]])))
     assert verdict.valid == "unknown" and verdict.holds == []
     assert verdict.reason == "#4 read 1 in x, which has several possible writers (#0, #2)"
-    assert check(sessions(*twice, (2, [["r", "x", None]]))).valid is True  # nobody read it: nothing hangs on it
+    assert check(sessions(*twice, (2, [["r", "x", None]]))).valid is True  # the repeated value was never read
     assert check(sessions(*twice, (2, [["r", "x", 1], ["r", "y", 5]]))).counts == {"garbage-read": 1}  # wrong, whoever wrote x
     assert check(sessions(twice[0], (1, [["w", "x", 1]], "fail"), (2, [["r", "x", 1]]))).valid is True  # one of them did not happen
     assert check(sessions((0, [["w", "x", None]]), (1, [["r", "x", None]]))).valid == "unknown"  # written, or never written

@@ -1,4 +1,4 @@
-"""The weak levels against their definitions (oracle_weak_isolation.py) on random small histories; the fast road against the exact one."""
+"""Compares the weak-isolation checker with its oracle (oracle_weak_isolation.py), and its fast path with its plain path."""
 
 from collections import Counter
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.checkers.weak_isolation import WeakIsolation, verify_witness
-from splitbrain.checkers.weak_isolation import fast as fast_road
+from splitbrain.checkers.weak_isolation import fast as fast_path
 from splitbrain.checkers.weak_isolation.graph import Level
 from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.history.formats import plume
@@ -38,7 +38,7 @@ def test_a_value_that_the_reader_writes_too_has_one_explanation_on_both_roads():
 @pytest.mark.parametrize("clocks", [True, False])
 def test_the_fast_road_says_what_the_exact_one_says(clocks, monkeypatch):
     if not clocks:
-        monkeypatch.setattr(fast_road, "CLOCKS", 0)  # so that causes take passes
+        monkeypatch.setattr(fast_path, "CLOCKS", 0)  # use bit sets instead of vector clocks
     seen = Counter()
     for seed in range(600):
         difference, types = difference_of_roads(seed)
@@ -49,7 +49,7 @@ def test_the_fast_road_says_what_the_exact_one_says(clocks, monkeypatch):
 
 @pytest.mark.parametrize("level", ["read-committed", "read-atomic"])
 def test_where_causes_cost_too_much_a_weak_level_is_decided_all_the_same(level, monkeypatch):
-    monkeypatch.setattr(fast_road, "CLOCKS", 0)
+    monkeypatch.setattr(fast_path, "CLOCKS", 0)
     seen = Counter()
     for seed in range(150):
         data = text_of(drawn(seed)[0]) or b"r(1,0,1,1)\n"
@@ -65,9 +65,9 @@ def test_where_causes_cost_too_much_a_weak_level_is_decided_all_the_same(level, 
 @pytest.mark.parametrize("keys", [5, 50])
 @pytest.mark.parametrize("level", [Level.READ_COMMITTED, Level.READ_ATOMIC])
 def test_a_weak_level_alone_finds_half_of_a_transaction_of_few_or_many_writes(monkeypatch, keys, level):
-    monkeypatch.setattr(fast_road, "MANY", 0)
+    monkeypatch.setattr(fast_path, "MANY", 0)
     writes = [f"w({key},1,1,1)" for key in range(keys)] + [f"w({key},2,1,2)" for key in reversed(range(keys))]
     for key in range(1, keys):
         for seen, broken in ((2, False), (1, True)):
             history = read_plume("\n".join([*writes, "r(0,2,2,3)", f"r({key},{seen},2,3)"]).encode(), None)
-            assert (fast_road.judge_columns(history.ops.columns, False, level).broken is not None) == broken
+            assert (fast_path.judge_columns(history.ops.columns, False, level).broken is not None) == broken
