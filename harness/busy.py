@@ -1,8 +1,8 @@
 """Time limits that grow with the machine's load.
 
-Why it exists  a limit that is generous on an idle machine is missed when twenty processes share a core. A slow helper would then count as
-               dead, and a slow restart as a node that never recovers.
-Relies on      the load average. SPLITBRAIN_SLOWDOWN sets the factor instead, for example if the slow machine is a remote Docker host.
+A limit that is generous on an idle machine is missed when twenty processes share a core. A slow helper would then count as dead, and a slow
+restart as a node that never recovers. So limits are multiplied by a factor derived from the load average. SPLITBRAIN_SLOWDOWN sets the
+factor instead, for example if the slow machine is a remote Docker host.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from splitbrain.harness.errors import UsageError
 T = TypeVar("T")
 VARIABLE = "SPLITBRAIN_SLOWDOWN"
 MAX_SLOWDOWN = 10.0
-NORMAL_LOAD = 2.0  # runnable processes per CPU that the plain limits allow for
+NORMAL_LOAD = 2.0  # runnable processes per CPU that the unscaled limits allow for
 
 
 def measure_load() -> float:
-    """Runnable processes: the last minute's average, or the current number if that is higher, since the average lags."""
+    """Return the number of runnable processes: the one-minute average or, since that lags, the current number if it is higher."""
     with contextlib.suppress(OSError, ValueError, IndexError), open("/proc/loadavg") as file:
         fields = file.read().split()
         return max(float(fields[0]), float(fields[3].partition("/")[0]))
@@ -33,7 +33,7 @@ def measure_load() -> float:
 
 
 def measure_slowdown() -> float:
-    """The factor for time limits now, from 1 to MAX_SLOWDOWN. UsageError for an invalid value of the variable."""
+    """Return the current factor for time limits, from 1 to MAX_SLOWDOWN. Raise UsageError if SPLITBRAIN_SLOWDOWN is invalid."""
     if not (text := os.environ.get(VARIABLE, "")):
         return min(MAX_SLOWDOWN, max(1.0, round(measure_load() / (NORMAL_LOAD * (os.cpu_count() or 1)), 1)))
     with contextlib.suppress(ValueError):
@@ -43,19 +43,19 @@ def measure_slowdown() -> float:
 
 
 def stretch(limit_s: float) -> float:
-    """A time limit at the current load."""
+    """Return the time limit scaled for the current load."""
     return limit_s * measure_slowdown()
 
 
 class Deadline:
-    """A time limit that starts now, and is extended when it expires, as far as the load then justifies. fixed: it is never extended."""
+    """A time limit that starts now. When it expires it is extended as far as the load then justifies, unless it is `fixed`."""
 
     def __init__(self, limit_s: float, fixed: bool = False) -> None:
         self._start, self._plain_s, self._fixed = time.monotonic(), limit_s, fixed
         self.limit_s = limit_s
 
     def left(self) -> float:
-        """Seconds until it ends; 0 if it has ended."""
+        """Return the seconds until the deadline, or 0 if it has passed."""
         if not self._fixed and time.monotonic() >= self._start + self.limit_s:
             self.limit_s = max(self.limit_s, stretch(self._plain_s))
         return max(0.0, self._start + self.limit_s - time.monotonic())
@@ -66,7 +66,7 @@ class Deadline:
             await asyncio.wait(futures, timeout=left, return_when=asyncio.FIRST_COMPLETED)
 
     async def run(self, step: Awaitable[T]) -> T:
-        """Like asyncio.wait_for: the step's result, or TimeoutError after it was cancelled."""
+        """Return the result of `step`. Like asyncio.wait_for, cancel it and raise TimeoutError if the deadline passes."""
         task = asyncio.ensure_future(step)
         try:
             await self.wait(task)

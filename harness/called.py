@@ -1,8 +1,7 @@
-"""Resolves users' names for nodes and containers, in any usual spelling.
+"""Resolves the names that users give for nodes and containers, in any usual spelling.
 
-Why it exists  the second container of a project's service is `redis`, `shop_redis_2`, `shop-redis-2`, `redis.2` or an id to the people who
-               run it; every option and schedule accepts these, by the same rules.
-Relies on      callers that provide the names. Exact names take precedence over loose ones, so none is shadowed.
+Users may call the second container of a compose service `redis`, `shop_redis_2`, `shop-redis-2`, `redis.2`, or give its id. Every option
+and schedule accepts all of these by the same rules. Exact matches take precedence over loose ones, so no name is shadowed.
 """
 
 from __future__ import annotations
@@ -21,8 +20,14 @@ _BETWEEN = re.compile(r"[,\s]+")
 
 
 class Known(NamedTuple):
-    """An object with names. key: our name; name: its owner's unique name; group: a name shared with similar ones (a service) in one home (a
-    project); also: other spellings, and its full id."""
+    """All names of one node or container.
+
+    key    the harness's name for it, such as n1
+    name   the unique name that its owner uses
+    group  a name that it shares with its replicas, such as a compose service
+    also   other spellings, and its full id
+    home   the project that the group belongs to
+    """
 
     key: str
     name: str
@@ -32,13 +37,14 @@ class Known(NamedTuple):
 
 
 def known_nodes(nodes: Iterable[Node]) -> list[Known]:
-    """Nodes with their names: n1, the name in their own cluster, and their service."""
+    """Return the names of each node: the harness's (n1), the one in its own cluster, and its service."""
     return [Known(node.name, node.label or node.name, node.role if node.label else "", node.also) for node in nodes]
 
 
 def meant(text: str, known: Sequence[Known]) -> list[Known]:
-    """The objects with this name: one, or a whole group; [] if the name is unknown. UsageError if it is ambiguous."""
+    """Return the entry that `text` names, all entries of the group that it names, or []. Raise UsageError if it is ambiguous."""
     folded = fold(text)
+    # In order of precedence: exact matches, normalized matches, then a prefix of a container id.
     ways: Sequence[Callable[[Known], bool]] = (
         lambda each: text == each.key,
         lambda each: text == each.name,
@@ -50,14 +56,15 @@ def meant(text: str, known: Sequence[Known]) -> list[Known]:
     )
     for number, way in enumerate(ways):
         if found := [each for each in known if text and way(each)]:
-            if (len(found) > 1 and number in (3, 6)) or len({each.home for each in found}) > 1:  # names and ids must be unique
+            # rules 3 and 6 (name, id) must match only once
+            if (len(found) > 1 and number in (3, 6)) or len({each.home for each in found}) > 1:
                 raise UsageError(f"{text!r} may be {' or '.join(each.name for each in found)}", way_out="write the whole name")
             return found
     return []
 
 
 def all_meant(texts: Iterable[str], known: Sequence[Known]) -> tuple[list[Known], list[str]]:
-    """The objects for several texts, each with one or more names separated by commas or spaces; and the unknown names."""
+    """Resolve several texts, each a list of names separated by commas or spaces. Return the matches and the unknown names."""
     found: list[Known] = []
     missing: list[str] = []
     for text in texts:
@@ -68,7 +75,7 @@ def all_meant(texts: Iterable[str], known: Sequence[Known]) -> tuple[list[Known]
 
 
 def in_short(left_out: Iterable[tuple[str, str]]) -> str:
-    """(name, why) pairs in one line: "a, b (why); c (another why)"."""
+    """Format (name, reason) pairs as one line: "a, b (reason); c (another reason)"."""
     by_why: dict[str, list[str]] = {}
     for name, why in left_out:
         by_why.setdefault(why, []).append(name)
@@ -76,11 +83,11 @@ def in_short(left_out: Iterable[tuple[str, str]]) -> str:
 
 
 def some(names: Sequence[str]) -> str:
-    """Names for a message, shortened to fit in a line."""
+    """Join names for a message, abbreviating a long list to "a, b and 3 more"."""
     more = len(names) - SHOWN
     return ", ".join(names[:SHOWN]) + (f" and {more} more" if more > 0 else "")
 
 
 def fold(text: str) -> str:
-    """Normalize a name: ignores case, and treats dot, hyphen and underscore alike."""
+    """Normalize a name: ignore case, and treat dot, hyphen and underscore alike."""
     return re.sub(r"[._-]+", "-", text.casefold())

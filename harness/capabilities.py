@@ -1,16 +1,21 @@
-"""Capabilities: the methods that workloads call, and targets' clients implement.
+"""Capabilities: the methods that workloads call and that the clients of targets implement.
 
-Why it exists  a workload names the capability that it needs, a target's client implements those that its system has; so every target works
-               with every matching workload.
-Relies on      each method may be async or blocking (blocking ones get a thread). It returns the result, or raises `Definite` (certainly
-               no effect: the op completes `fail`), `Indefinite` (unknown: `info`), or an exception in the client's error table; every other
-               exception is `info`. Retries of client libraries must be off.
+A workload names the capability that it needs, and a target's client implements those that its system offers. So every target works with
+every matching workload.
 
-Every method takes `ext`, the op's extra object (a level such as "ONE" or "QUORUM" goes there); a client can return one with `Result(value,
-ext)`.
+Each method may be async or blocking; blocking ones run in a thread. How a method ends decides how the operation completes:
 
-Two capabilities may have methods with the same name (`Set.add`, `Counter.add`). A client with both renames one of its methods, and declares
-it: `capability_methods = {Counter: {"add": "increase"}}`.
+    it returns                                                   ok
+    it raises `Definite` or an exception in its `ErrorTable`     fail: the operation certainly had no effect
+    it raises `Indefinite` or any other exception                info: the effect is unknown
+
+Automatic retries in client libraries must be turned off.
+
+Every method takes `ext`, the operation's extra data, such as a consistency level ("ONE", "QUORUM"). A client can attach extra data to the
+completion by returning `Result(value, ext)`.
+
+Two capabilities may have methods of the same name (`Set.add`, `Counter.add`). A client with both renames one of its methods and declares
+that: `capability_methods = {Counter: {"add": "increase"}}`.
 """
 
 from __future__ import annotations
@@ -28,21 +33,21 @@ MicroOp = Sequence[Any]  # ["append", k, v] | ["r", k, [...] | None] | ["w", k, 
 
 
 class Result(NamedTuple):
-    """A result with an `ext` for the completion (a revision, a fencing token, a causal link)."""
+    """A return value together with extra data for the completion's `ext`, such as a revision, a fencing token or a causal link."""
 
     value: Any
     ext: Any = None
 
 
 class ErrorTable(NamedTuple):
-    """What each exception proves: types whose ops certainly had no effect. Everything else is `info`."""
+    """The exception types which show that an operation certainly had no effect (`fail`). Any other exception gives `info`."""
 
     definite: tuple[type[BaseException], ...] = (ConnectionRefusedError,)
 
 
 @runtime_checkable
 class Client(Protocol):
-    """One connection of one process to one node. `open` and `close` may be async or blocking; `close` never fails."""
+    """The connection of one process to one node. `open` and `close` may be async or blocking; `close` must not raise."""
 
     errors: ClassVar[ErrorTable]
 
@@ -53,7 +58,7 @@ class Client(Protocol):
 
 @runtime_checkable
 class Register(Protocol):
-    """Keys that each hold one value; unwritten: None."""
+    """Keys that each hold one value. Reading a key that was never written returns None."""
 
     def read(self, key: str, ext: Ext = None) -> Answer[Any]: ...
 
@@ -62,27 +67,27 @@ class Register(Protocol):
 
 @runtime_checkable
 class CasRegister(Register, Protocol):
-    """A register with compare-and-set; False: the old value differed (the op completes `fail`)."""
+    """A register with compare-and-set. `cas` returns False if the old value differed; the op then completes `fail`."""
 
     def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> Answer[bool]: ...
 
 
 @runtime_checkable
 class Transactions(Protocol):
-    """Transactions of micro-ops; returns them with the results of reads filled in."""
+    """Transactions of micro-ops. `txn` returns the micro-ops with the results of reads filled in."""
 
     def txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> Answer[Any]: ...
 
 
 @runtime_checkable
 class RegisterTransactions(Protocol):
-    """Transactions over registers: ["r", k, None] and ["w", k, v], returns them with the results of reads filled in (unwritten: None)."""
+    """Transactions of ["r", k, None] and ["w", k, v]. `rw_txn` returns them with reads filled in (None if unwritten)."""
 
     def rw_txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> Answer[Any]: ...
 
 
 class OpenTransaction(Protocol):
-    """Inside `transaction(body)`: the body reads, decides and writes before the commit."""
+    """The handle that `transaction` passes to its body, which reads and writes through it before the commit."""
 
     def get(self, key: str) -> Answer[Any]: ...
 
@@ -93,16 +98,21 @@ class OpenTransaction(Protocol):
 
 @runtime_checkable
 class InteractiveTransactions(Protocol):
-    """Open transactions: run `body(txn)`, commit, return its result; an abort raises Definite. txn has `get(key)` and
-    `put(key, value)`; for lists also `append(key, value)`."""
+    """Interactive transactions: `transaction` runs `body(txn)`, commits, and returns the body's result.
+
+    An abort raises Definite. txn has `get(key)` and `put(key, value)`, and for lists also `append(key, value)`.
+    """
 
     def transaction(self, body: Callable[[OpenTransaction], Answer[T]], ext: Ext = None) -> Answer[T]: ...
 
 
 @runtime_checkable
 class Bank(Protocol):
-    """Accounts that begin with 0 and may be overdrawn. `transfer` reads two balances and writes both, in one transaction; `balances` reads
-    all of them in one, and may omit accounts that were never used."""
+    """Accounts that start at 0 and may be overdrawn.
+
+    `transfer` reads two balances and writes both, in one transaction. `balances` reads all of them in one transaction, and may omit
+    accounts that were never used.
+    """
 
     def transfer(self, source: str, target: str, amount: int, ext: Ext = None) -> Answer[Any]: ...
 
@@ -111,8 +121,11 @@ class Bank(Protocol):
 
 @runtime_checkable
 class PredicateInserts(Protocol):
-    """Two tables of rows (id, key). In one transaction, look in both for rows with this key (by a query, not by id); if there are none,
-    insert the row `row` into table 0 or 1. False: there was one."""
+    """Two tables of rows (id, key).
+
+    In one transaction, `insert_if_none` searches both for rows with this key (by a query, not by id). If there are none, it inserts the row
+    `row` into table 0 or 1. Otherwise it returns False.
+    """
 
     def insert_if_none(self, key: str, table: int, row: int, ext: Ext = None) -> Answer[bool]: ...
 
@@ -135,7 +148,7 @@ class RemovableSet(Set, Protocol):
 
 @runtime_checkable
 class ElementSet(Protocol):
-    """A set that is asked for single elements. `remove` says whether the element was there; None: it does not know."""
+    """A set that is queried one element at a time. `remove` returns whether the element was present, or None if that is unknown."""
 
     def add(self, name: str, element: Any, ext: Ext = None) -> Answer[Any]: ...
 
@@ -157,9 +170,11 @@ class Queue(Protocol):
 
 @runtime_checkable
 class AckQueue(Queue, Protocol):
-    """A queue whose deliveries are acknowledged; `dequeue` returns Result(value, {"delivery": token}). Unacknowledged elements must be
-    delivered again after the client's connection is closed: `drain` waits for that, and acknowledges what it returns. `ack` raises Definite
-    for a delivery that is not this client's any more."""
+    """A queue whose deliveries are acknowledged. `dequeue` returns Result(value, {"delivery": token}).
+
+    Unacknowledged elements must be delivered again after the client's connection is closed; `drain` waits for that, and acknowledges what
+    it returns. `ack` raises Definite for a delivery that no longer belongs to this client.
+    """
 
     def ack(self, name: str, delivery: Any, ext: Ext = None) -> Answer[Any]: ...
 
@@ -184,7 +199,7 @@ class PriorityQueue(Protocol):
 
 @runtime_checkable
 class Counter(Protocol):
-    """A counter, from 0."""
+    """A counter that starts at 0."""
 
     def add(self, name: str, amount: int, ext: Ext = None) -> Answer[Any]: ...
 
@@ -193,7 +208,7 @@ class Counter(Protocol):
 
 @runtime_checkable
 class Increments(Protocol):
-    """A number that only grows, from 0. `increment` returns the new value; a timestamp of the database goes into Result(n, {"ts": t})."""
+    """A number that starts at 0 and only grows. `increment` returns the new value, or Result(n, {"ts": the database's timestamp})."""
 
     def increment(self, name: str, ext: Ext = None) -> Answer[int]: ...
 
@@ -202,8 +217,7 @@ class Increments(Protocol):
 
 @runtime_checkable
 class Lock(Protocol):
-    """A lock; `acquire` may give Result(True, {"token": fencing token}). `release` raises Definite if this client has lost
-    it."""
+    """A lock. `acquire` may return Result(True, {"token": fencing token}). `release` raises Definite if this client has lost the lock."""
 
     def acquire(self, name: str, ext: Ext = None) -> Answer[Any]: ...
 
@@ -212,24 +226,27 @@ class Lock(Protocol):
 
 @runtime_checkable
 class LeasedLock(Lock, Protocol):
-    """A lock that expires. `holds`: whether this client still has it, as far as it knows."""
+    """A lock that expires. `holds` returns whether this client still has it, as far as it knows."""
 
     def holds(self, name: str, ext: Ext = None) -> Answer[bool]: ...
 
 
 @runtime_checkable
 class GuardedLock(LeasedLock, Protocol):
-    """A lock that protects a number: `use` reads it, works, writes the next one, and returns that."""
+    """A lock that protects a number: `use` reads it, does some work, writes the next number, and returns that."""
 
     def use(self, name: str, ext: Ext = None) -> Answer[int]: ...
 
 
 @runtime_checkable
 class Log(Protocol):
-    """Logs by topic. `send` returns the offset. `poll` continues at this client's position and returns {topic: [[offset, value], ...]}; {}
-    means that there is nothing more, not that the request failed. `assign`: the topics that only this client reads; `subscribe`: those that
-    it shares with a group, whose name is ext["group"]; after a rebalance, poll adds the changed topics: Result(.., {"rebalanced":
-    [topic]}). `seek` with offset 0 goes to the beginning."""
+    """Append-only logs, one per topic, as in Kafka.
+
+    `send` returns the offset. `poll` continues at this client's position and returns {topic: [[offset, value], ...]}; {} means that there
+    is nothing more, not that the request failed. `assign` sets the topics that this client reads alone, and `subscribe` those that it
+    shares with the consumer group ext["group"]. After a rebalance, `poll` reports the changed topics: Result(..., {"rebalanced": [topic]}).
+    `seek` with offset 0 goes to the beginning.
+    """
 
     def send(self, topic: str, value: Any, ext: Ext = None) -> Answer[int]: ...
 
@@ -251,9 +268,12 @@ class TransactionalLog(Log, Protocol):
 
 @runtime_checkable
 class Watch(Protocol):
-    """An endless stream of changes below a prefix after a revision. Each item is an event {revision, key, kind: put | delete, value, prev?,
-    create?}, a list of events delivered together, or {"progress": revision}: all events up to there were delivered. A blocking client
-    returns an iterator that yields None about every tenth of a second between items. Raises Compacted if those changes are gone."""
+    """An endless stream of the changes to keys with a prefix, after a revision.
+
+    Each item is an event {revision, key, kind: put | delete, value, prev?, create?}, a list of events delivered together, or {"progress":
+    revision}, which says that all events up to there were delivered. A blocking client returns an iterator that yields None about every
+    tenth of a second between items. `watch` raises Compacted if those changes are gone.
+    """
 
     def watch(self, prefix: str, from_revision: int, ext: Ext = None) -> AsyncIterator[Any] | Iterator[Any]: ...
 
@@ -269,21 +289,21 @@ class WatchedKeys(Watch, Protocol):
 
 @runtime_checkable
 class UniqueIds(Protocol):
-    """Unique ids."""
+    """A generator of ids. `next_id` must never return the same id twice."""
 
     def next_id(self, ext: Ext = None) -> Answer[Any]: ...
 
 
 @runtime_checkable
 class Echo(Protocol):
-    """Sends back what it gets."""
+    """A service that returns the value that it is sent."""
 
     def echo(self, value: Any, ext: Ext = None) -> Answer[Any]: ...
 
 
 @runtime_checkable
 class Orders(Protocol):
-    """A shop: an offer has so many units and closes at a time (seconds since 1970); an order takes one unit, and carries a text."""
+    """A shop. An offer has a number of units and a closing time (seconds since 1970). An order takes one unit, and carries a text."""
 
     def offer(self, offer: str, units: int, closes: float, ext: Ext = None) -> Answer[Any]: ...
 
@@ -296,7 +316,7 @@ class Orders(Protocol):
 
 @runtime_checkable
 class Replica(Protocol):
-    """The data of this node alone, without coordination: key -> value (JSON)."""
+    """A node that can return its own data without asking other nodes. `dump` returns key -> value (JSON)."""
 
     def dump(self, prefix: str = "", ext: Ext = None) -> Answer[Mapping[str, Any]]: ...
 
@@ -308,10 +328,17 @@ class ReplicatedRegister(Register, Replica, Protocol):
 
 @runtime_checkable
 class Directed(Protocol):
-    """A node whose messages, background work and clock are controlled by commands (harness/run/steps.py), for directed runs.
+    """A node whose messages, background work and clock are controlled by commands, for directed runs (steps.py).
 
-    hold {ops, away}; deliver {requests, kind, to?, value?} -> how many; round {what, reach} -> {what it counted: times}; advance {seconds};
-    settle {} -> {came: how many requests, unanswered: their numbers}. The node numbers client requests from 1, in order of arrival.
+    The commands, with their fields and results:
+
+        hold {ops, away}
+        deliver {requests, kind, to?, value?}  -> how many were delivered
+        round {what, reach}                    -> {what it counted: times}
+        advance {seconds}
+        settle {}                              -> {came: how many requests arrived, unanswered: their numbers}
+
+    The node numbers client requests from 1, in order of arrival.
     """
 
     def direct(self, command: str, **fields: Any) -> Awaitable[Any]: ...
@@ -350,17 +377,17 @@ CAPABILITIES: Mapping[str, type] = {
 
 
 def methods(capability: type) -> list[str]:
-    """Names of a capability's methods."""
+    """Return the names of a capability's methods."""
     return [name for name in dir(capability) if not name.startswith("_")]
 
 
 def missing(client: type, capability: type) -> list[str]:
-    """Methods of `capability` that the client class lacks; empty if it has the capability."""
+    """Return the methods of `capability` that the client class lacks; [] if it has the capability."""
     return [name for name in methods(capability) if not callable(getattr(client, own_name(client, capability, name), None))]
 
 
 def own_name(client: type, capability: type, method: str) -> str:
-    """The client class's name for a method of the capability. UsageError if it does not exist."""
+    """Return the client class's name for a method of the capability. Raise UsageError if its `capability_methods` is invalid."""
     table = getattr(client, "capability_methods", {})
     named: Mapping[str, str] = next((table[base] for base in capability.__mro__ if method in table.get(base, ())), {})
     name = named.get(method, method)
@@ -375,7 +402,7 @@ def own_name(client: type, capability: type, method: str) -> str:
 
 
 def client_of(client: Any, capability: type) -> Any:
-    """The client with its methods under the capability's names."""
+    """Return the client, wrapped if necessary so that its methods have the capability's names."""
     if not getattr(type(client), "capability_methods", None):
         return client
     return _Renamed(client, {name: own_name(type(client), capability, name) for name in methods(capability)})
@@ -392,5 +419,5 @@ class _Renamed:
 
 
 def is_blocking(client: type) -> bool:
-    """True for a client class without coroutines, whose calls run in threads."""
+    """Return whether the client class has no coroutines, so that its calls must run in threads."""
     return not any(inspect.iscoroutinefunction(method) for _, method in inspect.getmembers(client))

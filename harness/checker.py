@@ -1,7 +1,7 @@
 """The checker protocol: a pure function from a history to a verdict.
 
-Why it exists  workloads and stored runs refer to checkers by name and options.
-Relies on      no I/O, no clock, no cluster in a checker: the same history always gets the same verdict.
+A checker uses no I/O, clock or cluster, so the same history always gets the same verdict. Workloads and stored runs refer to checkers by
+name and options.
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ from splitbrain.harness.verdict import Verdict
 
 
 class Otherwise(NamedTuple):
-    """An assumption that a finding may depend on: the options that change it, and a sentence that explains both."""
+    """An alternative to an assumption that a finding may depend on: the `options` that select it, and an explanation (`says`)."""
 
     options: Mapping[str, Any]
     says: str
 
 
 class CheckerSpec(msgspec.Struct):
-    """A checker by name with its options (JSON), so that a stored plan can be judged again.
+    """The name and JSON options of a checker, stored in the plan so that the run can be checked again.
 
-    informs  only its facts are used, not its verdict: additional figures
+    informs  if True, the checker only contributes statistics (its facts); its verdict is ignored
     """
 
     name: str
@@ -37,19 +37,21 @@ class CheckerSpec(msgspec.Struct):
 
 
 class Model(msgspec.Struct):
-    """A name for `--as`: the default consistency model, its checkers, and how such a history is recognised.
+    """A kind of history, as named by `--as`: its default consistency model, its checkers, and how it is recognised.
 
-    A checker's module declares them by name: MODELS = {"queue": Model("linearizable", [CheckerSpec("queue")], own=frozenset({"enqueue"}))}.
+    A checker's module declares its models by name:
 
-    by_sessions    the default model if only the order within each session is known; "": the same
-    of_sessions    the checkers of such a history; none: the same
-    own            names of operations (`f`) that no other model has: one of them is enough, if all others are among `words`
-    words          all names that its operations may have; none: any
-    reads          names of operations that change nothing, besides read and get: a history with only these and no results proves nothing
-    fits           decides by the values whether a history matches, if names are not enough
-    never_guessed  it must be named, since its operations do not have all that its checker needs
-    reads_alone    reads are compared with each other, so that they prove something without a write
-    takes_models   its checkers also judge users' models of objects, given as their option `model`
+        MODELS = {"queue": Model("linearizable", [CheckerSpec("queue")], own=frozenset({"enqueue"}))}
+
+    by_sessions    the default consistency model if only the order within each session is known; "" means `consistency`
+    of_sessions    the checkers of such a history; empty means `checkers`
+    own            operation names (`f`) unique to this model: one identifies it, provided all other names are among `words`
+    words          all operation names that it allows; empty allows any
+    reads          read-only operations besides read and get: a history with only these and no results shows nothing
+    fits           a test on the values of a history, for when the names are not enough to recognise it
+    never_guessed  the model must be named explicitly, since its operations do not hold all that its checker needs
+    reads_alone    reads are compared with each other, so they can show an anomaly without any write
+    takes_models   its checkers also accept a user's model of an object, as their option `model`
     """
 
     consistency: str
@@ -65,8 +67,10 @@ class Model(msgspec.Struct):
     takes_models: bool = False
 
     def specs(self, by_sessions: bool, expected: str) -> list[CheckerSpec]:
-        """The checkers of a history. If there are several, a class may have `decides(expected) -> bool`: those that return False are left
-        out, unless all do."""
+        """Return the checkers for a history that is expected to satisfy the consistency model `expected`.
+
+        If there are several, those whose class has a `decides(expected)` that returns False are left out, unless that leaves none.
+        """
         specs = self.of_sessions if by_sessions and self.of_sessions else self.checkers
         deciding = [spec for spec in specs if getattr(find("checkers", spec.name), "decides", lambda _: True)(expected)]
         return (deciding or specs) if len(specs) > 1 else specs
@@ -74,7 +78,7 @@ class Model(msgspec.Struct):
 
 @cache
 def known_models() -> dict[str, Model]:
-    """All names for `--as`."""
+    """Return all registered models by their names for `--as`."""
     together: dict[str, Model] = {}
     for name in names("models"):
         together.update(find("models", name))
@@ -82,7 +86,7 @@ def known_models() -> dict[str, Model]:
 
 
 class Phase(msgspec.Struct):
-    """A phase of a run by times (ns since the run's start); `name`: healthy | fault | heal | settle | final."""
+    """One phase of a run: healthy, fault, heal, settle or final. Times are in ns since the start of the run."""
 
     name: str
     start: int
@@ -90,9 +94,10 @@ class Phase(msgspec.Struct):
 
 
 class Require(msgspec.Struct):
-    """How often an `f` must have succeeded, or the verdict is unknown.
+    """The minimum number of successes of the operation `f`. With fewer, the verdict is unknown.
 
-    where     "load": min_ok ok ops in the fault phase and as many outside it; "final": per_node ok on every node in the final phase
+    where  "load": `min_ok` successes in the fault phase and as many outside it;
+           "final": `per_node` successes on every node in the final phase
     """
 
     f: str
@@ -102,16 +107,16 @@ class Require(msgspec.Struct):
 
 
 class CheckContext(msgspec.Struct):
-    """The context of a history for checkers. For a file without a run all fields but `expected` are empty.
+    """What a checker knows beyond the history. For a file without a run, all fields but `expected` are empty.
 
-    expected  consistency model promised (a name of elle_models.tsv)
-    nodes     names of the run's nodes that clients talk to
+    expected  the promised consistency model (a name in elle_models.tsv)
+    nodes     the names of the nodes that clients talk to
     phases    the run's phases in order
-    requires  per-f minimum of successes that the workload declared
-    faults    requested kinds of fault: {"partition": {"possible": True, "why": ""}}
+    requires  the minimum numbers of successes that the workload declared
+    faults    the requested kinds of fault: {"partition": {"possible": True, "why": ""}}
     events    the run's events (events.jsonl), in order
     is_run    False for a file given to `check`
-    logs      for a run: node -> file -> lines, each file read on access
+    logs      node -> file -> lines; each file is read on access
     """
 
     expected: str = ""
@@ -126,25 +131,27 @@ class CheckContext(msgspec.Struct):
 
     @property
     def unfinished(self) -> bool:
-        """A run that still goes on, or was killed: it has no final reads, so what is missing may only be late."""
+        """True for a run that is still going or was killed. It has no final reads, so missing data may only be late."""
         return self.is_run and not any(phase.name == "final" for phase in self.phases)
 
 
 class Checker(Protocol):
-    """A checker: built from JSON options, judges a history.
+    """A checker: it is constructed from JSON options and gives a verdict on a history.
 
     The module that registers it may declare the following, which is read without loading the class:
-    MODELS  its models, by their names for `--as`: Model
-    RUNS    the runs that it judges in addition to the workload's checkers: those with a "load" of clients, those "directed" step by step
-    REPORT  its figures as text: REPORT(facts, in_full) -> lines. In full if it was requested by name, and on a run's page
-    THINGS  names of the things that it counts at a run's end: AtEnd.of -> (thing, things)
-    MEANS   its anomalies in plain words: type -> a sentence without a capital, "an order appeared that nobody had made"
+
+    MODELS  its models: name for `--as` -> Model
+    RUNS    the runs that it checks in addition to the workload's checkers: "load" (with clients) or "directed" (step by step)
+    REPORT  formats its statistics: REPORT(facts, in_full) -> lines; in_full if it was requested by name, and on a run's page
+    THINGS  nouns for what it counts at the end of a run: AtEnd.of -> (singular, plural)
+    MEANS   its anomalies in plain words: type -> a lower-case sentence, "an order appeared that nobody had made"
 
     Attributes of the class:
-    name          stable, key in results.json
-    options       constructor keywords that users may set with `-o name=value`: name -> one line of help
-    otherwise     if the verdict depends on assumptions: otherwise(history, verdict) yields those that the findings suggest (Otherwise)
-    demands       the options that demand more than the promised model
+
+    name          a stable name, its key in results.json
+    options       the constructor keywords that users may set with `-o name=value`: name -> one line of help
+    otherwise     if the verdict rests on assumptions: otherwise(history, verdict) yields an `Otherwise` for each one in doubt
+    demands       the options that require more than the promised model
     shrinks_like  the name of a checker whose histories are shrunk in the same way, for `explain --minimize`
     """
 
@@ -153,5 +160,5 @@ class Checker(Protocol):
     def __init__(self, **options: Any) -> None: ...
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Judge a history. An exception gives the verdict `unknown` with the reason."""
+        """Return the verdict on a history. If this raises, the verdict is `unknown`, with the exception as the reason."""
         ...

@@ -1,7 +1,7 @@
-"""Ties a forked child to its parent, and names the way in which a process ended.
+"""Makes a forked child exit with its parent, and formats the signal that killed a process.
 
-Why it exists  a child that outlives a killed command goes on computing, or injecting faults, with nobody to stop it.
-Relies on      PR_SET_PDEATHSIG on Linux, which works while the child is inside C code; elsewhere a thread that watches the parent's pid.
+A child that outlives a killed command would go on computing or injecting faults, with nobody to stop it. On Linux this uses
+PR_SET_PDEATHSIG, which works even while the child is inside C code. Elsewhere a thread polls the parent's pid.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ WATCH_S = 0.2
 
 
 def end_with_parent(parent: int) -> None:
-    """In a child, right after the fork: be killed when the parent ends, even if it has ended already."""
+    """Arrange for this process to be killed when `parent` exits, or now if it has exited. Call this right after the fork."""
     if not _request_death_signal():
         import threading
 
@@ -26,7 +26,7 @@ def end_with_parent(parent: int) -> None:
 
 
 def name_signal(number: int) -> str:
-    """`SIGSEGV (Segmentation fault)`"""
+    """Format a signal number: `SIGSEGV (Segmentation fault)`."""
     try:
         return f"{signal.Signals(number).name} ({signal.strsignal(number)})"
     except ValueError:

@@ -1,8 +1,7 @@
-"""The cluster protocol: starts nodes, connects to them, injects faults through its plane, and leaves nothing behind.
+"""The cluster protocol: a cluster starts nodes, connects to them, injects faults through its fault backend, and cleans up.
 
-Why it exists  local namespaces, Docker and ssh hosts have the same interface, so that targets, faults and runs do not depend on the
-               cluster.
-Relies on      the target's Recipe and Service; the fault agent (nemeses/agent) for faults.
+Local namespaces, Docker and ssh hosts all have this interface, so targets, faults and runs do not depend on where nodes run. A cluster
+builds and starts nodes from the target's `Recipe` and `Service`, and uses the fault agent for faults.
 """
 
 from __future__ import annotations
@@ -17,13 +16,13 @@ import msgspec
 from splitbrain.harness.plane import FaultPlane
 from splitbrain.harness.target import Node, Target
 
-Emit = Callable[[str, Mapping[str, Any]], None]  # (kind of event, its fields): goes to events.jsonl with the time
-Say = Callable[[str], None]  # a line for the user
+Emit = Callable[[str, Mapping[str, Any]], None]  # (kind of event, its fields): appends it to events.jsonl with the time
+Say = Callable[[str], None]  # prints a line for the user
 NOTHING: Mapping[str, str] = MappingProxyType({})
 
 
 class Attach(msgspec.Struct, frozen=True):
-    """An existing cluster to attach to: a compose project (and services of it), labels (all of them), or containers by name."""
+    """Selects existing containers to attach to: by compose project (and services), by labels (all must match), or by name."""
 
     compose: str = ""
     services: tuple[str, ...] = ()
@@ -40,8 +39,10 @@ class Attach(msgspec.Struct, frozen=True):
 
 
 class LeftOut(NamedTuple):
-    """A container of an attached project that is not a node, by its owner's name, and why; faults do not affect it. also: its other
-    names."""
+    """A container of an attached project that is not a node, so faults do not affect it.
+
+    `name` is its owner's name for it, `why` the reason for the exclusion, and `also` its other names.
+    """
 
     name: str
     why: str
@@ -75,24 +76,24 @@ class ClusterSpec(NamedTuple):
     say: Say
     attach: Attach = Attach()
     offline: bool = False
-    owner_pid: int = 0  # the harness, for labels: `heal` skips runs whose owner is alive
+    owner_pid: int = 0  # the harness's pid, put in labels: `heal` skips runs whose owner is alive
     ssh: Ssh = Ssh()
     keep_data: bool = False  # keep the clients' data in an attached system
-    needs: frozenset[str] = frozenset()  # effects that the plan's faults need, such as separate disks for nodes
+    needs: frozenset[str] = frozenset()  # effects that the plan's faults need, such as a separate disk for each node
 
 
 class Status(NamedTuple):
-    """State of a node's service."""
+    """The state of a node's service."""
 
     running: bool
     pids: Sequence[int] = ()  # in the fault agent's pid namespace
     exit_code: int | None = None
     detail: str = ""
-    notes: Mapping[str, Any] = {}  # additional evidence of a start
+    notes: Mapping[str, Any] = {}  # additional evidence that the service was started
 
 
 class Completed(NamedTuple):
-    """A command's end."""
+    """The exit code and output of a finished command."""
 
     code: int
     stdout: str
@@ -100,7 +101,7 @@ class Completed(NamedTuple):
 
 
 class Diagnosis(NamedTuple):
-    """A line of `splitbrain doctor`: what was checked, whether it works, what that means, how to fix it."""
+    """One line of `splitbrain doctor`: `what` was checked, whether it is `good`, an explanation (`says`) and a fix (`mend`)."""
 
     what: str
     good: bool
@@ -109,14 +110,14 @@ class Diagnosis(NamedTuple):
 
 
 class Cluster(Protocol):
-    """One cluster of one run. It is also the target's `Site` (harness.target).
+    """The cluster of one run. It also serves as the target's `Site`, which documents `address` and the methods after it.
 
-    `up` creates networks and folders and starts the agent; `start` starts services. Unexpected exits are emitted as ("unexpected-exit",
-    {"node", "code", "says"}).
+    `up` creates networks and folders and starts the fault agent; `start` starts services. A service that exits by itself is reported as the
+    event "unexpected-exit" with the fields node, code and says.
     """
 
     name: ClassVar[str]
-    keeps: ClassVar[bool]  # can stay up after a run; with `holds = True` only until the command ends
+    keeps: ClassVar[bool]  # whether it can stay up after a run; if the class has `holds = True`, only until the command exits
     nodes: Sequence[Node]
     options: Mapping[str, Any]
     run_id: str
@@ -126,8 +127,10 @@ class Cluster(Protocol):
 
     @classmethod
     def enclose(cls, main: Callable[[], int]) -> int:
-        """Run `main` in the environment of this cluster (local: its namespaces); returns its exit code. Must be called before any event
-        loop or thread."""
+        """Run `main` in this cluster's environment (for the local cluster: its namespaces) and return its exit code.
+
+        This must be called before any event loop or thread is started.
+        """
         ...
 
     @classmethod
@@ -135,14 +138,14 @@ class Cluster(Protocol):
 
     @classmethod
     def prepare(cls, target: Target, offline: bool, say: Say, attach: bool = False) -> None:
-        """Fetch and build what is missing; nothing for attached nodes. SetupError with the command that fixes it."""
+        """Fetch and build whatever is missing; do nothing for attached nodes. Raise SetupError with a command that fixes it."""
         ...
 
     @classmethod
     def heal_leftovers(cls, everyone: bool, say: Say) -> tuple[int, int]:
-        """Remove leftovers of dead runs (with `everyone`: of all runs): (removed, failed).
+        """Remove the leftovers of dead runs (with `everyone`: of all runs). Return the counts (removed, failed).
 
-        A cluster may also have `heal_run(run_id, say)`, which does so for one run; it is called if that run's process crashes.
+        A cluster may also have `heal_run(run_id, say)`, which does this for one run. It is called if that run's process crashes.
         """
         ...
 
@@ -157,16 +160,18 @@ class Cluster(Protocol):
     async def status(self, node: str) -> Status: ...
 
     def runs(self, node: str) -> Target:
-        """The target instance that this node runs."""
+        """Return the target instance that this node runs."""
         ...
 
     async def become(self, node: str, target: Target, wiped: bool = False) -> None:
-        """Let the node, whose service is down, run `target` from its next start on, with its data (wiped: without)."""
+        """Make a stopped node run `target` from its next start on. It keeps its data unless `wiped`."""
         ...
 
     async def exec(self, node: str, argv: Sequence[str], timeout_s: float = 30.0, env: Mapping[str, str] = NOTHING) -> Completed:
-        """Run a command in the node. It is killed with its children after the time limit (code 124), when the task is cancelled, and when
-        the harness ends."""
+        """Run a command on the node.
+
+        The command and its children are killed at the time limit (exit code 124), when the task is cancelled, and when the harness exits.
+        """
         ...
 
     async def put(self, node: str, path: str, content: bytes) -> None: ...
@@ -188,28 +193,31 @@ class Cluster(Protocol):
     def file(self, name: str) -> str: ...
 
     def describe(self) -> Mapping[str, Any]:
-        """What was created and how it is reached: {"cluster", "mode", "endpoints": {n: how}, "networks": [...]}; for events and report."""
+        """Return what was created and how to reach it, for events and the report.
+
+        The form is {"cluster", "mode", "endpoints": {node: how}, "networks": [...]}.
+        """
         ...
 
     async def down(self, keep: bool = False) -> None:
-        """Remove everything that `up` created (attached containers stay). A second call does nothing. keep: leave it up, healed."""
+        """Remove everything that `up` created; attached containers stay. With `keep`, leave the cluster up, healed. Idempotent."""
         ...
 
 
 class Place(NamedTuple):
-    """A node's processes and addresses from the fault agent's view, looked up for each injection.
+    """A node's processes, addresses and files as the fault agent sees them. It is looked up anew for each injection.
 
     pids       the node's processes; empty when its service is down
-    netns      path of its network namespace ("" in relay mode)
+    netns      the path of its network namespace ("" in relay mode)
     addresses  (network id, address) of every interface, v4 and v6; a network id names the bridge that both ends share
     bridges    network id -> name of the bridge's interface in the agent's network namespace
-    root       the node's root folder in the agent's view ("/proc/PID/root" for a container; "" if it is the same)
-    data       the node's data folder, in the node's view; "" if unknown
-    disk       mount point of the node's separate file system, in the node's view; "" if it has none
+    root       the node's root folder as the agent sees it ("/proc/PID/root" for a container; "" if they share it)
+    data       the node's data folder as the node sees it; "" if unknown
+    disk       the mount point of the node's separate file system as the node sees it; "" if it has none
     device     the block device of that file system, such as /dev/loop3
     mounts     True if the cluster mounts that file system at each start of the node (Docker)
     not_its    why its links are shared and must not be broken (it uses its host's network); "" if they are its own
-    mates      nodes that share its network and addresses, so that faults on its links hit them too
+    mates      nodes that share its network and addresses, so that faults on its links affect them too
     besides    other containers that share its network, by their owner's names
     """
 
@@ -228,50 +236,54 @@ class Place(NamedTuple):
 
 
 class Links(Protocol):
-    """A cluster's own method to cut links if the agent has none (relay mode): sets all cut pairs at once.
+    """A cluster's own way to block and degrade links, for when the fault agent cannot (relay mode).
 
-    It may have `lossy`: True if it can lose messages (worsen: "loss"); and `silent`: True if it carries all that nodes send each other, and
-    they have sent nothing, so that every cut is complete.
+    Optional attributes: `lossy` is True if it can drop messages ("loss" in `worsen`). `silent` is True if it carries all traffic between
+    nodes and they have sent none, so that every partition is complete.
     """
 
     mechanism: str
 
+    # Replaces the whole set of blocked links.
     async def set_cut(self, pairs: Sequence[tuple[str, str]]) -> None: ...
 
     async def dropped(self) -> Mapping[tuple[str, str], int]:
-        """Ordered pair -> bytes or connections held back since its cut began."""
+        """Return, for each ordered pair, the bytes or connections held back since its link was blocked."""
         ...
 
     async def probe(self, src: str, dst: str) -> bool:
-        """True if a probe from src reaches dst."""
+        """Return whether a probe from src reaches dst."""
         ...
 
     async def measure(self, src: str, dst: str, size: int, limit_s: float) -> float | None:
-        """Seconds that a probe of this size takes from src to dst; None if it does not arrive within limit_s."""
+        """Return the seconds that a probe of this size takes from src to dst, or None if it does not arrive within limit_s."""
         ...
 
     async def worsen(self, pairs: Mapping[tuple[str, str], Mapping[str, float]]) -> None:
-        """Set all slowed pairs: delay_ms, jitter_ms, rate_kbit."""
+        """Replace the set of degraded links. Each pair has the settings delay_ms, jitter_ms and rate_kbit."""
         ...
 
     async def worsened(self) -> Mapping[tuple[str, str], int]:
-        """Ordered pair -> bytes that were delayed or slowed so far."""
+        """Return, for each ordered pair, the bytes that were delayed or throttled so far."""
         ...
 
     async def reset(self, pairs: Sequence[tuple[str, str]]) -> int:
-        """Reset all open connections between these nodes; returns how many there were."""
+        """Reset all open connections between these nodes and return how many there were."""
         ...
 
 
 class AgentHost(Protocol):
-    """The interface that the agent's plane (harness.planes.agent) needs from a cluster.
+    """What the agent-based fault backend needs from a cluster.
 
-    It may have `offers()`: mechanisms that the cluster implements itself ("version", "membership").
-    It may have `volumes`: the result of creating the nodes' file systems (agent/disks/volumes.py: "works", "why", "mend"); None, or absent,
-    if none was needed. It may have `lacks`: effect -> why its nodes do not support it. If nodes may belong to others, it has
-    `whose(nodes)`: node -> its folders (agent/disks/ownership.py), and `note_damage(files)`. If other runs may use the same nodes, it has
-    `container(node)`, their common name for one, and `shared`. Otherwise it may have `record`: the folder for original values
-    (nemeses/agent/undo/shared_record.py).
+    Optional members:
+
+    offers()            the mechanisms that the cluster implements itself ("version", "membership")
+    volumes             the result of creating the nodes' file systems: "works", "why", "mend"; None if none was needed
+    lacks               effect -> why its nodes do not support it
+    whose(nodes)        if the nodes may belong to someone else: node -> its folders (ownership.py)
+    note_damage(files)  likewise: records the files that a fault damaged
+    container(node)     if other runs may use the same nodes: the name that all runs use for this one; it then also has `shared`
+    record              otherwise: the folder in which original values are recorded (shared_record.py)
     """
 
     run_id: str
@@ -279,7 +291,7 @@ class AgentHost(Protocol):
     links: Links | None
 
     def agent_argv(self) -> Sequence[str]:
-        """The controller's command that is connected to the agent by stdin and stdout (JSON lines)."""
+        """Return the command that connects the controller to the agent through stdin and stdout (JSON lines)."""
         ...
 
     async def place(self, node: str) -> Place: ...
@@ -287,7 +299,7 @@ class AgentHost(Protocol):
     async def kill(self, nodes: Sequence[str]) -> None: ...
 
     async def stop(self, nodes: Sequence[str], limit_s: float) -> Sequence[str]:
-        """Send SIGTERM to the services; returns the names of those that had to be killed after limit_s. These exits are expected."""
+        """Send SIGTERM to the services, and return those that had to be killed after limit_s. These exits are expected."""
         ...
 
     async def start(self, nodes: Sequence[str]) -> None: ...

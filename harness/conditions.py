@@ -1,10 +1,10 @@
 """Conditions: what must have happened in a run for a valid verdict to mean something.
 
-Why it exists  a checker finds a race only if operations raced, and a stale leader only if a leader was replaced. Workloads and faults
-               declare such conditions as data, a run stores them in its event `conditions`, and the coverage checker measures them.
-Relies on      nothing. An unmet condition that is `essential` makes the verdict unknown; any other is listed as not exercised.
+A checker finds a race only if operations raced, and a stale leader only if a leader was replaced. Workloads and faults declare such
+conditions as data, a run stores them in its event `conditions`, and the coverage checker measures them. An unmet condition that is
+`essential` makes the verdict unknown; any other is listed as not exercised.
 
-Conditions name operations by their `f`, and the parts of a transaction by their first element: "r", "w", "append".
+Conditions name operations by their `f`, and the micro-operations of a transaction by their first element: "r", "w", "append".
 """
 
 from __future__ import annotations
@@ -57,9 +57,9 @@ class FinalRead(_Condition, frozen=True):
 
 
 class Failover(_Condition, frozen=True):
-    """Another node became primary, if the system has elections and several nodes.
+    """Another node became primary. This applies only if the system has elections and several nodes.
 
-    own  during a fault of this kind; otherwise any failover in the fault phase will do
+    own  it must happen during a fault of this kind; otherwise any failover in the fault phase will do
     """
 
     own: bool = False
@@ -84,10 +84,10 @@ FaultCondition = Failover | Recovery | Progress | Interruption
 class Declared(msgspec.Struct):
     """The fields of the event `conditions`. Runs of earlier releases do not have it.
 
-    workload       None if it declares nothing
+    workload       the workload's conditions; None if it declares none
     faults         kind of fault -> what it is meant to provoke
-    elections      a failover is possible: the system has elections, and several nodes
-    failover_hint  what would leave time for a failover, if the schedule has none
+    elections      whether a failover is possible: the system has elections and several nodes
+    failover_hint  how to leave time for a failover, if the schedule has none
     sockets        False for nodes that exchange messages through the harness: their command has no --healthy and no fault `clients`
     """
 
@@ -99,7 +99,7 @@ class Declared(msgspec.Struct):
 
 
 def read_declared(events: Iterable[Mapping[str, Any]]) -> Declared | None:
-    """The conditions that a run recorded; None if it recorded none that this release can read."""
+    """Return the conditions that a run recorded, or None if it has none that this release can read."""
     event = next((event for event in events if event.get("event") == EVENT), None)
     try:
         return None if event is None else msgspec.convert(event, Declared)
@@ -108,7 +108,7 @@ def read_declared(events: Iterable[Mapping[str, Any]]) -> Declared | None:
 
 
 def default_conditions(names: Collection[str]) -> list[WorkloadCondition]:
-    """The conditions of a history whose workload declares none, from the names of its operations. None is essential."""
+    """Derive conditions from the operation names of a history whose workload declares none. They are not essential."""
     reads, changes = sorted(READS.intersection(names)), sorted(set(names) - READS)
     if not changes:
         return []

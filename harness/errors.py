@@ -1,7 +1,7 @@
-"""Errors for users: what was seen, what is left, the way out; and the two exceptions for clients.
+"""The errors shown to users, the exceptions that clients raise, and the exit codes.
 
-Why it exists  users should never see a traceback, so every error of the user or the environment is one of these. Our own bugs are
-               assertions.
+Users should never see a traceback, so every mistake of the user or problem of the environment is a SplitbrainError. Bugs in Splitbrain are
+assertions.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ EXIT_VALID, EXIT_INVALID, EXIT_UNKNOWN, EXIT_INTERRUPTED, EXIT_USAGE, EXIT_INTER
 
 
 class SplitbrainError(Exception):
-    """An error outside Splitbrain, with a message for the user.
+    """An error that is not a bug in Splitbrain, with a message for the user.
 
-    seen     what was observed, with values
-    left     what was done or kept ("" if that does not matter)
-    way_out  a command or an action that works
+    seen     what went wrong, with the observed values
+    left     the state that things were left in ("" if that does not matter)
+    way_out  a hint: a command or action that fixes it
     """
 
     exit_code = EXIT_USAGE
@@ -40,13 +40,13 @@ class SetupError(SplitbrainError):
 
 
 class LostError(SplitbrainError):
-    """Docker, the helper or the cluster was lost for good during a run: exit 2."""
+    """Docker, the helper container or the cluster was lost permanently during a run: exit 2."""
 
     exit_code = EXIT_UNKNOWN
 
 
 class HistoryError(SplitbrainError):
-    """An invalid history; names the file and the line."""
+    """An invalid history. The message names the file and the line."""
 
 
 class Definite(Exception):
@@ -54,7 +54,7 @@ class Definite(Exception):
 
 
 class Compacted(Definite):
-    """Raised by a client's watch: the system no longer has the changes that were asked for. It has those after the revision `after`."""
+    """Raised by a client's watch: the requested changes were compacted away. Those after the revision `after` still exist."""
 
     def __init__(self, after: int) -> None:
         super().__init__("the changes that were asked for are compacted")
@@ -66,14 +66,14 @@ class Indefinite(Exception):
 
 
 class TooManyOrders(ValueError):
-    """Raised by a witness's verifier: it cannot try them all, so it neither confirms nor rejects the witness."""
+    """Raised by a witness verifier that has too many orderings to try, so it neither confirms nor rejects the witness."""
 
 
 class Unsupported(Exception):
-    """A cluster does not support this fault; the text says why and how to fix it. The nemesis op completes `fail`, skipped."""
+    """The cluster does not support this fault; the message says why and how to fix it. The fault is recorded as skipped."""
 
 
 def short(error: BaseException) -> str:
-    """An exception in a few stable words."""
+    """Return the exception's type and the first line of its message, shortened and with secrets masked."""
     text = mask(str(error)).strip().splitlines()
     return f"{type(error).__name__}: {text[0][:160]}" if text else type(error).__name__

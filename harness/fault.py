@@ -1,7 +1,7 @@
-"""The base class of faults: how each is drawn, injected and healed. Each fault is a file in nemeses/.
+"""The fault protocol: how a kind of fault is sampled, injected and healed.
 
-Why it exists  schedules, coverage and reports handle all faults in the same way.
-Relies on      the plane's evidence: an outcome contains only what was proved.
+Schedules, coverage and reports handle all faults through this interface. An outcome reports only what the fault backend (`FaultPlane`) has
+verified.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from splitbrain.harness.target import Access, Target
 
 
 class Outcome(msgspec.Struct):
-    """How a fault op ended.
+    """The result of injecting or healing a fault.
 
-    result    "injected" (verified in place), "skipped" (nothing done, why), "failed" (tried, not in place, why), "healed", "unknown"
-    why       for skipped, failed, unknown
-    evidence  JSON from the plane: mechanism, pairs or nodes, in_place; of a heal: exercised
+    result    "injected" (verified to be in effect), "skipped" (not attempted), "failed" (attempted, not in effect), "healed", "unknown"
+    why       the reason for skipped, failed or unknown
+    evidence  JSON from the fault backend: mechanism, pairs or nodes, in_place (verified); for a heal: exercised
     """
 
     result: str
@@ -33,7 +33,7 @@ class Outcome(msgspec.Struct):
 
     @property
     def op_type(self) -> str:
-        """Nemesis ops: ok = injected or healed and verified, fail = skipped or failed, info = unknown."""
+        """The type of the nemesis operation: ok if injected or healed, fail if skipped or failed, info if unknown."""
         return {"injected": "ok", "healed": "ok", "unknown": "info"}.get(self.result, "fail")
 
 
@@ -46,26 +46,35 @@ class Running(NamedTuple):
 
     @property
     def names(self) -> list[str]:
-        """All nodes."""
+        """The names of all nodes."""
         return [node.name for node in self.cluster.nodes]
 
     @property
     def roles(self) -> dict[str, str]:
-        """Node -> its role."""
+        """The role of each node."""
         return {node.name: node.role for node in self.cluster.nodes}
 
     async def serves(self, node: str, limit_s: float) -> str:
-        """Wait until the node serves: returns "", or its last answer after the timeout."""
+        """Wait until the node serves requests. Return "", or its last response if the time limit passes."""
         return await await_node(self.target, self.cluster, self.access(node), limit_s)
 
 
 class View(NamedTuple):
-    """The context of an injection: node names, roles, current primaries, randomness from the plan's seed, T.
+    """What a fault knows about the run when it is injected.
 
-    struck: name of a schedule's line -> the nodes that it hit last. running: the system, if there is a target. together: groups of nodes
-    that share a network or process namespace: a size counts each group as one node. linkless: nodes whose links cannot be broken: for
-    faults on links, a size counts them only if there are no others. apart: nodes that no size counts; they can only be chosen by name.
-    cluster: where the nodes are. backends: those of `apart` that the clients' nodes connect to, which sizes count after all.
+    Several fields concern size selectors, which choose nodes by number ("one", "majority") instead of by name.
+
+    nodes, roles  the names of all nodes, and the role of each
+    primaries     returns the current primaries
+    rng           seeded from the plan
+    failover_s    T, the time that the target needs for a failover
+    struck        name of a schedule line -> the nodes that it affected last
+    running       the system under test, if there is a target
+    together      groups of nodes that share a network or process namespace; size selectors count each group as one node
+    linkless      nodes whose links cannot be broken; for link faults, size selectors count them only if there are no others
+    apart         nodes that size selectors skip, so they can only be selected by name
+    cluster       the cluster that the nodes run on
+    backends      returns the nodes in `apart` that client-facing nodes connect to; size selectors count these after all
     """
 
     nodes: Sequence[str]
@@ -83,21 +92,29 @@ class View(NamedTuple):
 
     @property
     def spared(self) -> frozenset[str]:
-        """The nodes that are chosen only by name."""
+        """The nodes that can only be selected by name."""
         return self.apart.difference(self.backends())
 
     def of(self, cluster: Cluster) -> View:
-        """A view that includes the cluster, and its information about shared namespaces."""
+        """Return a copy of the view with this cluster and its information about shared namespaces."""
         near: Sequence[Sequence[str]] = getattr(cluster, "together", ())
         linkless = frozenset(getattr(cluster, "linkless", ()))
         return self._replace(together=near, linkless=linkless, apart=frozenset(apart(cluster)), cluster=cluster)
 
 
 class Fault(Protocol):
-    """A kind of fault. `effect` is the mechanism that it needs from the plane (links, process, pause, clock).
+    """A kind of fault.
 
-    A fault that restarts nodes within its own op may have `in_turn(params)`: whether they go down one after the other.
-    A fault may have `provokes`, a tuple of the conditions (harness.conditions) that it is meant to bring about.
+    name    the registered name
+    title   one line for `splitbrain list`
+    effect  the mechanism that it needs from the fault backend: links, process, pause, clock, ...
+
+    `token` is the fault id: it identifies one injection, so that overlapping faults are healed independently.
+
+    Optional members:
+
+    in_turn(params)  for a fault that restarts nodes within its own operation: whether they go down one after the other
+    provokes         a tuple of the conditions (conditions.py) that the fault is meant to bring about
     """
 
     name: ClassVar[str]
@@ -106,13 +123,13 @@ class Fault(Protocol):
     params: ClassVar[Mapping[str, Any]]  # parameter -> default
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
-        """A random (target spec, params) for schedules made from `--nemesis`."""
+        """Return a random (node selector, params), for schedules generated from `--nemesis`."""
         ...
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
-        """Inject the fault on `targets` (resolved node names)."""
+        """Inject the fault on `targets`, the names of the selected nodes."""
         ...
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
-        """End the fault of `token`; a second call does nothing."""
+        """Undo the injection with this fault id. A second call does nothing."""
         ...

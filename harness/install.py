@@ -1,7 +1,7 @@
-"""The command that installs or removes a Python package in the environment that Splitbrain runs in.
+"""Builds the command that installs or removes a Python package in the environment that Splitbrain runs in.
 
-Why it exists  `python -m pip` does not exist in the environments of uv, and pipx has a command of its own.
-Relies on      the files that those tools leave in an environment: uv-receipt.toml (uv tool), pipx_metadata.json, `uv =` in pyvenv.cfg.
+`python -m pip` does not exist in uv's environments, and pipx has its own command. The tool is detected from the files that it leaves in an
+environment: uv-receipt.toml (uv tool), pipx_metadata.json, or `uv =` in pyvenv.cfg.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pathlib import Path
 
 
 def install_hint(package: str, extra: str = "") -> str:
-    """How to install a package here. extra: the extra of Splitbrain that has it, if any."""
+    """Return the command that installs a package here. `extra` is the extra of Splitbrain that includes it, if any."""
     home, python, named = Path(sys.prefix), shlex.quote(sys.executable), shlex.quote(package)
     if (home / "pipx_metadata.json").is_file():
         return f"pipx inject {shlex.quote(home.name)} {named}"
@@ -28,7 +28,7 @@ def install_hint(package: str, extra: str = "") -> str:
 
 
 def uninstall_hint(package: str) -> str:
-    """How to remove a package here."""
+    """Return the command that removes a package here."""
     home, python, named = Path(sys.prefix), shlex.quote(sys.executable), shlex.quote(package)
     if (home / "pipx_metadata.json").is_file():
         return f"pipx uninject {shlex.quote(home.name)} {named}"

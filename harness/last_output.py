@@ -1,7 +1,7 @@
 """Quotes the end of a node's log.
 
-Why it exists  "connection refused" says that a node is down; its last line usually says why.
-Relies on      logs/<node>/service.log, where every cluster writes the service's output with a time stamp and with secrets masked.
+"connection refused" says that a node is down; its last log line usually says why. Every cluster writes the service's output to
+logs/<node>/service.log, with time stamps and with secrets masked.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ ERROR = re.compile(r"\b(error|fatal|panic|exception)\b", re.IGNORECASE)
 
 
 def quote_log(logs: Path, node: str) -> str:
-    """A clause to append to a sentence: the node's last log line, and an error just before it; "" if it has logged nothing."""
+    """Return a clause for an error message with the node's last log line and any error just before it; "" if there is no log."""
     try:
         with open(logs / node / "service.log", "rb") as file:
             file.seek(max(0, os.fstat(file.fileno()).st_size - TAIL_BYTES))

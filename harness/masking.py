@@ -1,9 +1,10 @@
-"""Masks secrets in what is stored or printed.
+"""Masks secrets in whatever is stored or printed.
 
-Why it exists  client libraries quote their URL in errors, servers log their settings, and run folders are shared as CI artifacts.
-Relies on      `remember` being called where a secret is read; forked processes inherit it. A password inside a URL is also recognized
-               by its position. A secret that could be an ordinary word or number is masked only as a whole word within a longer text,
-               because the names of operations, phases and nodes must stay as they are.
+Client libraries quote their URL in errors, servers log their settings, and run folders are shared as CI artifacts. Code that reads a secret
+must call `register_secrets`; forked processes inherit the registered ones. A password inside a URL is also recognized by its position.
+
+A secret that could be an ordinary word or number is masked only as a whole word within a longer text, because the names of operations,
+phases and nodes must stay as they are. All other secrets are called *distinctive*, and are masked everywhere.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from urllib.parse import unquote
 
 MASK = "***"
 MASK_IN_COMMAND = "***masked***"  # a replay must recognize it, and commands may contain asterisks
-SHORTEST_LINE = 16  # of a secret with several lines, such as a private key
+SHORTEST_LINE = 16  # lines of a multi-line secret, such as a private key, are masked separately from this length on
 
 _KEYWORD = r"(?i:password|passwd|pwd|secret|token|api_?key)=(?!env:)"
 _IN_TEXT = re.compile(
@@ -63,20 +64,20 @@ def remember(secrets: Iterable[str]) -> None:
 
 
 def forget() -> None:
-    """Drop all remembered secrets."""
+    """Drop all registered secrets."""
     global _known
     _known = _Known()
 
 
 def _variants(secret: str) -> list[str]:
-    """The secret as programs quote it: its parts, decoded, and escaped as in JSON or Python."""
+    """Return the forms in which programs may quote a secret: its parts, URL-decoded, and escaped as in JSON or Python."""
     lines = [line for line in secret.splitlines() if len(line) >= SHORTEST_LINE]
     parts = [secret, secret.strip(), *lines, *passwords_in(secret)]
     return [form for part in parts for form in (part, unquote(part), json.dumps(part)[1:-1], repr(part)[1:-1])]
 
 
 def _pattern(secret: str) -> str:
-    """Matches the secret with any of its special characters percent-encoded."""
+    """Return a regex that matches the secret, with any of its special characters percent-encoded or not."""
 
     def alternatives(letter: str) -> str:
         encoded = "".join(f"%{byte:02x}" for byte in letter.encode(errors="replace"))
@@ -87,12 +88,12 @@ def _pattern(secret: str) -> str:
 
 
 def passwords_in(option: str) -> list[str]:
-    """The passwords inside a URL or connection string."""
+    """Return the passwords inside a URL or connection string."""
     return [found[2].strip("'") for pattern in _IN_OPTION for found in pattern.finditer(option)]
 
 
 def mask_option(value: Any) -> Any:
-    """An option's value without the passwords inside it."""
+    """Mask the passwords inside an option's value."""
     return _map_strings(value, _mask_option)
 
 
@@ -103,23 +104,23 @@ def _mask_option(text: str) -> str:
 
 
 def mask_urls(text: str, marker: str = MASK) -> str:
-    """The text without passwords inside URLs. JSON, TOML and HTML stay well-formed."""
+    """Mask the passwords inside URLs. JSON, TOML and HTML stay well-formed."""
     return _IN_TEXT.sub(lambda found: (found[1] or found[2]) + marker, text) if "://" in text else text
 
 
 def mask(text: str, marker: str = MASK) -> str:
-    """An error or a log line without secrets."""
+    """Mask the secrets in an error message or a log line."""
     pattern = _pattern_for(text)
     return mask_urls(pattern.sub(marker, text) if pattern else text, marker)
 
 
 def mask_distinctive(text: str) -> str:
-    """Our own text without secrets; those that are ordinary words stay, since they may be part of a command or a path."""
+    """Mask the secrets in Splitbrain's own text, except ordinary words, which may be part of a command or a path."""
     return mask_urls(_known.distinctive.sub(MASK, text) if _known.distinctive else text)
 
 
 def mask_bytes(data: bytes) -> bytes:
-    """Lines of a log without secrets; bytes that are not UTF-8 are kept."""
+    """Mask the secrets in lines of a log, keeping bytes that are not UTF-8."""
     if not may_hold_secret(data):
         return data
     text = data.decode(errors="surrogateescape")
@@ -127,7 +128,7 @@ def mask_bytes(data: bytes) -> bytes:
 
 
 def may_hold_secret(data: bytes) -> bool:
-    """A quick test; False means that there is nothing to mask."""
+    """Return False if there is certainly nothing to mask. This is a cheap test."""
     for hint in _known.hints:  # noqa: SIM110 (runs for every operation, and a generator takes twice as long)
         if hint in data:
             return True
@@ -135,12 +136,12 @@ def may_hold_secret(data: bytes) -> bool:
 
 
 def mask_data(value: Any) -> Any:
-    """JSON data without secrets in its strings."""
+    """Mask the secrets in all strings of JSON data."""
     return _map_strings(value, mask)
 
 
 def mask_value(value: Any) -> Any:
-    """A value that checkers compare, without remembered secrets: equal values stay equal, and different ones stay different."""
+    """Mask registered secrets in a value that checkers compare. Masks are numbered, so different values stay different."""
 
     def number(found: re.Match[str]) -> str:
         return f"{MASK}{_known.numbers.setdefault(found[0], len(_known.numbers) + 1)}{MASK}"

@@ -1,8 +1,7 @@
-"""Replaces our node names in messages by the users' names: n1 by shop_redis_1.
+"""Replaces Splitbrain's node names in messages by the user's names for them (labels): n1 by shop_redis_1.
 
-Why it exists  histories, schedules and results use n1, n2, ..., but users know their containers and hosts.
-Relies on      our messages having node names as separate words. The output of services is not changed. Stored data keeps n1, and has the
-               other names too.
+Histories, schedules and results use n1, n2, ..., but users know their containers and hosts. Only names that are separate words are
+replaced, and quoted output of services is left alone. Stored data keeps n1, and has the labels too.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ E = TypeVar("E", bound=SplitbrainError)
 
 
 def named(text: str, names: Names) -> str:
-    """A text with the users' node names."""
+    """Return the text with node names replaced by their labels."""
     return "\n".join(_line(line, names) for line in text.split("\n")) if names else text
 
 
@@ -33,7 +32,7 @@ def _line(line: str, names: Names) -> str:
 
 
 def renamed(value: Any, names: Names, texts: bool = True) -> Any:
-    """Nested data with the users' node names as keys; with `texts` also inside strings."""
+    """Return nested data with node names replaced by their labels in keys and, with `texts`, also inside strings."""
     if not names:
         return value
     if isinstance(value, dict):
@@ -44,11 +43,11 @@ def renamed(value: Any, names: Names, texts: bool = True) -> Any:
 
 
 def in_their_names(error: E, names: Names) -> E:
-    """The same error with the users' node names."""
+    """Replace node names by their labels in the error's message, and return the error."""
     error.seen, error.left, error.way_out = (named(words, names) for words in (error.seen, error.left, error.way_out))
     return error
 
 
 def names_of(events: Any) -> dict[str, str]:
-    """Node -> its name in its own cluster, from a run's events; {} if nodes have no other name."""
+    """Return node -> its name in its own cluster, from a run's events; {} if the nodes have no other names."""
     return next((dict(event.get("labels") or {}) for event in events if event.get("event") == "nodes"), {})

@@ -1,10 +1,9 @@
 """One line of a history: an operation's invocation or its completion.
 
-Why it exists  checkers, reports and replays use only these records, so this file defines their meaning.
-Relies on      index order being real-time order. `time` is only for display, not for sorting.
+Checkers, reports and replays use only these records. Index order is real-time order; `time` is for display, not for sorting.
 
-A client op is invoked once and completes at most once: `ok` it happened, `fail` it certainly did not, `info` unknown (and it may still
-happen at any later time). Nemesis ops have the same four types: `ok` means injected *and* verified.
+A client op is invoked once and completes at most once: `ok` means that it happened, `fail` that it certainly did not, and `info` that this
+is unknown (it may still happen at any later time). Nemesis ops have the same four types, with `ok` meaning injected *and* verified.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ FAIL: Final = "fail"
 INFO: Final = "info"
 COMPLETIONS: Final = frozenset({OK, FAIL, INFO})
 NEMESIS: Final = "nemesis"
-FACT: Final = "fact"  # process of notifications to generators (a new primary, ...): passed to `update`, not recorded
+FACT: Final = "fact"  # the process of notifications to generators (a new primary, ...), which are not recorded
 
 
 class Op(msgspec.Struct, gc=False):

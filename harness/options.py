@@ -1,6 +1,6 @@
-"""Options that targets and workloads declare: name, kind, default, description; and the parser for `key=value` texts.
+"""The options that targets and workloads declare, and the conversion of the values that users give.
 
-Why it exists  `-o r=1` on the command line, `r = 1` in a plan file and `--help`'s table all come from one declaration.
+One declaration serves `-o r=1` on the command line, `r = 1` in a plan file, and the table in `--help`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,14 @@ from splitbrain.harness.errors import UsageError
 
 
 class Option(NamedTuple):
-    """One declared option. `choices` empty: any value of the default's type (or of `kind`). secret: only given as `env:NAME`."""
+    """A declared option.
+
+    default  its value if it is not given
+    doc      one line of help
+    choices  the allowed values; empty allows any value of its type
+    kind     its type, if that is not the default's
+    secret   it may only be given as `env:NAME`, so that it is not stored with the run
+    """
 
     default: Any
     doc: str
@@ -21,7 +28,7 @@ class Option(NamedTuple):
     secret: bool = False
 
     def read(self, name: str, value: Any) -> Any:
-        """Convert a text (or a TOML value) to the option's type; UsageError says what is allowed."""
+        """Convert a text or TOML value to the option's type. Raise UsageError, saying what is allowed, if it is invalid."""
         kind = self.kind or (type(self.default) if self.default is not None else str)
         try:
             read = _as(kind, value)
@@ -32,7 +39,7 @@ class Option(NamedTuple):
         return read
 
     def shape(self) -> str:
-        """The allowed values as text."""
+        """Return the allowed values, or the name of the type, as text."""
         return "|".join(map(str, self.choices)) if self.choices else f"{(self.kind or type(self.default)).__name__}"
 
 
@@ -52,7 +59,7 @@ def _as(kind: type, value: Any) -> Any:
 
 
 def read_options(declared: Mapping[str, Option], given: Mapping[str, Any], of: str) -> dict[str, Any]:
-    """Defaults overridden by given values. UsageError for an unknown option names the existing ones."""
+    """Return the defaults overridden by the given values. Raise UsageError for an unknown option; `of` names their owner."""
     for name in given:
         if name not in declared:
             known = ", ".join(sorted(declared)) or "none"

@@ -1,11 +1,13 @@
-"""The fault plane: the protocol between nemeses and clusters.
+"""The fault backend (`FaultPlane`): the protocol between faults and clusters.
 
-Why it exists  a fault decides what to break; the method depends on the cluster. Every cluster implements this protocol or says why not.
-Relies on      a fault agent near the nodes that has a lease for each effect, and undoes everything if heartbeats stop.
+A fault decides what to break; how to break it depends on the cluster. Every cluster implements this protocol or says why it cannot. A fault
+agent near the nodes holds a lease for each effect, and undoes everything if the harness's heartbeats stop.
 
-Each effect belongs to a `token` (any text; the schedule uses the index of the nemesis op's invocation). Effects of several tokens may
-overlap on the same pair or process: it ends with the last of them. Every method returns evidence (JSON): what was done, by which mechanism,
-and whether the agent's probe found it *in place*; `undo` returns the same effect's *exercised* figures.
+Each effect belongs to a fault id, the argument `token`. It can be any text; the schedule uses the index of the nemesis op's invocation.
+Effects of several ids may overlap on one link or process, and last until the last of them is undone.
+
+Methods return evidence as JSON: what was done, by which "mechanism", and whether a probe verified that it is in effect ("in_place"). The
+evidence of `undo` says whether the fault touched the system's own activity ("exercised").
 """
 
 from __future__ import annotations
@@ -17,11 +19,11 @@ import msgspec
 
 Evidence = dict[str, Any]
 Pair = tuple[str, str]  # (source, destination): the destination no longer receives what the source sends
-LINKS = ("links", "shape", "reset", "flap", "dns")  # effects (before a colon) on links, which do not need a running node
+LINKS = ("links", "shape", "reset", "flap", "dns")  # by their part before a colon; they do not need a running node
 
 
 class Mechanism(msgspec.Struct):
-    """The mechanism for an effect: its `name`, or why it does not work and how to fix it."""
+    """How a cluster produces an effect: the mechanism's `name` or, unless it `works`, `why` not and a fix (`mend`)."""
 
     effect: str  # links | process | pause | clock | shape:delay | reset | dns | limit:cpu | disk:power | ...: what Fault.effect names
     name: str = ""
@@ -31,31 +33,36 @@ class Mechanism(msgspec.Struct):
 
 
 class ClockChange(msgspec.Struct):
-    """A change of a wall clock: shifted by offset_ns, running at `rate`, plus a square wave of strobe_ns every period."""
+    """A change of a node's wall clock.
+
+    offset_ns                    the clock jumps by this much
+    rate                         it then runs at this multiple of real time
+    strobe_ns, strobe_period_ns  the amplitude and period of a square wave that is added to it
+    """
 
     offset_ns: int = 0
     rate: float = 1.0
     strobe_ns: int = 0
     strobe_period_ns: int = 0
-    real: bool = False  # the machine's clock instead of the processes': effect "clock:real", only on ssh hosts
+    real: bool = False  # change the machine's clock instead of the processes' (effect "clock:real", only on ssh hosts)
 
 
 class FaultPlane(Protocol):
-    """The operations for faults. Each raises Unsupported (with the reason and the fix) if it does not work here."""
+    """The operations that faults are made of. Each raises Unsupported, with the reason and a fix, if this cluster lacks it."""
 
     async def mechanisms(self) -> Mapping[str, Mechanism]:
-        """effect -> mechanism, probed when the cluster starts."""
+        """Return the mechanism of each effect, as probed when the cluster started."""
         ...
 
     async def cut(self, token: str, pairs: Sequence[Pair]) -> Evidence:
-        """Drop all packets along these ordered pairs, on every address of both, in one transaction.
+        """Partition the network: atomically drop all packets along these ordered pairs, on every address of both nodes.
 
         Evidence: {"mechanism", "in_place": bool, "pairs": [{"src", "dst", "in_place"}], "why"?, "took_ms"}.
         """
         ...
 
     async def pause(self, token: str, nodes: Sequence[str]) -> Evidence:
-        """Stop every process of the nodes until none runs.
+        """Suspend every process of the nodes, and wait until none runs.
 
         Evidence: {"mechanism", "in_place", "nodes": {n: {"pids": [...], "in_place"}}}.
         """
@@ -66,17 +73,17 @@ class FaultPlane(Protocol):
         ...
 
     async def stop(self, token: str, nodes: Sequence[str], limit_s: float) -> Evidence:
-        """SIGTERM to the nodes' services at once; they stay down until `start`. One that does not end in time is killed, and counts as not
-        in place.
+        """Send SIGTERM to the nodes' services at once; they stay down until `start`.
 
-        Evidence as for pause, each node with "was_up" and "graceful".
+        A service that does not exit within limit_s is killed, and counts as not "in_place". Evidence as for pause, each node with "was_up"
+        and "graceful".
         """
         ...
 
     def owe(self, token: str, undo: Callable[[], Awaitable[Evidence]], leaving: Sequence[str] = ()) -> None:
-        """Register a function that `undo` (and the heal of everything) calls to end the token, for faults that need the target to end them.
+        """Register how to undo a fault that only the target can undo. `undo` and `heal` then call this function.
 
-        If it fails (not "in_place"), the heal of everything calls it again. `leaving`: nodes that may end meanwhile.
+        If it fails (not "in_place"), `heal` calls it again. `leaving` names the nodes that may exit in the meantime.
         """
         ...
 
@@ -85,23 +92,23 @@ class FaultPlane(Protocol):
         ...
 
     async def skew(self, token: str, clocks: Mapping[str, ClockChange]) -> Evidence:
-        """Change the nodes' wall clocks; applied again when a node restarts before the undo.
+        """Change the nodes' wall clocks. The change is applied again if a node restarts before the undo.
 
         Evidence: {"mechanism", "in_place", "nodes": {n: {"pids", "offset_ns" (read back), "in_place"}}}.
         """
         ...
 
     async def shape(self, token: str, pairs: Sequence[Pair], **quality: Any) -> Evidence:
-        """Degrade the links of these ordered pairs, in addition to other tokens.
+        """Degrade the links of these ordered pairs, on top of what other faults do to them.
 
-        quality: delay_ms, jitter_ms, loss, duplicate, reorder, corrupt (chances from 0 to 1; reorder: of not being delayed), correlation,
-        rate_kbit; each needs its effect ("shape:delay", "shape:loss", ...). Evidence as for cut, each pair with the "measured" quality;
-        after the undo: "packets" of each pair that were seen, delayed, lost, ...
+        `quality` may have delay_ms, jitter_ms, correlation, rate_kbit, and the probabilities loss, duplicate, corrupt and reorder (of not
+        being delayed). Each needs its effect ("shape:delay", "shape:loss", ...). Evidence as for cut, each pair with the "measured"
+        quality. The evidence of the undo counts each pair's "packets" that were seen, delayed, lost, ...
         """
         ...
 
     async def flap(self, token: str, pairs: Sequence[Pair], down_s: float, up_s: float) -> Evidence:
-        """Repeatedly cut these pairs for down_s and restore them for up_s (effect "flap"). Evidence as for cut; `flaps` of the undo."""
+        """Repeatedly block these links for down_s and restore them for up_s. Evidence as for cut; the undo counts "flaps"."""
         ...
 
     async def reset(self, token: str, pairs: Sequence[Pair]) -> Evidence:
@@ -112,15 +119,15 @@ class FaultPlane(Protocol):
         ...
 
     async def dns(self, token: str, nodes: Sequence[str]) -> Evidence:
-        """Drop all answers of name servers to these nodes (effect "dns"). Evidence as for pause; `answers_dropped` of the undo."""
+        """Drop all replies of name servers to these nodes. Evidence as for pause; the undo counts "answers_dropped"."""
         ...
 
     async def limit(self, token: str, nodes: Sequence[str], **limits: Any) -> Evidence:
-        """Limit one resource of the nodes' processes: NAME=how much, effect "limit:NAME". Evidence as for pause."""
+        """Limit one resource of the nodes' processes, given as NAME=amount (effect "limit:NAME"). Evidence as for pause."""
         ...
 
     async def disk(self, token: str, nodes: Sequence[str], **what: Any) -> Evidence:
-        """Break the disks under the nodes: NAME=how, effect "disk:NAME". Evidence as for pause."""
+        """Break the nodes' disks in one way, given as NAME=setting (effect "disk:NAME"). Evidence as for pause."""
         ...
 
     async def settle_disks(self) -> None:
@@ -128,19 +135,26 @@ class FaultPlane(Protocol):
         ...
 
     async def undo(self, token: str) -> Evidence:
-        """Undo one token's effects; a second call does nothing. Evidence: {"exercised": bool, "in_place": bool (undone, by probe),
-        ...figures}."""
+        """Undo the effects of one fault id. A second call does nothing.
+
+        Evidence: {"exercised": bool, "in_place": bool (a probe verified the undo), and the fault's own counters}.
+        """
         ...
 
     async def heal(self, closing: bool = False) -> Evidence:
-        """Undo everything, resume and start all nodes, verify. Idempotent; `closing`: no more faults afterwards.
+        """Undo everything, resume and start all nodes, and verify that. Idempotent. With `closing`, no more faults follow.
 
-        Evidence: {"healed": bool, "left": [...], "ours": [...], "tokens": {token: evidence as from its `undo`},
-        "damaged": {n: files that cannot be healed}, "others": [faults of other runs on these nodes]}. ours: the part of `left` that we
-        failed to undo; the rest is the system's own failure (to start or rejoin).
+        Evidence:
+
+        healed   whether it succeeded
+        left     what is still wrong
+        ours     the part of `left` that the harness failed to undo; the rest is the system's own failure to start or rejoin
+        tokens   fault id -> evidence as from its `undo`
+        damaged  node -> files that cannot be restored
+        others   faults of other runs on these nodes
         """
         ...
 
     async def traces(self) -> list[str]:
-        """Our effects that are still active, as text; empty if there are none."""
+        """Describe each effect of this run that is still active; return [] if there is none."""
         ...

@@ -1,7 +1,7 @@
-"""The consistency models that a target holds its system to, each with its place in the system's manual.
+"""The consistency models that a target holds its system to, each with its source in the system's manual.
 
-Why it exists  a system is invalid only if it breaks a promise of its own manual. One table per target selects the expected model of a run,
-               and `splitbrain show TARGET` prints the same table.
+A system is invalid only if it breaks a promise of its own manual. One table per target selects the expected model of a run, and `splitbrain
+show TARGET` prints the same table.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ OBJECTS = "objects"  # all other workloads: registers, sets, counters, queues, l
 class Promise(NamedTuple):
     """One row of `Target.promises`.
 
-    of      TRANSACTIONS or OBJECTS, or the name of a workload, or a tuple of such names
-    model   a name that --consistency accepts; "": the workload's own model
-    source  the place in the system's manual: an address, or a title and a section
+    of      which workloads it covers: TRANSACTIONS, OBJECTS, the name of a workload, or a tuple of such names
+    model   a name that --consistency accepts; "" means the workload's own model
+    source  the place in the system's manual: a URL, or a title and a section
     says    what the manual promises there and what it does not, in a sentence or two
     when    option -> its value, or a tuple of values; the row applies if all match (`Target.settings`)
-    waived  True if these options give up the model on purpose, and runs expect it all the same: an invalid verdict repeats `says`
+    waived  True if these options deliberately give up the model, but runs still expect it; an invalid verdict then repeats `says`
     """
 
     of: str | tuple[str, ...]
@@ -37,16 +37,16 @@ class Promise(NamedTuple):
         return _values(self.of)
 
     def applies(self, settings: Mapping[str, Any]) -> bool:
-        """True if these settings meet every condition of `when`."""
+        """Return whether these settings meet every condition of `when`."""
         return all(settings.get(name) in _values(wanted) for name, wanted in self.when.items())
 
     def format_condition(self) -> str:
-        """`when` as users write options: `reads=any isolation=a|b`."""
+        """Format `when` as users write options: `reads=any isolation=a|b`."""
         return " ".join(f"{name}={'|'.join(map(_format_value, _values(wanted)))}" for name, wanted in self.when.items())
 
 
 def select_promise(promises: Sequence[Promise], settings: Mapping[str, Any], *subjects: str) -> Promise | None:
-    """The first row that is about one of the subjects and applies; None if there is none."""
+    """Return the first row that covers one of the subjects and applies to the settings, or None."""
     return next((promise for promise in promises if set(promise.subjects) & set(subjects) and promise.applies(settings)), None)
 
 

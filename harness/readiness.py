@@ -1,7 +1,7 @@
-"""Waits until every node serves, before the run begins and after everything was healed.
+"""Waits until every node serves requests: before the run begins, and after all faults are healed.
 
-Why it exists  results without a working node would prove nothing; and a node that does not recover is a finding.
-Relies on      the target for a node's answer as text, and the cluster for whether its service still runs.
+Results without a working node would mean nothing, and a node that does not recover is a finding. The target's `ready` probes a node, and
+the cluster tells whether its service still runs.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ ANSWER_LIMIT_S = 5.0  # timeout of one attempt, since a paused or isolated node 
 
 
 async def await_ready(target: Target, cluster: Cluster, access: Callable[[str], Access], folder: Path) -> None:
-    """All nodes ready within the target's `ready_timeout`, or a SetupError with each node's answer."""
+    """Wait until all nodes are ready. After the target's `ready_timeout`, raise SetupError with a node's last reply."""
     deadline = _start_ready_timeout(target)
     waiting = await _not_ready(target, cluster, access, deadline)
     if waiting:
@@ -41,7 +41,7 @@ async def await_ready(target: Target, cluster: Cluster, access: Callable[[str], 
 
 
 async def await_node(target: Target, cluster: Cluster, access: Access, limit_s: float) -> str:
-    """Wait until one node serves: returns "", or its last answer."""
+    """Wait until one node is ready. Return "", or its last reply if the time limit passes."""
     result = await _until_ready(target, cluster, access, Deadline(limit_s, fixed=not _has_default_timeout(target)))
     return "" if result is None else result[0]
 
@@ -49,10 +49,10 @@ async def await_node(target: Target, cluster: Cluster, access: Access, limit_s: 
 async def recovered(
     target: Target, cluster: Cluster, access: Callable[[str], Access], events: EventLog, logs: Path | None = None
 ) -> list[dict[str, Any]]:
-    """The nodes that do not serve after the heal; each is emitted as `not-recovered`, with its last line in `logs`."""
+    """Wait for all nodes after the heal. For each that is not ready, emit and return a `not-recovered` event with its last log line."""
     deadline = _start_ready_timeout(target)
     waiting = await _not_ready(target, cluster, access, deadline)
-    down = await find_still_down(target, cluster, access, list(waiting))  # one may have come back while an earlier question waited in vain
+    down = await find_still_down(target, cluster, access, list(waiting))  # a node may have come back while its probe was stuck
     lost = [
         {"node": node, "waited_s": round(deadline.limit_s, 3), "says": waiting[node][0] + (quote_log(logs, node) if logs else "")}
         for node in down
@@ -63,14 +63,14 @@ async def recovered(
 
 
 async def find_still_down(target: Target, cluster: Cluster, access: Callable[[str], Access], nodes: Sequence[str]) -> list[str]:
-    """Ask these nodes once more, briefly; returns those that do not serve."""
+    """Probe these nodes once more, briefly, and return those that are not ready."""
     deadline = Deadline(min(LAST_TRY_S, float(target.opt["ready_timeout"]) / 10), fixed=not _has_default_timeout(target))
     answers = await asyncio.gather(*(_until_ready(target, cluster, access(node), deadline) for node in nodes))
     return [node for node, answer in zip(nodes, answers, strict=True) if answer is not None]
 
 
 def _start_ready_timeout(target: Target) -> Deadline:
-    """The default timeout grows with the machine's load; one that the user has set does not."""
+    """Start the deadline for readiness. The default grows with the machine's load; one that the user set does not."""
     return Deadline(float(target.opt["ready_timeout"]), fixed=not _has_default_timeout(target))
 
 
@@ -80,12 +80,13 @@ def _has_default_timeout(target: Target) -> bool:
 
 
 async def _not_ready(target: Target, cluster: Cluster, access: Callable[[str], Access], deadline: Deadline) -> dict[str, tuple[str, int]]:
-    """Poll all nodes until each is ready or the time is up: node -> (its last answer, tries)."""
+    """Poll all nodes until each is ready or the time is up. Return node -> (last reply, tries) for those that are not."""
     results = await asyncio.gather(*(_until_ready(target, cluster, access(node.name), deadline) for node in cluster.nodes))
     return {node.name: result for node, result in zip(cluster.nodes, results, strict=True) if result is not None}
 
 
 async def _until_ready(target: Target, cluster: Cluster, access: Access, deadline: Deadline) -> tuple[str, int] | None:
+    """Poll one node. Return None once it is ready, or (its last reply, tries) if time runs out or its service has exited."""
     if access.node.name in apart(cluster):
         return None
     says, tries = "it was never asked", 0
@@ -94,7 +95,7 @@ async def _until_ready(target: Target, cluster: Cluster, access: Access, deadlin
         limit_s = min(stretch(ANSWER_LIMIT_S), max(0.1, left_s))
         try:
             answer = await asyncio.wait_for(asked(target.ready, access), limit_s)
-        except TimeoutError:  # a last try that was cut short says less than the one before
+        except TimeoutError:  # a last try that was cut short is less informative than the one before
             answer = says if tries > 1 and limit_s < ANSWER_LIMIT_S else "it did not answer"
         except SetupError:
             raise  # waiting is useless

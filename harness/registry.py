@@ -1,7 +1,7 @@
 """Finds targets, workloads, clusters, faults and checkers by name, so that these packages do not import each other.
 
-Why it exists  third parties can add one with an entry point or a file (`./mydb.py:Class`), without changing our code.
-Relies on      entry points of groups `splitbrain.<kind>`; a class is imported only when it is needed.
+Third parties add one through an entry point in the group `splitbrain.<kind>`, or as a file (`./mydb.py:Class`). A class is imported only
+when it is needed.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ ALLOW_CODE = "--allow-code"
 
 
 class Untrusted(str):
-    """The name of a file or module that a foreign run gives. `find` does not import it."""
+    """The name of a file or module that comes from a foreign run, one that the user did not record. `find` refuses to import it."""
 
     __slots__ = ()
 
@@ -69,7 +69,7 @@ class NeedsCode(UsageError):
 
 
 def describe_code(name: str) -> str:
-    """A file or module for a message, in one line."""
+    """Describe a file or module for a message, in one line."""
     file = split_file(name)
     if file is None:
         return f"the module {printable(name)}"
@@ -77,7 +77,7 @@ def describe_code(name: str) -> str:
 
 
 def split_file(name: str) -> tuple[str, str] | None:
-    """(`my.py`, `:Class` or nothing) of a name that means a Python file; None for any other."""
+    """Split the name of a Python file into (`my.py`, `:Class` or ""). Return None for any other name."""
     if name.endswith(".py"):
         return name, ""
     stem, found, wanted = name.rpartition(".py:")
@@ -95,19 +95,19 @@ def _points(kind: str) -> dict[str, EntryPoint]:
 
 
 def names(kind: str) -> list[str]:
-    """Registered names of a kind, sorted."""
+    """Return the registered names of a kind, sorted."""
     return sorted(_points(kind))
 
 
 def is_registered(kind: str, name: str) -> bool:
-    """True if `find` knows the name; hyphens and underscores are interchangeable."""
+    """Return whether `find` knows the name. Hyphens and underscores are interchangeable."""
     return any(each in _points(kind) for each in (name, name.replace("-", "_"), name.replace("_", "-")))
 
 
 def declared(kind: str, constant: str) -> dict[str, Any]:
-    """Registered name -> the value of this name in its module, if any, without loading the class.
+    """Return registered name -> the value of `constant` in its module, for the modules that have it, without loading the classes.
 
-    Third-party packages that cannot be imported are left out; `find` reports the error.
+    Third-party packages that cannot be imported are left out; `find` reports their error.
     """
     said = {}
     for name, point in sorted(_points(kind).items()):
@@ -124,9 +124,9 @@ def _module(value: str) -> Any:
 
 
 def find(kind: str, name: str, accept: Callable[[Any], bool] | None = None) -> Any:
-    """The class registered as `name`, or from `path.py[:Class]` or `module:Class`. UsageError names the existing ones.
+    """Return the class registered as `name`, or the one at `path.py[:Class]` or `module:Class`. Raise UsageError if there is none.
 
-    accept: selects the class in a file if none is named (exactly one must pass).
+    If a file is given without a class, `accept` selects it; exactly one class must pass.
     """
     if isinstance(name, Untrusted):
         raise NeedsCode([name])
@@ -149,14 +149,14 @@ def find(kind: str, name: str, accept: Callable[[Any], bool] | None = None) -> A
 def _loaded_point(point: EntryPoint) -> Any:
     try:
         return point.load()
-    except Exception as error:  # it is somebody's code, and may fail in any way
+    except Exception as error:  # third-party code may fail in any way
         package = point.dist.name if point.dist else point.module
         seen = f"{point.name} of the package {package} cannot be loaded: {type(error).__name__}: {error}"
         raise UsageError(seen, way_out=f"repair or remove it: {uninstall_hint(package)}") from error
 
 
 def own_class(name: str) -> tuple[str, Any]:
-    """A class from a user's file, of any kind: (its kind, the class). UsageError as for `find`."""
+    """Return (its kind, the class) for a class of any kind in a user's file. Raise UsageError as `find` does."""
     found = find("extensions", name, accept=lambda value: _kind(value) != "" and not getattr(value, "__abstractmethods__", None))
     return _kind(found), found
 
@@ -166,7 +166,7 @@ def _kind(value: Any) -> str:
 
 
 def check_consistency(name: str) -> None:
-    """UsageError for an unknown consistency model; empty is the default."""
+    """Raise UsageError for an unknown consistency model. An empty name stands for the default."""
     if name:
         for rule in names("consistency"):
             find("consistency", rule)(name)

@@ -1,8 +1,8 @@
-"""Decides which nodes clients talk to, if a run is attached to other services too: a web server, a Sentinel, an exporter.
+"""Decides which nodes clients talk to, if an attached project has other services too: a web server, a Sentinel, an exporter.
 
-Why it exists  faults affect a whole project, but only its databases are tested: other nodes are cut off with the databases, but never
-               chosen at random, and get no readiness checks, final reads or queries.
-Relies on      a target's `serves`, else the cluster's check for the client's port (`apart`).
+Faults affect the whole project, but only its databases are tested. The other nodes are partitioned along with the databases, but are never
+selected at random, and get no readiness checks, final reads or queries. The target's `serves` decides, together with the cluster's check
+for the client port (its attribute `apart`).
 """
 
 from __future__ import annotations
@@ -15,23 +15,23 @@ from splitbrain.harness.target import Node, Target
 
 
 def apart(cluster: Cluster) -> Mapping[str, str]:
-    """Nodes that are not the target's, each with the reason."""
+    """Return the nodes that do not run the target, each with the reason."""
     found: Mapping[str, str] = getattr(cluster, "apart", {})
     return found
 
 
 def serving(target: Target, cluster: Cluster) -> list[str]:
-    """The nodes that clients talk to."""
+    """Return the nodes that clients talk to."""
     return [node.name for node in cluster.nodes if target.serves(node) and node.name not in apart(cluster)]
 
 
 def holding(cluster: Cluster) -> list[str]:
-    """The nodes that may have data: in an attached system not its Sentinels, arbiters and proxies."""
+    """Return the nodes that may hold data: in an attached system, not its Sentinels, arbiters and proxies."""
     return [node.name for node in cluster.nodes if node.name not in apart(cluster) and (node.instance is None or node.instance.serves)]
 
 
 def own_site(cluster: Cluster) -> Any:
-    """The cluster as a site that only has the target's nodes."""
+    """Return the cluster as a site that has only the target's nodes."""
     return _Own(cluster) if apart(cluster) else cluster
 
 
@@ -44,5 +44,5 @@ class _Own:
 
     @property
     def nodes(self) -> Sequence[Node]:
-        """Those that are the target's."""
+        """The nodes that run the target."""
         return [node for node in self._cluster.nodes if node.name not in apart(self._cluster)]

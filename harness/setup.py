@@ -1,7 +1,6 @@
-"""Resolves a plan's names to classes: target, workload, cluster; with a clear error if they do not fit together.
+"""Resolves a plan's names to its target, workload and cluster, and checks that they fit together.
 
-Why it exists  `run`, `check` and `prepare` resolve the same names and must refuse the same mistakes, before anything is started.
-Relies on      the registry; nothing is started or opened here.
+`run`, `check` and `prepare` all use this, so they reject the same mistakes. Nothing is started or opened here.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ NO_METHODS = "give its client the methods of a capability: docs/write-a-target.m
 
 
 def target_class(name: str) -> type[Target]:
-    """The target's class by registered name, file or module."""
+    """Return the target's class, given its registered name, file or module."""
     found = find("targets", name, accept=lambda value: isinstance(value, type) and issubclass(value, Target) and hasattr(value, "name"))
     if not (isinstance(found, type) and issubclass(found, Target)):
         raise UsageError(f"{name} is not a target", way_out="a target is a class on splitbrain.Target; see examples/")
@@ -45,7 +44,7 @@ def target_class(name: str) -> type[Target]:
 
 
 def make_target(plan: Plan) -> Target:
-    """The target with its options read; an unknown option or value is a UsageError."""
+    """Construct the plan's target with its options. Raise UsageError for an unknown option or an invalid value."""
     cls = target_class(plan.target)
     _refuse_masked(plan)
     remember(password for value in plan.workload_options.values() for password in passwords_in(str(value)))
@@ -55,7 +54,7 @@ def make_target(plan: Plan) -> Target:
 
 
 def target_options(cls: type[Target], given: Mapping[str, Any]) -> dict[str, Any]:
-    """A target's options from `-o` with defaults, and `env:NAME` resolved. UsageError for a secret in plain text."""
+    """Return a target's options with defaults filled in and `env:NAME` resolved. Raise UsageError for a plain-text secret."""
     declared = declared_options(cls)
     for name, value in given.items():
         if name in declared and declared[name].secret and value and not str(value).startswith("env:"):
@@ -67,9 +66,9 @@ def target_options(cls: type[Target], given: Mapping[str, Any]) -> dict[str, Any
 
 
 def remember_secrets(cls: type[Target], values: Mapping[str, Any], from_environment: Collection[str] = ()) -> None:
-    """Have these masked from now on: secret options, free text from the environment, and passwords inside any option.
+    """Register for masking: secret options, free text from the environment, and passwords inside any option.
 
-    A password that equals the target's name or another option, such as the user name, cannot be hidden, and is left.
+    A password that equals the target's name or another option, such as the user name, cannot be hidden and is skipped.
     """
     declared = declared_options(cls)
     texts = {name: str(value) for name, value in values.items() if name in declared and value}
@@ -80,7 +79,7 @@ def remember_secrets(cls: type[Target], values: Mapping[str, Any], from_environm
 
 
 def _refuse_masked(plan: Plan) -> None:
-    """UsageError for an option whose password was masked when the plan was stored."""
+    """Raise UsageError for an option whose password was masked when the plan was stored."""
     for flag, options in (("-o", plan.target_options), ("-w", plan.workload_options)):
         for name, value in options.items():
             if MASK in passwords_in(str(value)):
@@ -89,7 +88,7 @@ def _refuse_masked(plan: Plan) -> None:
 
 
 def workload_class(plan: Plan, target: type[Target] | Target) -> type[Workload]:
-    """The workload's class: the plan's, else the target's first."""
+    """Return the class of the plan's workload, or else of the target's first."""
     name = plan.workload or next(iter(target.workloads), "")
     if not name:
         client = target.client_class() if isinstance(target, Target) else None
@@ -101,19 +100,19 @@ def workload_class(plan: Plan, target: type[Target] | Target) -> type[Workload]:
 
 
 def make_workload(plan: Plan, nodes: Sequence[str], run_id: str) -> Workload:
-    """The workload of a stored plan, for judging its run, which does not need the target."""
+    """Construct a stored plan's workload in order to check its run. The target is not needed if the plan names the workload."""
     cls = find("workloads", plan.workload) if plan.workload else workload_class(plan, target_class(plan.target))
     return workload_on(nodes, plan, cls, read_options(cls.options, plan.workload_options, f"workload {cls.name}"), run_id)
 
 
 def workload_on(nodes: Sequence[str], plan: Plan, cls: type[Workload], options: Mapping[str, Any], run_id: str) -> Workload:
-    """A workload for the nodes that clients talk to."""
+    """Construct a workload for these nodes, the ones that clients talk to."""
     consistency = plan.expected or cls.model
     return cls(WorkloadContext(tuple(nodes), plan.threads(len(nodes)), f"{run_id}-", options, consistency, plan.seed))
 
 
 def check_fit(target: Target, cls: type[Workload], options: Mapping[str, Any]) -> None:
-    """UsageError if the target's client lacks what the workload needs, with the workloads that would fit."""
+    """Raise UsageError, listing the workloads that would fit, if the target's client lacks what the workload needs."""
     needs = cls.needs(options)
     client = target.client_class()
     if lacking := missing(client, needs):
@@ -124,7 +123,7 @@ def check_fit(target: Target, cls: type[Workload], options: Mapping[str, Any]) -
 
 
 def promised(target: Target, cls: type[Workload], options: Mapping[str, Any]) -> str:
-    """The model that the target promises for this workload; "": the workload's own is expected."""
+    """Return the model that the target promises for this workload, or "" if the workload's own is expected."""
     if (own := target.promise(cls.name)) is not None:
         return own.model
     if cls.needs(options) in TRANSACTIONAL:
@@ -134,7 +133,7 @@ def promised(target: Target, cls: type[Workload], options: Mapping[str, Any]) ->
 
 
 def served(client: type) -> list[str]:
-    """The workloads that the client can serve, some only with an option: `bank -w interactive=true`."""
+    """Return the workloads that the client supports, with an option if one is needed: `bank -w interactive=true`."""
     found = []
     for name in names("workloads"):
         cls: type[Workload] = find("workloads", name)
@@ -145,16 +144,17 @@ def served(client: type) -> list[str]:
 
 
 def fits(client: type, name: str) -> bool:
-    """True if the client has what this workload needs with default options."""
+    """Return whether the client has the capability that this workload needs with its default options."""
     cls: type[Workload] = find("workloads", name)
     defaults = {key: option.default for key, option in cls.options.items()}
     return _has(client, cls.needs(defaults))
 
 
 def _has(client: type, needs: type) -> bool:
-    """A lock that expires has a mutex's methods, but does not promise that it was released before somebody else gets it.
+    """Return whether the client has the capability.
 
-    A client with both kinds has another method for each.
+    A `LeasedLock` has the methods of a `Lock`, but does not promise that it is released before somebody else gets it. So it counts as a
+    `Lock` only if the client has a separate method for each.
     """
     if missing(client, needs):
         return False
@@ -166,6 +166,6 @@ def _has(client: type, needs: type) -> bool:
 
 
 def cluster_class(name: str) -> type[Cluster]:
-    """The cluster's class by registered name."""
+    """Return the cluster's class, given its registered name."""
     found: type[Cluster] = find("clusters", name)
     return found

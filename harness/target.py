@@ -1,8 +1,8 @@
-"""A target: what a node of the system under test runs, independent of the cluster.
+"""The target protocol: what the nodes of the system under test run, independent of the cluster.
 
-Why it exists  the target defines *what* runs (argv, files, ports, how an image is built, when a node is ready, its clients), a cluster
-               *where*. They only share interfaces: a target gets a `Site`, a cluster a `Recipe` and a `Service`.
-Relies on      the Site protocol; paths in a Service come from the Site, never from the machine.
+The target defines *what* runs: command line, files, ports, what to install, when a node is ready, and its clients. The cluster decides
+*where*. They share only three types: the target gives the cluster a `Recipe` (what to install) and a `Service` (what to start), and gets a
+`Site` (addresses and paths). All paths in a `Service` must come from the `Site`, never from the local machine.
 """
 
 from __future__ import annotations
@@ -22,9 +22,12 @@ from splitbrain.harness.systems.facts import Container, Instance, Survey
 
 
 class Node(msgspec.Struct, frozen=True):
-    """A node: n1.. with a role and labels. In an attached cluster, `label` is the container's name; `also`: its other names.
+    """A node of the cluster.
 
-    instance: what the target recognised in its container (without options); None if that was not necessary.
+    name, index  n1, n2, ..., and its position from 0
+    role         its role in the system, from `Target.role`
+    label, also  in an attached cluster: the container's name, and its other names
+    instance     what the target detected in its container (`Target.recognise`); None if detection was not needed
     """
 
     name: str
@@ -35,37 +38,39 @@ class Node(msgspec.Struct, frozen=True):
     instance: Instance | None = None
 
     def port(self, name: str, usual: int) -> int:
-        """The node's port number for a port of its target."""
+        """Return the number of the target's port `name` on this node: the detected one, or else `usual`."""
         return self.instance.ports.get(name, usual) if self.instance is not None else usual
 
     def own_ports(self, usual: Mapping[str, int]) -> list[int]:
-        """All ports of its target on which it listens; `usual`: `Target.ports`."""
+        """Return all of the target's ports on this node: the detected ones, or else those of `usual` (`Target.ports`)."""
         known = self.instance.ports if self.instance is not None else {}
         return sorted(set((known or usual).values()))
 
 
 def node_names(count: int) -> list[str]:
-    """n1, n2, …: the nodes' names, unless a target has its own."""
+    """Return the default node names n1, n2, ..."""
     return [f"n{i + 1}" for i in range(count)]
 
 
 class Wheel(NamedTuple):
-    """A wheel from PyPI with programs: `requirement` is pinned; `binaries` maps program name -> path inside the wheel."""
+    """A wheel from PyPI that contains programs. `requirement` is pinned; `binaries` maps program name -> path inside the wheel."""
 
     requirement: str
     binaries: Mapping[str, str]
 
 
 class Recipe(NamedTuple):
-    """What a node needs installed, both for a container image and for the local cluster's cache. Its hash is the name of the cache entry.
+    """The build spec of a node: what must be installed, in a container image or in the local cluster's cache.
+
+    Its hash names the cache entry.
 
     apt       Debian packages (of the base image's suite)
-    wheels    wheels with programs; fetched on the controller, never in a build
-    files     name below the site's `files` folder -> file on the controller
-    python    True: the service is a Python program on the standard library (image: python3-minimal; local: the controller's python)
-    binaries  programs that must exist afterwards (looked up in wheels, then packages, then PATH of the local machine)
-    base      base image
-    packages  what its Python programs import from PyPI, with all that this needs: "kazoo==2.10.0"
+    wheels    wheels with programs; they are fetched on the controller, never during a build
+    files     name, as given to `Site.file` -> the file on the controller
+    python    True if the service is a Python program (an image gets python3-minimal; the local cluster uses the controller's Python)
+    binaries  programs that must exist afterwards (looked up in the wheels, then the packages, then the local machine's PATH)
+    base      the base image
+    packages  what its Python programs import from PyPI, including all dependencies: "kazoo==2.10.0"
     """
 
     apt: tuple[str, ...] = ()
@@ -78,9 +83,11 @@ class Recipe(NamedTuple):
 
 
 class Service(NamedTuple):
-    """What one node runs. `files`: path (below the node's conf folder, from Site.conf) -> content, written before each start.
+    """The process that one node runs.
 
-    user: None = the cluster's default user.
+    argv, env  its command line and environment
+    files      path below the node's `Site.conf` folder -> content; written before each start
+    user       the user that it runs as; None for the cluster's default
     """
 
     argv: Sequence[str]
@@ -90,38 +97,41 @@ class Service(NamedTuple):
 
 
 class Site(Protocol):
-    """A target's view of the cluster. Paths are those that the service uses."""
+    """A target's view of the cluster: the nodes, their addresses, and paths as the service sees them.
+
+    The *controller* is the machine on which Splitbrain and its clients run.
+    """
 
     nodes: Sequence[Node]
     options: Mapping[str, Any]
     run_id: str
 
     def address(self, node: Node) -> str:
-        """The address for peers."""
+        """Return the address at which other nodes reach this node."""
         ...
 
     def listen(self, node: Node) -> str:
-        """The address that the node's service binds, which differs from the one for peers behind a relay."""
+        """Return the address that the node's service must bind. Behind a relay it differs from `address`."""
         ...
 
     def endpoint(self, node: Node, port: int) -> tuple[str, int]:
-        """The address of this port for the controller's clients."""
+        """Return the (host, port) at which clients on the controller reach this port of the node."""
         ...
 
     def data(self, node: Node) -> str:
-        """The data folder, which survives kills and restarts, but not the run."""
+        """Return the node's data folder, which survives kills and restarts, but not the run."""
         ...
 
     def conf(self, node: Node) -> str:
-        """The folder for Service.files."""
+        """Return the folder to which `Service.files` are written."""
         ...
 
     def program(self, name: str) -> str:
-        """The path of a program of the recipe ("python3" with Recipe.python)."""
+        """Return the path of one of the recipe's programs ("python3" with `Recipe.python`)."""
         ...
 
     def file(self, name: str) -> str:
-        """The path of a file of the recipe."""
+        """Return the path of one of the recipe's files."""
         ...
 
 
@@ -134,9 +144,11 @@ class Quorum(NamedTuple):
 
 
 class Access(NamedTuple):
-    """What a client gets: its node, the address, options, the timeout of a call, and its process's session.
+    """What a client needs to connect to one node.
 
-    session: a mapping shared by all clients of one thread, on any node (for a causal token, for example).
+    options    the target's options
+    timeout_s  the time limit of one call
+    session    a dict shared by all clients of one thread, on any node (for a causal token, for example)
     """
 
     node: Node
@@ -146,51 +158,55 @@ class Access(NamedTuple):
     session: dict[str, Any] | None = None
 
     def endpoint(self, port: int) -> tuple[str, int]:
+        """Return the (host, port) at which the client reaches this port of its node."""
         return self.site.endpoint(self.node, port)
 
 
 class Membership(Protocol):
-    """How nodes of a target leave and join its cluster, for the fault `membership`. There is one change at a time.
+    """How nodes leave and join a target's cluster, for the fault `membership`. There is one change at a time.
 
-    Every call is sent to one node (`access`). Definite means that nothing changed; after any other error the outcome is unknown, and `view`
-    decides.
+    Every call is sent to one node (`access`). Raising `Definite` means that nothing changed. After any other error the outcome is unknown,
+    and `view` decides.
     """
 
     async def view(self, access: Access) -> Sequence[str] | None:
-        """Names of the members known to this node, including joining ones; None if it does not answer."""
+        """Return the names of the members that this node knows, including joining ones; None if it does not respond."""
         ...
 
     async def leave(self, access: Access, node: Node) -> None:
-        """Remove `node`, through another one."""
+        """Remove `node` from the cluster, by asking another node."""
         ...
 
     async def join(self, access: Access, node: Node, runs: Target) -> Target:
-        """Announce `node`, which is down and whose data will be removed, to a member; a repeated call must not add it twice.
+        """Announce `node` to a member. The node is down, and its data will be removed. A repeated call must not add it twice.
 
-        Returns: the target that the node will run, made from the previous one (`runs`): a copy whose `service` joins.
+        Return the target that the node will run: a copy of its previous one (`runs`) whose `service` joins the cluster.
         """
         ...
 
 
 class Target:
-    """Base of all targets. Override what your system supports; the defaults say that the rest is missing.
+    """The base class of all targets. Override what your system supports; the defaults declare the rest as unsupported.
 
-    name        registered name
+    A minimal target has a `name`, a client (`client_class`) and `ready`. To start its own nodes it also needs `recipe` and `service`.
+
+    name        the registered name
     title       one line for `splitbrain list`
-    options     declared options (-o key=value); `ready_timeout` and `T` exist for every target
-    workloads   names of workloads, the first is the default
-    ports       name -> port that the service listens on; "client" is the one that readiness and endpoints are probed by
+    options     the options that users set with -o key=value, found in `self.opt`; every target also has `ready_timeout` and `T`
+    workloads   the names of its workloads; the first is the default
+    ports       name -> port that the service listens on; "client" is used to probe readiness and endpoints
     failover_s  T: how long the system needs for an election, with its default settings
-    elections   False for a system without leaders: its faults are not expected to provoke a failover
-    settle_s    the least time after the heal until its final state
-    min_nodes   fewer are refused; `spread` describes the nodes' roles, if they have any
-    versions    values of the option `version` for upgrades, oldest first; () if there is only one
+    elections   False for a system without leaders: faults are then not expected to provoke a failover
+    settle_s    the minimum time between the heal and the final reads
+    min_nodes   the smallest allowed number of nodes
+    spread      a description of the nodes' roles, if they have any
+    versions    the values of the option `version` for upgrades, oldest first; () if there is only one
     downgrades  True if an older version can use a newer one's data
-    matrix      folder of its patterns' rows (`splitbrain matrix`); None: it has no patterns to switch
-    levels      its tunable consistency levels (`splitbrain pacelc`): name -> the options that set it; {}: it has one setting
+    matrix      the folder with the rows for `splitbrain matrix`; None if it has no patterns to switch
+    levels      its tunable consistency levels, for `splitbrain pacelc`: name -> the options that select it
     promises    the consistency models that it holds its system to, with their sources; the first row that applies counts
-    variables   of one that a plan made: option -> `env:NAME`, where its value came from
-    network     of one whose nodes have no sockets: it carries their messages (harness.messages.network), on the local cluster alone
+    variables   set by the harness: option -> the `env:NAME` that its value came from
+    network     only if its nodes have no sockets: the network that carries their messages, on the local cluster only
     """
 
     name: ClassVar[str]
@@ -215,126 +231,129 @@ class Target:
         self.opt = options
 
     def recipe(self) -> Recipe | None:
-        """What its nodes need installed; None: it can only be attached to."""
+        """Return what its nodes need installed, or None if the target can only be attached to."""
         return None
 
     def node_names(self, count: int) -> list[str]:
-        """The names of so many nodes."""
+        """Return the names for `count` nodes."""
         return node_names(count)
 
     def conduct(self, setup: Any, folder: Path) -> int | None:
-        """Conduct a run whose plan prescribes each message, and write its folder; None: the plan does not, and a cluster conducts it."""
+        """Execute a run whose plan prescribes each message, write its folder, and return the exit code.
+
+        Return None for any other plan, which then runs on a cluster.
+        """
         return None
 
     def service(self, node: Node, site: Site) -> Service:
-        """What `node` runs."""
+        """Return the process that `node` runs."""
         raise LookupError(f"{self.name} has no service of its own: attach to a running cluster")
 
     def role(self, index: int) -> str:
-        """The role of a node in a created cluster, by its index: n1 has 0."""
+        """Return the role of a node in a cluster that the harness creates. n1 has index 0."""
         return "node"
 
     def serves(self, node: Node) -> bool:
-        """True for nodes that clients talk to: only these get load and final reads, but faults can hit all."""
+        """Return whether clients talk to this node. Only such nodes get load and final reads, but faults can affect all."""
         return node.instance is None or node.instance.serves
 
     @classmethod
     def recognise(cls, container: Container) -> Instance | None:
-        """The part of this system that runs in an existing container; None: nothing.
+        """Return the instance of this system that runs in an existing container, or None if there is none.
 
-        A target that has this is found by `splitbrain look`, and by `splitbrain run` without a target.
+        A target that implements this is detected by `splitbrain look`, and by `splitbrain run` without a target.
         """
         return None
 
     async def survey(self, site: Site) -> Survey:
-        """Query the running system without changing it. Raises its client's exceptions."""
+        """Inspect the running system without changing it. This may raise its client's exceptions."""
         return Survey()
 
     async def preflight(self, site: Site) -> Sequence[str]:
-        """Called once before a run's first write to an attached system; returns warnings to print.
+        """Check an attached system once, before the run's first write, and return warnings to print.
 
-        Raises: UsageError if the run must not begin: the login is refused, or its writes would destroy existing data.
+        Raise UsageError if the run must not begin: the login is refused, or its writes would destroy existing data.
         """
         return ()
 
     async def tidy(self, site: Site, prefix: str) -> int:
-        """Remove everything with a run's prefix from an attached system; returns how many things there were."""
+        """Remove everything with the run's key prefix from an attached system, and return the number of things removed."""
         return 0
 
     @classmethod
     def judges(cls, options: Mapping[str, Any]) -> list[CheckerSpec]:
-        """The checkers of its runs beside those of the workload; `options` as in the plan."""
+        """Return the checkers that its runs need in addition to the workload's. `options` are as in the plan."""
         return []
 
     def client_class(self) -> type:
-        """The class of its clients (for capability checks, before any node exists)."""
+        """Return the class of its clients. Its capabilities are checked before any node exists."""
         raise LookupError(f"{self.name} has no client")
 
     def client(self, access: Access) -> Client:
-        """A client for one process on one node, not open yet."""
+        """Return a client for one process on one node. It is not open yet."""
         return self.client_class()(access)  # type: ignore[no-any-return]
 
     async def ready(self, access: Access) -> str | None:
-        """None if this node serves; else its answer as text. Called again until the ready timeout."""
+        """Return None if this node serves requests, else what is wrong, as text. This is polled until `ready_timeout`."""
         raise LookupError(f"{self.name} does not say when it is ready")
 
     async def in_sync(self, access: Access) -> str | None:
-        """None if this node has all acknowledged data; else what it still lacks, as text.
+        """Return None if this node has all acknowledged data, else what it still lacks, as text.
 
-        Called repeatedly before the final reads until every node returns None, for at most `--final-wait` seconds. If a target does not
-        override it, dumps of its replicas are compared, or final reads repeated (harness.run.final_wait).
+        This is polled before the final reads until every node returns None, for at most `--final-wait` seconds. If a target does not
+        override it, dumps of its replicas are compared, or the final reads are repeated.
         """
         return None
 
     async def primaries(self, site: Site) -> Sequence[str]:
-        """Names of the nodes that claim to be primary now; () if the system has none."""
+        """Return the names of the nodes that claim to be primary now; () if the system has no primaries."""
         return ()
 
     async def figures(self, access: Access) -> Mapping[str, Any]:
-        """A node's counters, read at the end of the run. {}: it has none.
+        """Return a node's metrics, which are read at the end of the run; {} if it has none.
 
-        messages  how many it sent to other nodes
-        files     which files of its program were loaded (a pattern that is off is not)
+        messages  how many messages it sent to other nodes
+        files     which files of its program were loaded (that of a pattern that is switched off is not)
         warning   a sentence about data that the node dropped by design during the run (eviction); an invalid verdict repeats it
         trips     how long replicas took to store a write: [[seconds ago, "peer" or "own", milliseconds], ...]
         """
         return {}
 
     def holders(self, key: str, nodes: Sequence[Node]) -> Sequence[str] | None:
-        """Names of the nodes that should have a key of `dump`; None: unknown, so any node may lack it."""
+        """Return the nodes that should hold this key of `Replica.dump`, or None if that is unknown, so any node may lack it."""
         return None
 
     def quorum(self, nodes: int) -> Quorum | None:
-        """N, R and W of its requests on so many nodes; None if it has no such quorums, and then staleness is not predicted."""
+        """Return N, R and W for this number of nodes, or None if it has no such quorums; staleness is then not predicted."""
         return None
 
     def at(self, version: str) -> Target:
-        """This target in another version."""
+        """Return a copy of this target that runs another version."""
         other = copy.copy(self)
         other.opt = {**self.opt, "version": version}
         return other
 
     async def version(self, access: Access) -> str:
-        """The version that this node reports; "" if it does not."""
+        """Return the version that this node reports, or "" if it reports none."""
         return ""
 
     def membership(self) -> Membership | None:
-        """How nodes join and leave; None if members cannot change."""
+        """Return how nodes join and leave, or None if the members cannot change."""
         return None
 
     def settings(self) -> Mapping[str, Any]:
-        """What the conditions of `promises` are compared with: its options. Override it to add facts, such as the product."""
+        """Return what the conditions of `promises` are matched against: its options. Override it to add facts, such as the product."""
         return self.opt
 
     async def read_settings(self, access: Access) -> None:
         """Read from a node the facts that `settings` adds to the options. Called once, when all nodes are ready and before the load."""
 
     def promise(self, *subjects: str) -> Promise | None:
-        """The first row of `promises` about one of these subjects that applies to its settings; None if there is none."""
+        """Return the first row of `promises` that covers one of these subjects and applies to its settings, or None."""
         return select_promise(self.promises, self.settings(), *subjects)
 
     def model(self) -> str:
-        """The consistency model that its transactions promise, expected unless --consistency names another; "": the workload's own."""
+        """Return the consistency model that its transactions promise, or "" for the workload's own. --consistency overrides it."""
         promise = self.promise(TRANSACTIONS)
         return promise.model if promise else ""
 
@@ -346,17 +365,17 @@ BASE_OPTIONS: Mapping[str, Option] = {
 
 
 def declared_options(target: type[Target]) -> dict[str, Option]:
-    """A target's options, including those that every target has."""
+    """Return a target's options, including those that every target has."""
     return {**BASE_OPTIONS, **target.options}
 
 
 def failover_time(target: Target) -> float:
-    """T in seconds: from the option, else the target's value."""
+    """Return T in seconds: the option's value, or else the target's `failover_s`."""
     return float(target.opt.get("T") or target.failover_s)
 
 
 def secrets_of(target: Target) -> list[str]:
-    """The values of its options that nobody may print, the longest first."""
+    """Return the values of the target's options that must never be printed, longest first."""
     declared = declared_options(type(target))
     secret = {name for name, option in declared.items() if option.secret} | set(target.variables)
     return sorted({str(target.opt[name]) for name in secret if target.opt.get(name)}, key=len, reverse=True)

@@ -1,7 +1,7 @@
-"""Calls users' code (targets, workloads, faults, rules), and reports its errors with file and line.
+"""Calls users' code (targets, workloads, faults, checkers), and reports its errors with file and line.
 
-Why it exists  a typo in a user's target must not look like a bug of Splitbrain, or end a run without a message.
-Relies on      the registry for the loaded files. Modules that such a file imports from its own folder are the user's too.
+A typo in a user's target must not look like a bug in Splitbrain, or end a run without a message. User code is every file that the registry
+has loaded, and the modules in or below its folder.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from splitbrain.harness.masking import mask
 T = TypeVar("T")
 CERTAIN = (NameError, ImportError, SyntaxError, NotImplementedError)  # other exceptions may come from a node that is starting
 _folders: set[str] = set()  # folders of the files that the registry has loaded
-OURS = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "")  # the package
+OURS = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "")
 
 
 def own(path: Path) -> None:
@@ -38,7 +38,7 @@ async def asked(method: Callable[..., Awaitable[T]], *arguments: Any) -> T:
 
 
 async def _in_thread(method: Callable[..., Any], *arguments: Any) -> Any:
-    """Call it in a daemon thread. In the loop's own pool, a call that never returns would keep a worker, and the run from ending."""
+    """Call the method in a daemon thread. In the loop's pool, a call that never returns would block a worker and the run's exit."""
     import asyncio
     import contextvars
     import threading
@@ -50,7 +50,7 @@ async def _in_thread(method: Callable[..., Any], *arguments: Any) -> Any:
         if answer.set_running_or_notify_cancel():
             try:
                 answer.set_result(method(*arguments))
-            except StopIteration as error:  # a future of asyncio cannot hold it
+            except StopIteration as error:  # an asyncio future cannot hold it
                 answer.set_exception(RuntimeError("StopIteration").with_traceback(error.__traceback__))
             except BaseException as error:
                 answer.set_exception(error)
@@ -60,7 +60,7 @@ async def _in_thread(method: Callable[..., Any], *arguments: Any) -> Any:
 
 
 def refuse_async_hooks(cls: type, base: type) -> None:
-    """UsageError if `cls` defines with `async def` a method that is plain in `base`: it is called where no event loop can run it."""
+    """Raise UsageError if `cls` overrides a synchronous method of `base` with `async def`: no event loop would run it."""
     import inspect
 
     for name in vars(base):
@@ -70,7 +70,7 @@ def refuse_async_hooks(cls: type, base: type) -> None:
 
 
 def bug_in_hook(name: str, error: BaseException) -> str:
-    """A programming error in a target's method, in words; "" if a node that is down or behind may have caused the exception."""
+    """Describe a programming error in a target's method. Return "" if a node that is down or lagging may have caused it."""
     if not isinstance(error, (*CERTAIN, TypeError, AttributeError)):
         return ""
     where = own_line(error)
@@ -78,7 +78,7 @@ def bug_in_hook(name: str, error: BaseException) -> str:
 
 
 def own_line(error: BaseException) -> str:
-    """The place of an error in a user's file: "mydb.py, line 12, in ready"; "" if the exception was raised elsewhere."""
+    """Return where in a user's file the error was raised, "mydb.py, line 12, in ready", or "" if it was raised elsewhere."""
     last = _last_frame(error.__traceback__)
     if last is None:
         return ""
@@ -88,13 +88,16 @@ def own_line(error: BaseException) -> str:
 
 
 def mistake(error: BaseException) -> UsageError | None:
-    """An error in the user's code as one message; None if the exception was raised elsewhere."""
+    """Convert an exception from the user's code to a UsageError. Return None if it was raised elsewhere."""
     where = own_line(error)
     return UsageError(f"{where}: {type(error).__name__}: {mask(str(error))}", way_out="correct that line") if where else None
 
 
 def told(error: BaseException) -> int:
-    """Report an unexpected exception: a user's with its line, ours as a bug with details in a file. Returns the exit code."""
+    """Report an unexpected exception and return the exit code.
+
+    One from the user's code is printed with its line. Any other is a bug in Splitbrain, and its traceback is saved to a file.
+    """
     if (users := mistake(error)) is not None:
         print(users, file=sys.stderr, flush=True)
         return EXIT_USAGE
@@ -113,7 +116,7 @@ def told(error: BaseException) -> int:
 
 
 def _last_frame(frames: TracebackType | None) -> TracebackType | None:
-    """The innermost frame of a user's file, unless it called our code; errors in libraries count as the user's."""
+    """Return the innermost frame in a user's file, or None if that called Splitbrain. Errors in libraries count as the user's."""
     last = None
     while frames is not None:
         file = frames.tb_frame.f_code.co_filename

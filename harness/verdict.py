@@ -1,7 +1,7 @@
-"""Verdicts: valid, unknown or invalid, each anomaly with a witness that can be checked by hand.
+"""Verdicts: valid, unknown or invalid, with a witness for each anomaly that can be checked by hand.
 
-Why it exists  checkers create verdicts, results.json stores them, reports show them.
-Relies on      the order true < unknown < false: a combined verdict is the worst one.
+Checkers create verdicts, results.json stores them, and reports show them. Verdicts combine to the worst one, in the order true < unknown <
+false. The classes' docstrings are part of the JSON Schema of results.json.
 """
 
 from __future__ import annotations
@@ -13,15 +13,17 @@ import msgspec
 
 Valid = bool | Literal["unknown"]
 SCHEMA = 1
-SERVING, ROLE = "serving", "role:"  # whose downtime it was: of the nodes that clients talk to, of a role's
+SERVING, ROLE = "serving", "role:"  # values of `Downtime.of`; ROLE is a prefix
 
 
 class Downtime(msgspec.Struct, omit_defaults=True):
-    """All nodes of a group were down at once.
+    """A time when all nodes of a group were down at once.
 
-    nodes   the group; `of` says which: "" the whole cluster, "serving" those that clients talk to, "role:db" those of a role
-    moment  True if it was only at some moment between these times (nodes that were killed and started again by one op)
-    faults  indices of the invocations of the faults that did it; to_s is None if nothing ended it
+    nodes   the group
+    to_s    None if nothing ended it
+    of      which group it is: "" the whole cluster, "serving" the nodes that clients talk to, "role:db" those of a role
+    moment  True if it was only at some moment between the two times (one op killed and restarted the nodes)
+    faults  the indices of the invocations of the faults that caused it
     """
 
     nodes: list[str]
@@ -32,7 +34,7 @@ class Downtime(msgspec.Struct, omit_defaults=True):
     faults: list[int] = []
 
     def text(self) -> str:
-        """`all 3 nodes were down at once from 12.1 s to 13.0 s`"""
+        """Format the downtime: `all 3 nodes were down at once from 12.1 s to 13.0 s`."""
         kind = f"{self.of.removeprefix(ROLE)} node" if self.of.startswith(ROLE) else "node"
         which = " that clients talk to" if self.of == SERVING else ""
         many = len(self.nodes) > 1
@@ -42,7 +44,7 @@ class Downtime(msgspec.Struct, omit_defaults=True):
 
 
 class Wrote(msgspec.Struct):
-    """A line that a node's service wrote, by the time at which the controller got it. text: somebody else's words, perhaps shortened."""
+    """A line of a node's service log, possibly shortened, with the time at which the controller received it."""
 
     node: str
     at_s: float
@@ -53,11 +55,13 @@ class Happened(msgspec.Struct, omit_defaults=True):
     """What happened between two moments of a run.
 
     all_down   when all nodes were down at once
-    faults     those in place, the likeliest causes first; others: how many more there were; kinds: the kinds of all of them
-    primaries  changes of the primary: {"at_s", "before": [nodes], "now": [nodes], "since_s", "held"}: since when the former were, and how
-               many entries each node held then, if that is known
-    wrote      lines of the nodes' logs that say something about it, the most telling first
-    earlier    if no fault was in place then: the last one that was begun before, whose effects may have lasted
+    faults     the faults in effect, likeliest cause first
+    others     how many more faults there were
+    kinds      the kinds of all these faults
+    primaries  changes of the primary: {"at_s", "before": [nodes], "now": [nodes], "since_s": since when the former were primary,
+               "held": how many entries each node held then, if known}
+    wrote      relevant lines of the nodes' logs, most relevant first
+    earlier    if no fault was in effect: the last one before, whose effects may have lasted
     """
 
     all_down: list[Downtime] = []
@@ -73,7 +77,7 @@ class Happened(msgspec.Struct, omit_defaults=True):
 
 
 class Primaries(msgspec.Struct):
-    """More nodes claimed to be primary at once than the `usual` number; to_s is None if no later poll showed a change."""
+    """A time when more nodes than the `usual` number claimed to be primary. `to_s` is None if no later poll showed a change."""
 
     nodes: list[str]
     from_s: float
@@ -82,23 +86,27 @@ class Primaries(msgspec.Struct):
 
 
 class Shrank(msgspec.Struct):
-    """Nodes held fewer entries than before: `before` at the first time, `after` at the second. nodes: node -> these two numbers."""
+    """A time in which nodes lost entries. `nodes` maps each to its numbers of entries at the first and the second time."""
 
     between_s: tuple[float, float]
     nodes: dict[str, tuple[int, int]]
 
 
 class Loss(msgspec.Struct, omit_defaults=True):
-    """Items that may all have disappeared at one moment.
+    """A group of lost items that may all have disappeared at one moment.
 
-    acknowledged_s  when the first and the last of them were acknowledged; by: node of the client that got the answer -> how many
-    between_s       if all disappeared at one moment, it lies between these times; at the second one they are missing
-    seen            whether a read showed all of them at the first of these times; else each was there at least when it was acknowledged
+    acknowledged_s  when the first and the last of them were acknowledged
+    between_s       if all disappeared at one moment, it lies between these times; at the second they are missing
+    by              node -> how many of them it acknowledged
     ops             the positions of these four moments
-    shrank          when nodes came to hold fewer entries than before, the largest loss first (filled when a run is judged)
-    happened        at the largest of these; else in between, or since the first acknowledgement if no read showed them later (likewise)
-    during          faults that were in place whenever one of them was acknowledged (likewise)
-    since           faults that began in the second before the first of them was acknowledged (likewise)
+    seen            whether a read showed all of them at the start of `between_s`; otherwise each existed at least when acknowledged
+
+    Only for runs:
+
+    shrank          when nodes' entry counts dropped, the largest drop first
+    happened        what happened at the largest drop; else in `between_s`, or since the first acknowledgement if they were not `seen`
+    during          the faults that were in effect at every one of their acknowledgements
+    since           the faults that began in the second before the first acknowledgement
     """
 
     count: int
@@ -114,12 +122,12 @@ class Loss(msgspec.Struct, omit_defaults=True):
 
 
 class Example(msgspec.Struct, omit_defaults=True):
-    """The earliest of the reported violations: between which moments it went wrong, and what happened then.
+    """The earliest of the reported violations: when it arose, and what happened then.
 
-    between_s  right at the first of these times, wrong at the second; the first is None if nothing before shows it right
-    during     kind of fault -> how many of the reported violations went wrong while one was in place; "": while none was
-    of         how many reported violations were looked at
-    before     of these, how many went wrong before the first fault was begun: a healed one may still have effects
+    between_s  the state was correct at the first time and wrong at the second; the first is None if nothing shows it correct
+    during     kind of fault -> how many of the reported violations arose while one was in effect; "" counts those without a fault
+    of         how many reported violations were examined
+    before     how many of them arose before the first fault began (later, even a healed fault may have had effects)
     """
 
     type: str
@@ -133,12 +141,13 @@ class Example(msgspec.Struct, omit_defaults=True):
 
 
 class Known(msgspec.Struct):
-    """A known finding with the settings, faults and anomalies of a run.
+    """A known finding with the same settings, faults and anomalies as a run. Its control is the same test with a safe setting.
 
-    about   what it is, in a sentence; source: who published it, or what documents it
-    change  option of the target -> its value in the finding's control, which is valid
-    replay  if the run is the finding's test: the arguments that make a replay of it the control
-    control the arguments of `splitbrain` that run the control itself
+    about    what it is, in a sentence
+    change   option of the target -> its value in the control, which is valid
+    source   who published it, or what documents it
+    replay   if the run is the finding's own test: the arguments that turn a replay of it into the control
+    control  the arguments of `splitbrain` that run the control itself
     """
 
     name: str
@@ -150,17 +159,20 @@ class Known(msgspec.Struct):
 
 
 class AtEnd(msgspec.Struct):
-    """Counts of one kind of thing.
+    """What became of one kind of acknowledged item (adds, keys, ...) by the end of a history.
 
-    of              what is counted: a key of THINGS, here or in a checker's module
-    acknowledged    how many had been acknowledged, and had to be there at the end
-    on_no_node      of these, how many no final read has
-    on_some_nodes   of these, how many some node's final read has and another's has not; not_on: node -> how many of them it lacks
-    unacknowledged  others that a read had shown, and that a final read lacks
-    late            how many a read missed that began after they were acknowledged, and that came later; late_reads: how many of the `reads`
-                    missed any; late_s: for how long the oldest had been acknowledged then, null where ops have no times
-    nodes           those that were read at the end, none in a history that names none; unread: those that did not answer every final read
-    lost            when those that are on no node disappeared
+    of              the kind of item: a key of THINGS, built in or in a checker's module
+    acknowledged    how many were acknowledged, and so had to be there at the end
+    on_no_node      how many of these no final read has
+    on_some_nodes   how many of these only some nodes' final reads have
+    not_on          node -> how many of `on_some_nodes` it lacks
+    unacknowledged  how many other items a read had shown, but a final read lacks
+    late            how many were missed by a read that began after their acknowledgement, but appeared later
+    late_reads      how many of all `reads` missed such an item
+    late_s          how long the oldest missed item had been acknowledged by then; null if ops have no times
+    nodes           the nodes that were read at the end; empty if the history names none
+    unread          the nodes that did not answer every final read
+    lost            when the items that are on no node disappeared
     """
 
     of: str
@@ -178,9 +190,10 @@ class AtEnd(msgspec.Struct):
     lost: list[Loss] = []
 
     def add(self, must: Collection[Hashable], shown: Mapping[str, Collection[Hashable]], nodes: Sequence[str]) -> frozenset[Hashable]:
-        """Count one object (a set, an account, a list): what had to be there, and what each node's final read shows of it.
+        """Count one object (a set, an account, a list), and return its items that are on no node.
 
-        nodes: all that should have been read. Returns what is on no node.
+        `must` holds the items that had to be there, `shown` what each node's final read returned, and `nodes` all that should have been
+        read.
         """
         self.acknowledged += len(must)
         self.nodes = sorted({*self.nodes, *filter(None, shown)})
@@ -198,19 +211,22 @@ class AtEnd(msgspec.Struct):
 class Anomaly(msgspec.Struct, omit_defaults=True):
     """One violation.
 
-    type       stable identifier: nonlinearizable, lost-write, G-single, ...
-    message    one sentence that proves it, with op numbers as #index
-    ops        indices of the ops that prove it (positions in the file if it has no indices)
-    kind       a finer name, e.g. stale-read
+    type       a stable identifier: nonlinearizable, lost-write, G-single, ...
+    message    one sentence that demonstrates it, with op numbers as #index
+    ops        the indices of the ops that demonstrate it (positions in the file if it has no indices)
+    kind       a more specific name, such as stale-read
     key        the independent key, if any
-    rules_out  consistency models that this alone rules out (names of elle_models.tsv)
-    witness    the data for the verifier: edges of a cycle, window of ops, the element and its reads
-    faults     which faults were active then, the likeliest causes first (filled when a run is judged)
-    all_down   when all nodes were down at once then (likewise)
-    wrote      what the nodes' logs say about it (likewise)
-    rests_on   assumptions without which it disappears, each with the option that changes it (likewise)
-    failed     the invocation and completion of a failed operation that wrote the value, if no other one did
+    rules_out  the consistency models that this alone rules out (names in elle_models.tsv)
+    witness    the data for the verifier: the edges of a cycle, a window of ops, or an element and its reads
     allowed    the expected model allows this one, though others of its type may violate it
+
+    Filled in by the harness after the check:
+
+    faults     the faults that were active then, likeliest cause first
+    all_down   when all nodes were down at once during it
+    wrote      relevant lines of the nodes' logs
+    rests_on   the assumptions without which it disappears, each with the option that changes it
+    failed     the invocation and completion of a failed operation that wrote the value, if no other one did
     """
 
     type: str
@@ -231,15 +247,15 @@ class Anomaly(msgspec.Struct, omit_defaults=True):
 class Verdict(msgspec.Struct, omit_defaults=True):
     """The result of one checker.
 
-    valid      True, False or "unknown"
-    reason     why it is unknown, or in what sense it is valid; one sentence
-    anomalies  witnesses, the worst first; capped per type, `counts` has the totals
-    counts     anomaly type -> how many
-    not_models weakest consistency models that are violated (results.json: "not")
-    holds      strongest models that still hold
-    facts      figures for the report
-    broken     the types of `counts` that violate the promised model; empty: all of them
-    at_end     the state of acknowledged data at the end
+    valid       True, False or "unknown"
+    reason      why it is unknown, or in what sense it is valid; one sentence
+    anomalies   the witnesses, worst first; their number is capped per type
+    counts      anomaly type -> the total number
+    not_models  the weakest consistency models that are violated ("not" in results.json)
+    holds       the strongest models that still hold
+    facts       statistics for the report
+    broken      the types in `counts` that violate the promised model; empty means all of them
+    at_end      the state of acknowledged data at the end
     """
 
     valid: Valid
@@ -257,6 +273,6 @@ _RANK: dict[Valid, int] = {True: 0, "unknown": 1, False: 2}
 
 
 def worst(valids: Iterable[Valid]) -> Valid:
-    """The worst of several; without any: unknown."""
+    """Return the worst of several verdicts, or "unknown" if there are none."""
     ranked = sorted(valids, key=_RANK.__getitem__)
     return ranked[-1] if ranked else "unknown"

@@ -1,7 +1,6 @@
-"""Formats numbers for messages: one read, two reads, 2,042 reads; once, twice; percentages that are never rounded to 0 or 100.
+"""Formats text for messages: counts with their plurals, percentages, and escaped data of users.
 
-Why it exists  "1 reads" and "1e+02 %" look like errors.
-Relies on      harness.masking for secrets.
+"1 reads" and "1e+02 %" look like errors, and raw data could contain secrets or terminal commands.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ _LINE_COMMAND, _INLINE_COMMAND = re.compile(r"^(\s*):(?=:[A-Za-z])"), re.compile
 
 
 def printable(text: str) -> str:
-    """One line without secrets, escaped so that a user's data cannot command a terminal or a CI server."""
+    """Mask secrets, and escape the text as one line, so that a user's data cannot control a terminal or a CI server."""
     text = mask_distinctive(text)
     if not text.isprintable():
         text = "".join(letter if letter.isprintable() else ascii(letter)[1:-1] for letter in text)
@@ -23,22 +22,22 @@ def printable(text: str) -> str:
 
 
 def printable_lines(text: str) -> str:
-    """The same for a text with lines."""
+    """Mask and escape each line of a text."""
     return "\n".join(map(printable, text.split("\n")))
 
 
 def counted(number: int, thing: str, things: str = "") -> str:
-    """`1 read`, `2,042 reads`; things: the plural, if it is irregular."""
+    """Format a count: `1 read`, `2,042 reads`. `things` is the plural, if it is irregular."""
     return f"{number:,} {thing if number == 1 else things or f'{thing}s'}"
 
 
 def times(number: int) -> str:
-    """`once`, `twice`, `3 times`."""
+    """Format a number of times: `once`, `twice`, `3 times`."""
     return {1: "once", 2: "twice"}.get(number, f"{number:,} times")
 
 
 def share(part: int, whole: int) -> str:
-    """`27 %`, `9.9 %`; 100 % only for all, 0 % only for none."""
+    """Format a percentage: `27 %`, `9.9 %`. It is never rounded to 0 or 100."""
     if not part or part == whole:
         return "100 %" if part else "0 %"
     percent = 100 * part / whole

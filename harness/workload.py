@@ -1,7 +1,7 @@
-"""The base class of workloads: the ops to generate, the capability that they need, their checkers, the final phase.
+"""The base class of workloads: the ops to generate, the capability that they need, their checkers, and the final phase.
 
-Why it exists  a workload works with every target that has its capability; it handles ops and values, not nodes, errors or time.
-Relies on      generators (harness.generators) for what and when; the interpreter for fail and info.
+A workload works with every target whose client has its capability. It deals only with ops and values. Generators decide which op comes
+when, and the interpreter handles nodes, errors and timeouts, completing ops as `fail` or `info`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,15 @@ from splitbrain.harness.options import Option
 
 
 class WorkloadContext(NamedTuple):
-    """The context of a workload: node names, client threads, its options, and a prefix for all keys that is unique to the run."""
+    """What a workload knows about its run.
+
+    nodes        the names of the nodes that clients talk to
+    concurrency  the number of client threads
+    prefix       a prefix for all keys that is unique to the run
+    options      the workload's options
+    consistency  the expected consistency model
+    seed         the plan's seed, for all random choices
+    """
 
     nodes: Sequence[str]
     concurrency: int
@@ -27,7 +35,7 @@ class WorkloadContext(NamedTuple):
 
 
 class Completion(NamedTuple):
-    """The completion of an op after the client returned: type ok | fail | info, the value, error and ext."""
+    """How an op completes after its client call returned: its type (ok, fail or info), value, error and ext."""
 
     type: str = OK
     value: Any = None
@@ -36,15 +44,18 @@ class Completion(NamedTuple):
 
 
 class Workload:
-    """Base of all workloads.
+    """The base class of all workloads.
 
-    name       registered name
+    For each op of `load` and then of `final`, the harness calls `apply` with a client, and passes the result to `complete`. Afterwards the
+    checkers of `judges` check the history.
+
+    name       the registered name
     title      one line for `splitbrain list`
-    needs      the capability protocol (harness.capabilities) that a target's client must have; may depend on options
-    read_only  f's that change nothing: on a timeout they fail, and their process goes on
-    streams    those of them that go on where the client was: at the end of a run, nodes need not give the same
-    grows      its final reads answer with all that the run wrote: they may take longer than other operations
-    model      strongest consistency model it can judge, the default of --consistency
+    options    the options that users set with -w key=value
+    read_only  the ops (`f`) that change nothing: on a timeout they complete as `fail`, and their process continues
+    streams    those read-only ops that continue from the client's position, so that nodes' final results need not agree
+    grows      its final reads return all that the run wrote, so they may take longer than other operations
+    model      the strongest consistency model that it can check, and the default of --consistency
     """
 
     name: ClassVar[str]
@@ -60,33 +71,33 @@ class Workload:
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
-        """The capability that a target's client must have."""
+        """Return the capability, a protocol of `splitbrain.capabilities`, that a target's client must have with these options."""
         raise LookupError(cls.name)
 
     def load(self) -> Any:
-        """The endless generator of the whole run's load; all phases share it, so values stay unique."""
+        """Return the endless generator of the run's load. All phases share it, so that values stay unique."""
         raise LookupError(self.name)
 
     def final(self) -> Any:
-        """The generator of the final phase (after heal and settle), or None."""
+        """Return the generator of the final phase, which follows healing and settling, or None if there is none."""
         return None
 
     def apply(self, client: Any, op: Op) -> Any:
-        """Call the capability; the result (or its awaitable) goes to `complete`."""
+        """Call the client's method for this op, and return its result or an awaitable of it. The result goes to `complete`."""
         raise LookupError(self.name)
 
     def complete(self, op: Op, answer: Any) -> Completion:
-        """The completion of an op whose call returned `answer`."""
+        """Return the completion of an op whose call returned `answer`. By default it is ok, with the invocation's value."""
         return Completion(OK, op.value)
 
     def judges(self) -> list[CheckerSpec]:
-        """The checkers that judge its histories, by name with JSON options."""
+        """Return the checkers of its histories, by name with JSON options."""
         raise LookupError(self.name)
 
     def requires(self) -> list[Require]:
-        """For each f, how often it must succeed; otherwise the verdict is unknown."""
+        """Return how often each operation must succeed. With fewer successes the verdict is unknown."""
         raise LookupError(self.name)
 
     def conditions(self) -> Sequence[WorkloadCondition] | None:
-        """What must have happened for a valid verdict to mean something. None: default conditions, none of which is essential."""
+        """Return what must have happened for a valid verdict to mean something, or None for non-essential defaults."""
         return None

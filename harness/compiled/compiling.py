@@ -1,8 +1,19 @@
-"""Compiles a kernel with numba: the function for one kind of arguments, behind an entry point that takes a block of numbers.
+"""Compiles a kernel with numba into an object file that can be called without numba.
 
-Why it exists  numba's own calls of compiled functions need numba in every process; this entry point does not.
-Relies on      numba's calling convention of functions without Python's wrappers: (address of the result, address of the error, arguments)
-               -> 0.
+numba's usual wrappers convert Python objects and need numba in every process. Instead, this module generates a small entry function that
+takes the address of a block of 64-bit slots. It rebuilds the arguments from the slots, calls the kernel, and writes the result over the
+same slots. For `total(values, start)` with the signature "<i4:1 i", the generated source is:
+
+    def entry(block):
+        slots = carray(pointer(block, int64), 3)
+        r = call(carray(pointer(slots[0], int32), (slots[1],)), slots[2])
+        slots[0] = r
+        return 0
+
+Invariant: the slots are laid out exactly as kernels.py writes the arguments and reads the result.
+
+The entry function has numba's native calling convention: (address for the result, address for an exception, arguments) -> status, which is
+0 on success.
 """
 
 from __future__ import annotations
@@ -27,27 +38,34 @@ _dispatchers: dict[Callable[..., Any], Any] = {}
 
 
 def compiled(kernel: Source, signature: str) -> Code:
-    """The code of a kernel for arguments of these kinds (Kernel.signatures). Raises numba's errors for code that it cannot compile."""
+    """Compile a kernel for one signature (see kernels.py). Raise numba's errors for code that it cannot compile."""
     call = _dispatcher(kernel)
     words, places = iter(signature.split()), count()
     arguments = [_argument(word, words, places) for word in words]
+    # Compile the kernel itself first: its inferred return type determines how the result is stored.
     call.compile(tuple(type_ for type_, _ in arguments))
     (result,) = {made.signature.return_type for made in call.overloads.values() if made.signature.args == tuple(t for t, _ in arguments)}
     stores: list[str] = []
     gives = _stores("r", result, count(), stores)
+    # Arguments and result share the block, so it must hold the longer of the two.
     room = max(next(places), len(stores), 1)
     body = [f"slots = carray(pointer(block, int64), {room})", f"r = call({', '.join(text for _, text in arguments)})", *stores, "return 0"]
     names = {"call": call, "carray": carray, "pointer": _pointer, "owner": _owner, "address": _address, **_DTYPES}
     exec("def entry(block):\n    " + "\n    ".join(body), names)
     (made,) = numba.njit("int64(int64)", **_BARE)(names["entry"]).overloads.values()
+    # The object file holds the entry function and everything that it calls. `_get_compiled_object` is private to numba.
     return Code(made.fndesc.llvm_func_name, gives, made.library._get_compiled_object())
 
 
 def _dispatcher(kernel: Source | FunctionType) -> Any:
-    """numba's dispatcher for a function; the functions it calls become dispatchers, too. Those that allocate nothing
-    (`_nrt=False`) are inlined by LLVM, unless they say `inline="never"`."""
+    """Return numba's dispatcher for a function, creating dispatchers for the functions that it calls.
+
+    Functions that allocate nothing (`_nrt=False`) are inlined by LLVM, unless they have `inline="never"`.
+    """
     function, options = (kernel.function, kernel.options) if isinstance(kernel, Source) else (kernel, {})
     if function not in _dispatchers:
+        # numba resolves calls through the function's globals and cannot call a `Kernel`. So it compiles a copy of the
+        # function whose globals hold dispatchers instead.
         known = dict(function.__globals__)
         for name, value in callees(function.__code__, function.__globals__):
             if isinstance(value, Source | FunctionType) and value is not kernel:
@@ -55,14 +73,15 @@ def _dispatcher(kernel: Source | FunctionType) -> Any:
         copy = FunctionType(function.__code__, known, function.__name__, function.__defaults__)
         copy.__module__ = function.__module__
         wanted = {name: value for name, value in options.items() if name != "cache"}
-        # a call passes seven numbers for each array, which takes longer than most small functions do
+        # Inlining matters: a call passes seven words for each array, which takes longer than most small functions do.
         wanted["forceinline"] = wanted.pop("inline", "") != "never" and wanted.get("_nrt") is False
+        # The entry in the copy's globals lets a recursive kernel call itself.
         _dispatchers[function] = known[function.__name__] = numba.njit(**{**wanted, **_BARE})(copy)
     return _dispatchers[function]
 
 
 def _argument(word: str, words: Iterator[str], places: Iterator[int]) -> tuple[Any, str]:
-    """(numba's type, the expression that reads it from the slots) for the next argument."""
+    """Parse one argument of a signature. Return its numba type and the source of an expression that reads it from the slots."""
     if word == "(":
         parts = []
         while (part := next(words)) != ")":
@@ -84,7 +103,7 @@ _DTYPES = {
 
 
 def _stores(name: str, result: Any, places: Iterator[int], lines: list[str]) -> Gives:
-    """The kind of a result (`Code.gives`), and the lines that write it to the slots."""
+    """Append to `lines` the statements that write the value `name` to the slots, and return its type as in `Code.gives`."""
     if isinstance(result, types.BaseTuple):
         return [_stores(f"{name}[{at}]", one, places, lines) for at, one in enumerate(result.types)]
     if isinstance(result, types.Array):
@@ -102,7 +121,7 @@ def _stores(name: str, result: Any, places: Iterator[int], lines: list[str]) -> 
 
 @_intrinsic
 def _pointer(context: Any, address: Any, of: Any) -> Any:
-    """An address as a pointer to elements of a type."""
+    """Cast an integer address to a pointer to elements of type `of`."""
 
     def code(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         return builder.inttoptr(arguments[0], context.get_value_type(signature.return_type))
@@ -112,9 +131,10 @@ def _pointer(context: Any, address: Any, of: Any) -> Any:
 
 @_intrinsic
 def _owner(context: Any, array: Any) -> Any:
-    """The address of the owner of an array's memory, which stays allocated; 0 for an argument's array."""
+    """Return the address of an array's allocation header (numba's meminfo), or 0 if the array is an argument of the kernel."""
 
     def code(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
+        # The extra reference keeps the memory alive after the kernel returns. machine_code.py releases it.
         context.nrt.incref(builder, signature.args[0], arguments[0])
         made = context.make_array(signature.args[0])(context, builder, arguments[0])
         return builder.ptrtoint(made.meminfo, context.get_value_type(types.int64))
@@ -124,7 +144,7 @@ def _owner(context: Any, array: Any) -> Any:
 
 @_intrinsic
 def _address(context: Any, array: Any) -> Any:
-    """The address of an array's first element."""
+    """Return the address of an array's first element."""
 
     def code(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         made = context.make_array(signature.args[0])(context, builder, arguments[0])

@@ -1,10 +1,23 @@
-"""Compiled functions: machine code that numba made once is loaded by LLVM, without numba, and called with the addresses of arrays.
+"""Kernels: functions that numba compiles once and that later processes call without importing numba.
 
-Why it exists  importing numba and loading its cache took half the time of a large check. Calling the code needs neither: if its kernels are
-               compiled, a process never imports numba (compiling.py does, at the first use of a kernel). Compiling at first use (without
-               `splitbrain prepare --kernels`) takes seconds, and is announced.
-Relies on      kernels that take and return only arrays, integers, booleans and tuples of them. The cache key is a hash of the function's
-               source and everything it calls, so changed source never uses old code.
+Importing numba and loading its own cache took half the time of a large check. So each kernel's machine code is cached as a plain object
+file, linked into the process by LLVM (machine_code.py), and called through ctypes. numba is imported (compiling.py) only on a cache miss.
+That takes seconds and is announced; `splitbrain prepare --kernels` does it in advance.
+
+A kernel takes and returns only arrays, integers, booleans and tuples of them. A call flattens its arguments into a block of 64-bit slots,
+and describes their types by a signature:
+
+    argument    signature                     slots
+    integer     i                             the value
+    boolean     b                             0 or 1
+    array       dtype:dimensions, "<i4:1"     the address, then the shape
+    tuple       ( its elements )              those of its elements
+
+For example, `total(np.zeros(5, np.int32), 2)` has the signature "<i4:1 i" and the slots [address, 5, 2]. The code for that signature
+overwrites the slots with its result. A returned array takes one more slot in front, for its allocation header.
+
+Invariant: the name of a cache file contains a hash of the function's bytecode and of every function and constant that it uses, so changed
+source never runs old code.
 """
 
 from __future__ import annotations
@@ -31,7 +44,7 @@ __all__ = ["Kernel", "announce", "callees", "is_cold", "njit"]
 
 
 def _folders() -> list[Path]:
-    """The folders of compiled code: beside this file, and in the user's cache."""
+    """Return the cache folders: one beside this file, and one in the user's cache."""
     own, base = Path(__file__).parent / "__pycache__" / "kernels", os.environ.get("XDG_CACHE_HOME")
     try:
         return [own, Path(base or "~/.cache").expanduser() / "splitbrain" / "kernels"]
@@ -48,35 +61,35 @@ def _writable(folder: Path) -> bool:
 
 
 FOLDERS = _folders()
-_making = threading.RLock()  # compiling a kernel may call others
+_making = threading.RLock()  # re-entrant, since compiling a kernel may call others
 KEPT = next(filter(_writable, FOLDERS), None)  # the folder for newly compiled code
 if KEPT is None:
     raise RuntimeError("no folder for compiled code is writable")
 
 
 def njit(**options: Any) -> Callable[[Callable[..., Any]], Any]:
-    """A function as a kernel; options: numba's. If numba's compiler is disabled, the function itself."""
+    """Return a decorator that makes a function a Kernel with these numba options. With NUMBA_DISABLE_JIT it changes nothing."""
     if os.environ.get("NUMBA_DISABLE_JIT", "0") not in ("", "0"):
         return lambda function: function
     return lambda function: Kernel(function, options)
 
 
 class Kernel(Source):
-    """A function that runs compiled; `signatures`: the kinds of arguments for which it has been compiled or loaded in this process."""
+    """A function that runs as machine code, which is loaded or compiled at the first call with each signature."""
 
     def __init__(self, function: Callable[..., Any], options: dict[str, Any]) -> None:
         super().__init__(function, options)
         self.__doc__, self.__name__, self.__module__ = function.__doc__, function.__name__, function.__module__
-        self._ready: dict[str, tuple[Any, Any]] = {}
+        self._ready: dict[str, tuple[Any, Any]] = {}  # signature -> (entry function, result type)
         self._kept: dict[str, Code] | None = None
 
     @property
     def signatures(self) -> list[str]:
-        """One string per kind."""
+        """The signatures that have been compiled or loaded in this process."""
         return list(self._ready)
 
     def __call__(self, *arguments: Any) -> Any:
-        """Raises: MemoryError; OverflowError, TypeError for an unsupported argument."""
+        """Run the kernel. Raise MemoryError if it cannot allocate, and OverflowError or TypeError for an unsupported argument."""
         slots, copies = list[int](), list[tuple[Any, Any]]()
         signature = " ".join([_describe(argument, slots, copies) for argument in arguments])
         if signature not in self._ready:
@@ -84,24 +97,26 @@ class Kernel(Source):
                 if signature not in self._ready:
                     self._made(signature)
         entry, gives = self._ready[signature]
+        # The result is written over the arguments and may need more slots.
         slots += [0] * (_width(gives) - len(slots))
         block = array("q", slots)  # raises OverflowError for numbers beyond 64 bits
         nothing = ctypes.c_int64()
         if entry(ctypes.addressof(nothing), ctypes.addressof(nothing), block.buffer_info()[0]):  # the only possible failure in a kernel
             raise MemoryError(f"{self.__name__} could not allocate memory")
+        # The kernel may have written to the contiguous copy of a strided array.
         for gappy, copy in copies:
             if gappy.flags.writeable:
                 gappy[...] = copy
         return _result(gives, iter(block), arguments)
 
     def _made(self, signature: str) -> None:
-        """Make the callable function and its kind of result ready, from the cache or compiled now."""
+        """Link the code for a signature, from the cache if possible and otherwise by compiling it."""
         kept, name = self.kept(), f"{self.__module__}.{self.__name__}.{signature}"
         if signature in kept:
             try:
                 self._ready[signature] = linked(name, kept[signature]), kept[signature].gives
                 return
-            except RuntimeError:  # a damaged file
+            except RuntimeError:  # a damaged cache file
                 name += " again"
         from splitbrain.harness.compiled.compiling import compiled
 
@@ -110,7 +125,7 @@ class Kernel(Source):
         self._ready[signature] = linked(name, kept[signature]), kept[signature].gives
 
     def kept(self) -> dict[str, Code]:
-        """The cached code of this kernel, by kind of arguments."""
+        """Return the cached code of this kernel by signature."""
         if self._kept is None:
             kept: dict[str, Code] = {}
             for folder in FOLDERS[::-1]:
@@ -120,9 +135,11 @@ class Kernel(Source):
         return self._kept
 
     def _keep(self, kept: dict[str, Code]) -> None:
+        """Write the kernel's cache file, and delete those of older versions of its source."""
         assert KEPT is not None
         path, new = KEPT / self._file(), KEPT / f"{self._file()}.{os.getpid()}"
         try:
+            # Write and rename, so that other processes never read a partial file.
             new.write_bytes(msgspec.msgpack.encode(kept))
             os.replace(new, path)
             for old in KEPT.glob(f"{self._name()}.*.kernel"):  # from older source
@@ -140,13 +157,13 @@ class Kernel(Source):
 
 @cache
 def _digest(kernel: Kernel) -> str:
-    """A hash of everything the machine code depends on: the source of the function and of those it calls, constants, options, processor,
-    LLVM."""
+    """Hash all that the machine code depends on: the function and its callees, constants, options, the CPU and the LLVM binding."""
     import llvmlite
     from llvmlite import binding
 
     seen: set[int] = set()
     hashed = blake2b(digest_size=12)
+    # The leading number is a version: changing it invalidates every cache.
     hashed.update(f"2 {llvmlite.__version__} {binding.get_host_cpu_name()} {binding.get_host_cpu_features().flatten()}".encode())
     waiting: list[Any] = [kernel]
     while waiting:
@@ -158,6 +175,7 @@ def _digest(kernel: Kernel) -> str:
         code = function.__code__
         options = one.options if isinstance(one, Kernel) else {}
         hashed.update(repr((options, function.__defaults__, code.co_names, code.co_varnames)).encode())
+        # Bytecode is hashed without line numbers, so comments and moved functions do not force a new compilation.
         for part in (code, *(inner for inner in code.co_consts if isinstance(inner, CodeType))):
             hashed.update(part.co_code + repr([const for const in part.co_consts if not isinstance(const, CodeType)]).encode())
         for name, value in callees(code, function.__globals__):
@@ -165,6 +183,7 @@ def _digest(kernel: Kernel) -> str:
                 hashed.update(name.encode())
                 waiting.append(value)
             else:
+                # numba freezes global constants into the code. Arrays are hashed by content, since their repr is abbreviated.
                 hashed.update(f"{name}={value.tobytes() if hasattr(value, 'tobytes') else value!r}".encode())
     return hashed.hexdigest()
 
@@ -173,7 +192,7 @@ _kinds: dict[type, str] = {}
 
 
 def _kind(type_: type) -> str:
-    """The kind of an argument of this type. Raises: TypeError."""
+    """Return "b" (boolean), "i" (integer), "(" (tuple) or "a" (array) for an argument type. Raise TypeError for any other."""
     if type_ not in _kinds:
         import numpy as np
 
@@ -186,8 +205,10 @@ def _kind(type_: type) -> str:
 
 
 def _describe(argument: Any, slots: list[int], copies: list[tuple[Any, Any]]) -> str:
-    """The kind of an argument; its numbers and addresses are added to the slots. A non-contiguous array is copied; `copies` keeps the
-    copy."""
+    """Append an argument to the slots and return its part of the signature.
+
+    A non-contiguous array is copied, and (original, copy) is appended to `copies`.
+    """
     kind = _kind(type(argument))
     if kind == "a":
         if not argument.flags.c_contiguous:
@@ -202,14 +223,14 @@ def _describe(argument: Any, slots: list[int], copies: list[tuple[Any, Any]]) ->
 
 
 def _width(gives: Gives) -> int:
-    """The number of slots for a result."""
+    """Return the number of slots that a result of this type takes."""
     if isinstance(gives, str):
         return 2 + int(gives.partition(":")[2]) if ":" in gives else 1
     return sum(map(_width, gives))
 
 
 def _result(gives: Gives, slots: Iterator[int], arguments: tuple[Any, ...]) -> Any:
-    """The result in the slots."""
+    """Read a result of this type from the slots."""
     if not isinstance(gives, str):
         return tuple([_result(one, slots, arguments) for one in gives])
     if ":" in gives:
@@ -222,12 +243,12 @@ def _result(gives: Gives, slots: Iterator[int], arguments: tuple[Any, ...]) -> A
 
 
 def is_cold(kernel: Any) -> bool:
-    """True if the kernel has not been compiled yet, neither in this process nor in the cache."""
+    """Return whether the kernel has no compiled code yet, neither in this process nor in the cache."""
     return isinstance(kernel, Kernel) and not kernel.kept()
 
 
 def announce(kernel: Any, what: str) -> bool:
-    """If kernels must be compiled first (this is the last of them), say so in one line on stderr; True if so."""
+    """Print a notice on stderr if `kernel` must be compiled first, and return whether so. Pass the last kernel that `what` needs."""
     cold = is_cold(kernel)
     if cold:
         print(f"compiling code for {what}, only once; `splitbrain prepare --kernels` does it beforehand", file=sys.stderr, flush=True)

@@ -1,8 +1,17 @@
-"""Machine code in this process: object files linked by LLVM, and the few memory functions of numba's runtime that they call.
+"""Links cached object files into this process with LLVM, and supplies the memory functions that they call.
 
-Why it exists  numba's code allocates memory through numba's runtime, which would need numba to be imported.
-Relies on      numba's layout of an allocation: a header of 64-bit fields (references, destructor, its information, address, size,
-               allocator). Lists have separate memory, so that they can grow, and are marked by a destructor of 1.
+Code compiled by numba allocates through numba's runtime (NRT), which is only there if numba is imported. `_RUNTIME` reimplements the few
+NRT functions that kernels use, in LLVM IR on top of malloc. It must match numba's layout of an allocation header (MemInfo), six 64-bit
+fields:
+
+    offset  0            8            16                 24            32     40
+            references   destructor   destructor's data  data address  size   allocator
+
+An array's data follows its header in the same block, and its destructor field is 0. A list's data is a separate block, so that it can grow.
+That is marked by a 1 in the destructor field (`%apart` in the IR); no destructor is ever called.
+
+Invariant: whoever drops the last reference frees the allocation. For example, a kernel that returns `np.empty(n)` leaves it with one
+reference. `wrap_array` makes a numpy array of that memory without copying, and drops the reference when the array is garbage-collected.
 """
 
 from __future__ import annotations
@@ -15,13 +24,15 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 if TYPE_CHECKING:
     import numpy as np
 
-Gives = Any  # a text, or a list of them
+Gives = Any  # a string, or a list of result types; see MachineCode
 
 
 class Code(NamedTuple):
-    """A kernel's machine code for one kind of arguments: an object file, the name of its function, and the kind of result.
+    """A kernel's machine code for one signature.
 
-    gives  "i" a number, "b" a boolean, "n" nothing, "<i8:2" an array of that dtype and dimension, a list of them a tuple
+    symbol  the name of the entry function
+    gives   the result type: "i" integer, "b" boolean, "n" None, "<i8:2" an array (dtype:dimensions); a list of these is a tuple
+    image   the object file
     """
 
     symbol: str
@@ -30,7 +41,10 @@ class Code(NamedTuple):
 
 
 def array_at(dtype: str, owner: int, address: int, shape: tuple[int, ...], arguments: tuple[Any, ...]) -> np.ndarray[Any, Any]:
-    """An array in memory that a kernel allocated, which is freed with the array; or one of its arguments."""
+    """Return the array that a kernel returned, without copying it.
+
+    `owner` is the address of its allocation header, which is released with the array; or 0 if the array is a view of an argument.
+    """
     import numpy as np
 
     size = int(np.prod(shape))
@@ -47,6 +61,7 @@ def array_at(dtype: str, owner: int, address: int, shape: tuple[int, ...], argum
 
 
 def _release(owner: int) -> None:
+    """Drop one reference to an allocation, and free it if that was the last."""
     references = ctypes.c_int64.from_address(owner)
     references.value -= 1
     if not references.value:
@@ -170,7 +185,7 @@ _SERVED = (
     "NRT_MemInfo_varsize_realloc",
 )  # fmt: skip
 _POINTER = ctypes.c_void_p
-# Without the GIL, as numba's own `nogil` functions run: kernels call nothing of Python.
+# CFUNCTYPE releases the GIL during the call, like numba's `nogil`. That is safe because kernels never call into Python.
 _ENTRY = ctypes.CFUNCTYPE(ctypes.c_int32, _POINTER, _POINTER, _POINTER)
 _links: list[Any] = []  # code stays loaded as long as LLVM's trackers live
 
@@ -186,9 +201,10 @@ def _linker() -> Any:
 
 @cache
 def _runtime() -> dict[str, int]:
-    """Address by name."""
+    """Compile and link `_RUNTIME`, and return the addresses of its functions by name."""
     from llvmlite import binding
 
+    # From LLVM 15 on, pointers are untyped.
     text = _RUNTIME if binding.llvm_version_info < (15,) else _RUNTIME.replace("i64*", "ptr")
     library = binding.JITLibraryBuilder().add_ir(text).add_current_process()
     for name in _SERVED:
@@ -203,7 +219,10 @@ def _free(owner: int) -> None:
 
 
 def linked(name: str, code: Code) -> Any:
-    """The code's function, callable: (result, error, slots), addresses, -> 0. Raises: RuntimeError if it cannot be linked."""
+    """Link the code and return its entry function, which takes three addresses (result, exception, slots) and returns 0 on success.
+
+    Raise RuntimeError if the code cannot be linked.
+    """
     from llvmlite import binding
 
     library = binding.JITLibraryBuilder().add_object_img(code.image).add_current_process().export_symbol(code.symbol)

@@ -1,7 +1,6 @@
-"""What a kernel is made from: a function, how it is to be compiled, and what it names of its module.
+"""The source of a kernel: a function, its numba options, and the globals that it uses.
 
-Why it exists  whoever compiles it (compiling.py) and whoever asks whether that was done before (kernels.py) look at the same.
-Relies on      nothing but Python's own code objects.
+The compiler (compiling.py) and the cache key (kernels.py) both use this, so they agree on what a kernel depends on.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ class Source:
 
 
 def callees(code: CodeType, names: dict[str, Any]) -> Iterator[tuple[str, Any]]:
-    """The names of its module that a function uses, except modules: kernels, functions, constants."""
+    """Yield (name, value) for the kernels, functions and constants among `names` that the code uses. Skip modules."""
     inner = [one for one in code.co_consts if isinstance(one, CodeType)]
     for name in sorted({name for one in (code, *inner) for name in one.co_names}):
         if name in names and not isinstance(names[name], ModuleType):

@@ -1,7 +1,7 @@
-"""Calls of kernels side by side, on all cores.
+"""Runs kernels in parallel threads.
 
-Why it exists  reading and judging a large history is a few long loops, many of which do not depend on each other.
-Relies on      kernels, and numpy's larger functions, releasing Python's lock while they run.
+Reading and checking a large history consists of a few long loops, many of them independent. Threads speed them up because kernels and
+numpy's larger functions release the GIL.
 """
 
 from __future__ import annotations
@@ -12,19 +12,19 @@ from collections.abc import Callable
 from itertools import pairwise
 from typing import Any, TypeVar
 
-LEAST = 100_000  # steps of a loop; fewer are not worth a thread
-MOST = 4  # parts of a loop; each may need tables of its own
+LEAST = 100_000  # fewer loop steps are not worth a thread
+MOST = 4  # each part of a loop may need tables of its own
 T = TypeVar("T")
 U = TypeVar("U")
 
 
 def cores() -> int:
-    """How many this process may use."""
+    """Return the number of cores that this process may use."""
     return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 def side_by_side(work: Callable[[int], T], count: int) -> list[T]:
-    """What `work` gives for 0 to count - 1. Raises the first of its errors, when all have ended."""
+    """Return [work(0), ..., work(count - 1)], computed in parallel. If any call raises, wait for all and raise the first error."""
     given: list[Any] = [None] * count
     errors: dict[int, BaseException] = {}
 
@@ -34,13 +34,13 @@ def side_by_side(work: Callable[[int], T], count: int) -> list[T]:
         except Exception as error:
             errors[number] = error
 
-    threads, own = [], [0][:count]
+    threads, own = [], [0][:count]  # the calling thread does number 0 itself, if there is one
     for number in range(1, count):
         thread = threading.Thread(target=do, args=(number,), daemon=True)
         try:
             thread.start()
             threads.append(thread)
-        except RuntimeError:  # a limit of memory or processes allows no more
+        except RuntimeError:  # a memory or process limit allows no more threads
             own.append(number)
     for number in own:
         do(number)
@@ -52,14 +52,14 @@ def side_by_side(work: Callable[[int], T], count: int) -> list[T]:
 
 
 def in_parts(work: Callable[[int, int], T], steps: int) -> list[T]:
-    """What `work(begin, end)` gives for consecutive parts of so many steps, at most one for each core."""
+    """Split range(steps) into at most one part per core, and return `work(begin, end)` for each, computed in parallel."""
     count = max(1, min(cores(), MOST, steps // LEAST))
     bounds = list(pairwise(steps * number // count for number in range(count + 1)))
     return side_by_side(lambda number: work(*bounds[number]), count)
 
 
 def both(one: Callable[[], T], other: Callable[[], U], steps: int) -> tuple[T, U]:
-    """What two calls give that take so many steps each."""
+    """Return the results of two calls of about `steps` loop steps each, computed in parallel if that is worthwhile."""
     if steps < LEAST or cores() < 2:
         return one(), other()
     found: list[Any] = side_by_side(lambda number: other() if number else one(), 2)

@@ -1,7 +1,7 @@
-"""Generators: immutable values that decide the next op. This module exports all combinators.
+"""Generators: immutable values that decide which operation comes next.
 
-Why it exists  workloads and schedules use these names; each group of combinators is a separate file.
-Relies on      core.py, which defines generators, and basic.py, which converts Python objects into them.
+This module exports all combinators, for workloads and schedules. core.py defines the protocol, and basic.py converts plain Python objects
+into generators.
 """
 
 from splitbrain.harness.generators.basic import LOG, SLEEP, Chain, Drawn, Fn, Once, Repeat, lift
@@ -88,5 +88,5 @@ __all__ = [
 
 
 def repeat(child: object, n: int = -1) -> Generator:
-    """Ask the same unchanged child each time, for ever or n times."""
+    """Repeat the child's first operation forever, or n times. The child is never advanced."""
     return Repeat(child, n)

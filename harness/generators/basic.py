@@ -1,8 +1,9 @@
-"""Basic generators: values, sequences, functions, and the conversion of Python objects into generators (lifting).
+"""Basic generators, and `lift`, which converts plain Python objects into generators.
 
-Why it exists  so that a plain mapping, list or function can be used as a generator.
-Relies on      these rules: None is exhausted; a mapping is that op, once; an iterable is each element in turn; a function is called (with
-               the context, if it takes one), its generator is used up, and it is called again until it returns None.
+None         is exhausted
+a mapping    yields that operation once
+an iterable  runs each element in turn
+a function   is called (with the context, if it takes one) and its result is run; this repeats until it returns None
 """
 
 from __future__ import annotations
@@ -15,11 +16,11 @@ from splitbrain.harness.generators.core import PENDING, Answer, Context, Generat
 from splitbrain.harness.generators.dice import Dice
 from splitbrain.harness.op import INVOKE, Op
 
-SLEEP, LOG = "sleep", "log"  # types of ops that a worker executes but the history does not record
+SLEEP, LOG = "sleep", "log"  # operation types that a worker executes but the history does not record
 
 
 def make_op(ctx: Context, fields: Mapping[str, Any]) -> Any:
-    """An op from a mapping; missing fields (time, process) come from the context; PENDING if no thread is free."""
+    """Build an op from a mapping, taking a missing time or process from the context. Return PENDING if no thread is free."""
     process = fields.get("process")
     if process is None:
         if not ctx.free:
@@ -30,7 +31,7 @@ def make_op(ctx: Context, fields: Mapping[str, Any]) -> Any:
 
 
 class Once(Generator):
-    """A mapping: that op, once."""
+    """Yields the op that a mapping describes, once."""
 
     __slots__ = ("fields",)
 
@@ -51,7 +52,7 @@ class Remembered:
         self.source, self.drawn = iter(source), list[Any]()
 
     def from_(self, at: int) -> Any:
-        """Element `at`, read if it is the next one; raises IndexError after the last."""
+        """Return element `at`, reading it from the iterator if it is the next one. Raise IndexError after the last."""
         if at == len(self.drawn):
             try:
                 self.drawn.append(next(self.source))
@@ -61,7 +62,7 @@ class Remembered:
 
 
 class Chain(Generator):
-    """Elements in turn, each until it is exhausted; updates go to the current one only."""
+    """Runs a sequence of generators in turn, each until it is exhausted. Updates go to the current one only."""
 
     __slots__ = ("at", "current", "element")
 
@@ -88,8 +89,7 @@ class Chain(Generator):
 
 
 class Fn(Generator):
-    """A function that returns generators: called again whenever the last one is exhausted; ends when it returns None or an empty
-    generator."""
+    """Calls a function for a new generator whenever the last is exhausted. Ends when it returns None or an empty generator."""
 
     __slots__ = ("call", "current")
 
@@ -103,7 +103,7 @@ class Fn(Generator):
             if op is not None:
                 return op, Fn(self.call, following)
         if not ctx.free:
-            return PENDING, self  # called only when its op can be sent
+            return PENDING, self  # call the function only when its op can be sent
         made = self.call(ctx)
         if made is None:
             return None, None
@@ -120,7 +120,7 @@ class Fn(Generator):
 
 
 class Drawn(Generator):
-    """Random ops: `make(dice, n)` returns the n-th mapping (None: exhausted); PENDING does not advance n."""
+    """Yields random ops: `make(dice, n)` returns the n-th as a mapping, or None to end. PENDING does not advance n."""
 
     __slots__ = ("make", "n", "seed")
 
@@ -137,7 +137,7 @@ class Drawn(Generator):
 
 
 class Repeat(Generator):
-    """Asks the same unchanged generator each time, for ever or n times."""
+    """Asks the same generator each time without advancing it, forever or n times."""
 
     __slots__ = ("generator", "n")
 
@@ -161,7 +161,7 @@ NOTHING = Chain(None, ().__getitem__)
 
 
 def lift(thing: Any) -> Generator:
-    """Convert a Python object into a generator (rules at the top of this file)."""
+    """Convert a Python object into a generator, by the rules at the top of this file."""
     if isinstance(thing, Generator):
         return thing
     if thing is None:

@@ -1,8 +1,7 @@
-"""Limits and timing: maximum counts, time limits, rates, and stop conditions.
+"""Generators that limit and pace another: by count, time, rate or a stop condition.
 
-Why it exists  rates and time limits must apply to all threads together.
-Relies on      PENDING changing no counter; an op in the future being requested again later: its successor is discarded until the op is
-               taken.
+Rates and limits apply to all threads together. PENDING changes no counter. An op whose time is in the future is requested again later, and
+its successor is discarded until the op is actually taken.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ MAX_WINDOWS = 10_000  # how far cycle_times looks ahead for a window in which th
 
 
 class Limit(Generator):
-    """At most n ops."""
+    """Yields at most n ops of its child."""
 
     __slots__ = ("child", "n")
 
@@ -41,19 +40,19 @@ class Limit(Generator):
 
 
 def limit(n: int, child: Any) -> Generator:
-    """At most n ops of the child."""
+    """Yield at most n ops of the child."""
     return Limit(n, child)
 
 
 def once(child: Any) -> Generator:
-    """One op of the child."""
+    """Yield one op of the child."""
     return Limit(1, child)
 
 
 class TimeLimit(Generator):
-    """Ops until `span` after the first one; ops in flight finish.
+    """Yields ops until `span` ns after the first one. Ops in flight still finish.
 
-    An op beyond the end ends it at once only if no thread is busy: a completion may still make an earlier op possible.
+    An op beyond the cutoff ends it at once only if no thread is busy, since a completion may still make an earlier op possible.
     """
 
     __slots__ = ("child", "cutoff", "span")
@@ -81,12 +80,12 @@ class TimeLimit(Generator):
 
 
 def time_limit(seconds: float, child: Any) -> Generator:
-    """The child's ops for this many seconds from its first one."""
+    """Yield the child's ops for this many seconds, counted from its first one."""
     return TimeLimit(round(seconds * SECOND), child)
 
 
 class ProcessLimit(Generator):
-    """Ends when the number of all processes that it could have used exceeds n, so that it ends at once and not thread by thread."""
+    """Ends once its threads have run more than n processes in total, whether or not they got an op. So all threads stop at once."""
 
     __slots__ = ("child", "n", "seen")
 
@@ -106,12 +105,12 @@ class ProcessLimit(Generator):
 
 
 def process_limit(n: int, child: Any) -> Generator:
-    """The child's ops until more than n processes could have taken part."""
+    """Yield the child's ops until more than n processes could have taken part."""
     return ProcessLimit(n, child)
 
 
 class Stagger(Generator):
-    """Ops at a total rate: the next one is due uniformly within [0, 2 dt) after this one's time; a late one is sent at once."""
+    """Paces ops over all threads: each is due a uniformly random [0, 2 dt) after the previous. A late one is sent at once."""
 
     __slots__ = ("child", "dt", "due", "seed")
 
@@ -137,12 +136,12 @@ class Stagger(Generator):
 
 
 def stagger(seconds: float, child: Any, seed: int = 0) -> Generator:
-    """The child's ops at random times, this many seconds apart on average over all threads."""
+    """Yield the child's ops at random times, on average this many seconds apart over all threads."""
     return Stagger(round(seconds * SECOND), child, seed << 20)
 
 
 class Delay(Generator):
-    """Each op at least dt after the previous one; lost time is not made up."""
+    """Keeps ops at least dt apart. It does not catch up after a late one."""
 
     __slots__ = ("child", "dt", "due")
 
@@ -164,22 +163,22 @@ class Delay(Generator):
 
 
 def delay(seconds: float, child: Any) -> Generator:
-    """The child's ops at least this many seconds apart."""
+    """Yield the child's ops at least this many seconds apart."""
     return Delay(round(seconds * SECOND), child)
 
 
 def sleep(seconds: float) -> Generator:
-    """One thread does nothing for this many seconds; not in the history."""
+    """Make one thread idle for this many seconds. This is not recorded in the history."""
     return Once({"f": SLEEP, "type": SLEEP, "value": seconds})
 
 
 def log(message: str) -> Generator:
-    """A line of output for the user; not in the history."""
+    """Print a line for the user. This is not recorded in the history."""
     return Once({"f": LOG, "type": LOG, "value": message})
 
 
 class Until(Generator):
-    """The child's ops until one of them completes ok (tracked by process)."""
+    """Yields the child's ops until one of them completes ok. `in_flight` holds the processes that run one."""
 
     __slots__ = ("child", "done", "mine")
 
@@ -205,12 +204,12 @@ class Until(Generator):
 
 
 def until_ok(child: Any) -> Generator:
-    """The child's ops until one of them completes ok."""
+    """Yield the child's ops until one of them completes ok."""
     return Until(child)
 
 
 class Cycle(Generator):
-    """Restarts the original whenever it is exhausted, for ever or n times."""
+    """Restarts the original generator whenever it is exhausted, forever or n times."""
 
     __slots__ = ("current", "n", "original")
 
@@ -235,13 +234,13 @@ class Cycle(Generator):
 
 
 def cycle(child: Any, n: int = -1) -> Generator:
-    """The child repeated n times (for ever by default)."""
+    """Run the child to its end n times, or forever by default."""
     original = lift(child)
     return Cycle(original, n, None)
 
 
 class Filter(Generator):
-    """Only ops that pass the filter; the child is asked until one does."""
+    """Yields only the ops that satisfy `passes`, advancing the child until one does."""
 
     __slots__ = ("child", "passes")
 
@@ -263,12 +262,12 @@ class Filter(Generator):
 
 
 def filter_ops(passes: Callable[[Op], bool], child: Any) -> Generator:
-    """The child's ops that pass the filter."""
+    """Yield only the child's ops for which `passes` is true."""
     return Filter(passes, child)
 
 
 class CycleTimes(Generator):
-    """Children in turn by time: each for its own span, keeping its state; ends when the current one is exhausted."""
+    """Gives each child a time window in turn; children keep their state. Ends when the current child is exhausted."""
 
     __slots__ = ("children", "spans", "start")
 
@@ -278,6 +277,7 @@ class CycleTimes(Generator):
     def op(self, ctx: Context) -> Answer:
         start = self.start if self.start is not None else ctx.time
         total = sum(self.spans)
+        # Find the current window: `i` is its child, and `opens` its start time.
         into = (ctx.time - start) % total
         opens = ctx.time - into
         i = 0
@@ -286,7 +286,7 @@ class CycleTimes(Generator):
             opens += self.spans[i]
             i += 1
         now = ctx
-        for _ in range(MAX_WINDOWS):  # a later child is asked with the start time of its window
+        for _ in range(MAX_WINDOWS):  # if the child's op falls after its window, ask the next child as of its window's start
             op, following = self.children[i].op(now)
             if op is None:
                 return None, None
@@ -308,14 +308,14 @@ class CycleTimes(Generator):
 
 
 def cycle_times(*args: Any) -> Generator:
-    """cycle_times(5, a, 10, b): a for five seconds, b for ten, repeated."""
+    """Alternate between generators by time: cycle_times(5, a, 10, b) runs a for 5 seconds, then b for 10, and repeats."""
     spans = tuple(round(seconds * SECOND) for seconds in args[::2])
     assert args and len(args) % 2 == 0 and min(spans) > 0, "cycle_times takes pairs of (seconds, generator)"
     return CycleTimes(spans, tuple(map(lift, args[1::2])))
 
 
 class OnUpdate(Generator):
-    """The child, replaced by a function at each event of its threads: handle(generator, ctx, event) -> generator."""
+    """Calls `handle(child, ctx, event)` at each event of its threads, and continues with the generator that it returns."""
 
     __slots__ = ("child", "handle")
 

@@ -1,7 +1,7 @@
 """Paces a load like `stagger`, but sends some of its operations at the same moment.
 
-Why it exists  a system that answers faster than operations are due never sees two of them at once, so no race in it could be found.
-Relies on      the interpreter dispatching all operations that are due before it waits for an answer.
+A system that answers faster than operations are due never sees two at once, so no race in it could be found. Bursts work because the
+interpreter dispatches all operations that are due before it waits for a response.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from splitbrain.harness.generators.dice import mix64
 from splitbrain.harness.op import Op
 
 MAX_BURST = 8  # operations
-MAX_CYCLE = 4  # bursts' lengths from one burst to the next
+MAX_CYCLE = 4  # the longest distance from one burst to the next, in burst lengths
 
 
 class _Pace(NamedTuple):
@@ -43,7 +43,7 @@ class _Bursts(Generator):
         if following is None:
             return op, None
         burst, cycle, max_gap_ns, seed = self.pace
-        # The first burst follows as many single operations, in which the clients have connected.
+        # Each cycle opens with `burst` single operations, so that the clients have connected before the first burst.
         gap = 0 if burst <= self.n % cycle < 2 * burst - 1 else mix64(seed + self.n) % max_gap_ns
         return op, _Bursts(self.pace, following, self.n + 1, op.time + gap)
 
@@ -53,8 +53,8 @@ class _Bursts(Generator):
 
 
 def stagger_in_bursts(seconds: float, child: Any, threads: int, seed: int = 0) -> Generator:
-    """The child's operations, this many seconds apart on average; about a quarter of them in bursts of one for each thread."""
+    """Yield the child's ops this many seconds apart on average, about a quarter of them in bursts of one per thread."""
     burst = min(threads, MAX_BURST)
-    cycle = burst * min(burst, MAX_CYCLE) + 1  # not a multiple of the burst, so that it moves through a workload's own pattern
+    cycle = burst * min(burst, MAX_CYCLE) + 1  # +1 shifts the bursts against any pattern in the workload
     mean_gap_s = seconds * cycle / (cycle - burst + 1)  # the remaining gaps make up for those left out
     return _Bursts(_Pace(burst, cycle, max(1, round(2e9 * mean_gap_s)), seed << 20), lift(child))

@@ -1,9 +1,8 @@
-"""Combinators that choose between children: earliest op, mixes, alternation.
+"""Combinators that choose between children: by earliest op, at random, or in turn.
 
-Why it exists  for overlapping workloads and faults the earliest next op of several generators wins.
-Relies on      the soonest rule: an exhausted child loses to anything, PENDING loses to an op, the lower time wins; equal times are decided
-               at random in proportion to weights, and the winner gets the sum of both, so that the choice among n children is uniform.
-               Without that the first child would starve the others.
+When several generators run concurrently, the soonest op wins. An exhausted child loses to anything, PENDING loses to an op, and of two ops
+the earlier wins. Ties are broken at random in proportion to weights, and the winner gets the sum of both weights, so that pairwise
+comparison chooses uniformly among n children. Otherwise the first child would starve the others.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from splitbrain.harness.op import Op
 
 
 class Candidate:
-    """A child's answer with its position and weight."""
+    """A child's op in a comparison. `tag` is the caller's note of which child it came from."""
 
     __slots__ = ("op", "seed", "tag", "weight")
 
@@ -27,7 +26,7 @@ class Candidate:
 
 
 def soonest(a: Candidate | None, b: Candidate) -> Candidate:
-    """The earlier of two by the soonest rule."""
+    """Return the candidate that wins by the rule at the top of this file."""
     if a is None or a.op is None:
         return b
     if b.op is None:
@@ -44,8 +43,10 @@ def soonest(a: Candidate | None, b: Candidate) -> Candidate:
 
 
 class Any_(Generator):
-    """Asks all children and takes the earliest op; only that child advances; updates go to all. Ends when all (or, `shortest`, one) have
-    ended."""
+    """Asks all children, takes the soonest op, and advances only that child. Updates go to all.
+
+    It ends when all children have ended, or with `shortest` when one has.
+    """
 
     __slots__ = ("children", "shortest", "turn")
 
@@ -76,17 +77,17 @@ class Any_(Generator):
 
 
 def any_of(*children: Any) -> Generator:
-    """The soonest of the children; ends when all have ended."""
+    """Run the children concurrently, always taking the soonest op, until all have ended."""
     return Any_(tuple(map(lift, children)))
 
 
 def shortest_any(*children: Any) -> Generator:
-    """The soonest of the children; ends as soon as one has ended."""
+    """Run the children concurrently, always taking the soonest op, until one has ended."""
     return Any_(tuple(map(lift, children)), shortest=True)
 
 
 class Mix(Generator):
-    """Draws the next child by weight after each op; on PENDING the others are tried; exhausted ones are removed."""
+    """Samples a child by weight for each op. If that one is PENDING the others are tried. Exhausted children are removed."""
 
     __slots__ = ("children", "seed", "weights")
 
@@ -108,7 +109,7 @@ class Mix(Generator):
         return (PENDING, self) if pending else (None, None)
 
     def _order(self) -> list[int]:
-        """The drawn child first, then the others in rotation."""
+        """Return the indexes of the children to try: the sampled one first, then the others in rotation."""
         n = len(self.children)
         if n == 0:
             return []
@@ -120,6 +121,7 @@ class Mix(Generator):
         return [(first + k) % n for k in range(n)]
 
     def _without(self, ended: set[int], taken: int, following: Generator | None) -> Generator:
+        """Return the successor: child `taken` is replaced by `following`, and exhausted children are removed."""
         if not ended and following is not None:
             children = (*self.children[:taken], following, *self.children[taken + 1 :])
             return Mix(children, self.weights, self.seed + 1)
@@ -138,17 +140,17 @@ class Mix(Generator):
 
 
 def mix(*children: Any, seed: int = 0) -> Generator:
-    """Draw the next child uniformly after each op."""
+    """Take each op from a child chosen uniformly at random."""
     return Mix(tuple(map(lift, children)), (1,) * len(children), seed << 20)
 
 
 def weighted(*pairs: tuple[int, Any], seed: int = 0) -> Generator:
-    """`mix` with weights: weighted((3, reads), (1, writes))."""
+    """Mix children with weights: weighted((3, reads), (1, writes))."""
     return Mix(tuple(lift(child) for _, child in pairs), tuple(weight for weight, _ in pairs), seed << 20)
 
 
 class FlipFlop(Generator):
-    """a, b, a, b, ..; ends when the next one is exhausted."""
+    """Takes one op from each child in turn: a, b, a, b, ... Ends when the child whose turn it is is exhausted."""
 
     __slots__ = ("children", "due")
 
@@ -172,12 +174,12 @@ class FlipFlop(Generator):
 
 
 def flip_flop(*children: Any) -> Generator:
-    """The children in turn, one op each."""
+    """Take one op from each child in turn."""
     return FlipFlop(tuple(map(lift, children)))
 
 
 class Mapped(Generator):
-    """Ops changed by a function; PENDING and the end pass through, updates too."""
+    """Applies a function to each op. PENDING, exhaustion and updates pass through unchanged."""
 
     __slots__ = ("change", "child")
 
@@ -195,12 +197,12 @@ class Mapped(Generator):
 
 
 def map_ops(change: Callable[[Op], Op], child: Any) -> Generator:
-    """Ops changed by a function."""
+    """Apply `change` to each op of the child."""
     return Mapped(change, child)
 
 
 def f_map(names: Mapping[str, str], child: Any) -> Generator:
-    """Ops with their f renamed."""
+    """Rename the `f` of the child's ops according to `names`."""
 
     def rename(op: Op) -> Op:
         op.f = names.get(op.f, op.f)

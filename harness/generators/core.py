@@ -1,11 +1,12 @@
-"""Defines generators: immutable values that return the next op and their successor.
+"""The generator protocol: an immutable value that returns the next op and its own successor.
 
-Why it exists  schedules must replay from a seed and be testable without threads or sleeping, so generators are pure: `op` and `update`
-               return successors and change nothing. The result of `op` may be discarded; random draws in discarded calls have no effect,
-               because the random state is part of the value.
-Relies on      the caller passing completions to `update` before it asks for new ops, and asking again later for an op in the future.
+Schedules must replay from a seed and be testable without threads or sleeping, so generators are pure: `op` and `update` return successors
+and change nothing. The result of `op` may be discarded. That does not disturb later random choices, because the RNG state is part of the
+value.
 
-Times are ns since the run's start. Threads are ints for clients, "nemesis" or "nemesis:<line>" for faults.
+The caller must pass completions to `update` before it asks for new ops, and must ask again later if an op's time is in the future.
+
+Times are in ns since the start of the run. Threads are ints for clients, and "nemesis" or "nemesis:<line>" for faults.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ Thread = int | str
 
 
 class Pending:
-    """The answer "not now": an event must happen first."""
+    """The type of PENDING, which means that a generator has no op until some event happens."""
 
     __slots__ = ()
 
@@ -65,17 +66,17 @@ class Context:
         self._all = self._free = free
 
     def only(self, threads: frozenset[Thread]) -> Context:
-        """The context reduced to some of its threads."""
+        """Return the context restricted to these threads."""
         seen = Context(self.time, threads, self._all, self.process_of, self.clients, self.idled)
         seen._free = None
         return seen
 
     def at(self, time: int) -> Context:
-        """The same at another time."""
+        """Return a copy of the context at another time."""
         return Context(time, self.threads, self.free, self.process_of, self.clients, self.idled)
 
     def thread_of(self, event: Op) -> Thread:
-        """The thread that runs an event's process (process = thread + k * clients)."""
+        """Return the thread that runs an event's process (process = thread + k * clients)."""
         process = event.process
         return process if isinstance(process, str) else process % self.clients
 
@@ -88,14 +89,14 @@ Answer = tuple[Any, Any]  # (Op | PENDING | None, next generator)
 
 
 class Generator:
-    """Base of all generators. Sub-classes keep their state in slots and never change themselves."""
+    """The base class of all generators. Subclasses keep their state in slots and never modify it."""
 
     __slots__ = ()
 
     def op(self, ctx: Context) -> Answer:
-        """(op, next) | (PENDING, next) | (None, None) when exhausted."""
+        """Return (op, successor), (PENDING, successor) if there is no op yet, or (None, None) if exhausted."""
         raise NotImplementedError(type(self).__name__)
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        """The generator after an invocation or completion on one of its threads."""
+        """Return the generator's successor after an invocation or completion on one of its threads."""
         return self

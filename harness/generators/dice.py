@@ -1,7 +1,7 @@
-"""Randomness as a value: a seed and a position always give the same draws.
+"""A deterministic RNG: the same seed and position always give the same numbers.
 
-Why it exists  `op` is called more often than its results are used, so draws must depend only on the generator's state.
-Relies on      splitmix64 (Steele, Lea, Flood 2014): one addition and three multiply-xor steps per draw, with one integer as state.
+A generator's `op` is called more often than its result is used, so random choices must depend only on the generator's state. The algorithm
+is splitmix64 (Steele, Lea, Flood 2014), whose state is a single integer.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ _GOLDEN = 0x9E3779B97F4A7C15
 
 
 def mix64(state: int) -> int:
-    """A well mixed 64-bit number from a state."""
+    """Return a pseudo-random 64-bit hash of `state`."""
     z = (state + _GOLDEN) & _MASK
     z = ((z ^ (z >> 30)) * 0xBF58476D1CE4E5B9) & _MASK
     z = ((z ^ (z >> 27)) * 0x94D049BB133111EB) & _MASK
@@ -23,7 +23,7 @@ def mix64(state: int) -> int:
 
 
 class Dice:
-    """Draws for one op, from (seed, position); used only while the op is made."""
+    """The RNG for one op, determined by (seed, position). It is used only while that op is built."""
 
     __slots__ = ("_state",)
 
@@ -31,24 +31,24 @@ class Dice:
         self._state = mix64(mix64(seed & _MASK) ^ (position & _MASK))
 
     def bits(self) -> int:
-        """64 random bits."""
+        """Return 64 random bits."""
         self._state = (self._state + _GOLDEN) & _MASK
         return mix64(self._state)
 
     def below(self, n: int) -> int:
-        """An int in [0, n)."""
+        """Return an int in [0, n)."""
         return self.bits() % n
 
     def random(self) -> float:
-        """A float in [0, 1)."""
+        """Return a float in [0, 1)."""
         return (self.bits() >> 11) / (1 << 53)
 
     def choice(self, items: Sequence[T]) -> T:
-        """One of the items."""
+        """Return a random item."""
         return items[self.bits() % len(items)]
 
     def shuffled(self, items: Sequence[T]) -> list[T]:
-        """The items in random order."""
+        """Return the items as a new list in random order."""
         mixed = list(items)
         for i in range(len(mixed) - 1, 0, -1):
             j = self.below(i + 1)

@@ -1,8 +1,9 @@
-"""Independent keys: one generator per key, several keys at a time, each with its own threads.
+"""Independent keys: one generator per key, with several keys active at a time.
 
-Why it exists  linearizability is checked per key; short keys with few processes keep that check cheap, many keys at once keep the load up.
-Relies on      groups of n client threads: threads 0..n-1 are the first group, and so on; each group works on one key until that key's
-               generator is exhausted, then takes the next unused key. Values become {"key": key, "value": value}.
+Linearizability is checked per key. Short histories with few processes keep that check cheap, and many keys at once keep the load up.
+
+Client threads form groups of n: threads 0..n-1 are the first group, and so on. A group works on one key until that key's generator is
+exhausted, then takes the next unused key. Values are wrapped as {"key": key, "value": value}.
 """
 
 from __future__ import annotations
@@ -21,12 +22,12 @@ OfKey = Callable[[Any], Any]  # the generator of a key
 
 
 def _plain(event: Op) -> Op:
-    """An event in the form of the key's own generator."""
+    """Return the event with its value unwrapped, as the key's own generator expects it."""
     return Op(event.index, event.time, event.process, event.type, event.f, event.value.get("value"), event.error, event.node, event.ext)
 
 
 class Sequential(Generator):
-    """One key after the other on all threads."""
+    """Runs one key after the other on all threads."""
 
     __slots__ = ("child", "key", "key_of", "n", "of_key")
 
@@ -57,7 +58,10 @@ class Sequential(Generator):
 
 
 class Group:
-    """One group of threads with its key; `answer` is its child's answer from when ctx.idled was `idled`; it has had no event since."""
+    """A group of threads, its current key, and that key's generator (`child`).
+
+    `answer` caches the result of `child.op`. It is valid until the group's next event, and only while `ctx.idled` equals `idled`.
+    """
 
     __slots__ = ("answer", "child", "idled", "key", "threads")
 
@@ -79,6 +83,7 @@ class Concurrent(Generator):
         self.turn = turn
 
     def _begin(self, ctx: Context) -> None:
+        """Split the client threads into groups, and give each its first key."""
         threads = sorted(t for t in ctx.threads if isinstance(t, int))
         assert len(threads) % self.per_key == 0, f"{len(threads)} threads cannot be split into groups of {self.per_key}"
         groups, n = [], 0
@@ -111,6 +116,7 @@ class Concurrent(Generator):
                 best, taken, ties = op, i, 1
             elif op.time == best.time:
                 ties += 1
+                # Reservoir sampling: the k-th of several simultaneous ops replaces the choice with probability 1/k.
                 if mix64(self.turn * 31 + op.time + ties) % ties == 0:
                     best, taken = op, i
         shown = self.groups if groups is None else tuple(groups)
@@ -126,6 +132,10 @@ class Concurrent(Generator):
         return Op(-1, time, best.process, best.type, best.f, value, None, best.node, best.ext), self._with(after, n, 1)
 
     def _ask(self, ctx: Context, group: Group, n: int) -> tuple[Answer, Group, int]:
+        """Ask a group's generator for an op, moving on to new keys while it is exhausted.
+
+        Return its answer, the updated group, and the number of keys used so far.
+        """
         child, key = group.child, group.key
         own = ctx.only(group.threads)
         while child is not None:
@@ -158,10 +168,10 @@ class Concurrent(Generator):
 
 
 def sequential_keys(key_of: KeyOf, of_key: OfKey) -> Generator:
-    """One key after the other; key_of(n) is the n-th key (None: no more), of_key(key) its generator."""
+    """Run one key after the other. key_of(n) returns the n-th key (None to end), and of_key(key) its generator."""
     return Sequential(key_of, of_key)
 
 
 def concurrent_keys(per_key: int, key_of: KeyOf, of_key: OfKey) -> Generator:
-    """Groups of per_key client threads with one key each; the number of client threads must be a multiple of per_key."""
+    """Run several keys at once, each on `per_key` client threads. The number of client threads must be a multiple of that."""
     return Concurrent(per_key, key_of, of_key)

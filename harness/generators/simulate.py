@@ -1,7 +1,7 @@
-"""Runs generators in simulated time: whole schedules without threads or sleeping.
+"""Runs generators in simulated time, so that tests can check a whole schedule without threads or sleeping.
 
-Why it exists  tests can compare a whole schedule under a fixed seed in microseconds.
-Relies on      the same rules as the interpreter: completions first, a completion is seen under its old process, info retires the process.
+It follows the interpreter's rules: completions are delivered first, a completion is reported under the process that invoked it, and an
+`info` completion retires that process.
 """
 
 from __future__ import annotations
@@ -23,22 +23,22 @@ def _ended(op: Op, type_: str, after: int) -> Op:
 
 
 def quick(op: Op) -> Op:
-    """Every op completes ok at once."""
+    """Complete an op `ok` at once."""
     return _ended(op, OK, 0)
 
 
 def perfect(op: Op) -> Op:
-    """Every op completes ok after 10 ns."""
+    """Complete an op `ok` after 10 ns."""
     return _ended(op, OK, 10)
 
 
 def perfect_info(op: Op) -> Op:
-    """Every op crashes after 10 ns."""
+    """Complete an op `info` after 10 ns."""
     return _ended(op, INFO, 10)
 
 
 def imperfect(clients: int = 2) -> Complete:
-    """Each thread's ops go fail, info, ok in turn, 10 ns each."""
+    """Return a function that completes each thread's ops `fail`, `info` and `ok` in turn, after 10 ns each."""
     turns: dict[Thread, int] = {}
 
     def complete(op: Op) -> Op:
@@ -57,16 +57,16 @@ def simulate(
     limit: int = 10_000,
     facts: Sequence[tuple[int, str, Any]] = (),
 ) -> list[Op]:
-    """All invocations and completions of the generator in order; stops after `limit` invocations.
+    """Return all invocations and completions of the generator in order, stopping after `limit` invocations.
 
-    facts: (time, f, value): events for the generator at these times; they are not in the history.
-    Raises AssertionError if the generator is pending with nothing in flight.
+    `facts` are (time, f, value) events that are passed to the generator at those times but are not in the history.
+    Raise AssertionError if the generator is pending with nothing in flight.
     """
     threads: tuple[Thread, ...] = (*range(clients), *nemeses)
     process_of: dict[Thread, int | str] = {thread: thread for thread in threads}
     ctx = Context(0, frozenset(threads), threads, process_of, clients)
     current = lift(generator)
-    flying: list[tuple[int, int, Op, Thread]] = []
+    flying: list[tuple[int, int, Op, Thread]] = []  # a heap of (time, tie-breaker, completion, thread)
     for number, (time, f, value) in enumerate(facts):
         heapq.heappush(flying, (time, number - len(facts), Op(-1, time, FACT, INVOKE, f, value), FACT))
     history: list[Op] = []
@@ -101,7 +101,7 @@ def simulate(
 def _take(
     op: Op, following: Any, ctx: Context, history: list[Op], complete: Complete, flying: list[tuple[int, int, Op, Thread]], taken: int
 ) -> Generator:
-    """Start an op that is due; returns the next generator."""
+    """Start an op that is due, and return the generator's successor."""
     ctx.time = op.time = max(ctx.time, op.time)
     thread = ctx.thread_of(op)
     assert thread in ctx.free, f"{op} is for a thread that is busy"

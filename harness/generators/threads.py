@@ -1,7 +1,7 @@
-"""Assigns generators to threads: filters, copies for each thread or process, reservations, barriers.
+"""Assigns generators to threads: filters, copies per thread or process, reservations, and barriers.
 
-Why it exists  clients and faults share one schedule; each part of it must see only its own threads.
-Relies on      updates reaching every child whose threads include the event's, with the context filtered for it (or barriers deadlock).
+Clients and faults share one generator, and each part of it must see only its own threads. An update must reach every child whose threads
+include the event's, with the context restricted to that child's threads; otherwise barriers deadlock.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from splitbrain.harness.op import NEMESIS, Op
 
 
 class OnThreads(Generator):
-    """The child, restricted to the threads that pass the filter."""
+    """Restricts the child to the threads that satisfy `passes`. `threads` caches that subset of the thread set `seen`."""
 
     __slots__ = ("child", "passes", "seen", "threads")
 
@@ -41,32 +41,32 @@ class OnThreads(Generator):
 
 
 def is_client(thread: Thread) -> bool:
-    """True for a client's thread."""
+    """Return whether this is a client thread."""
     return isinstance(thread, int)
 
 
 def is_nemesis(thread: Thread) -> bool:
-    """True for "nemesis" and "nemesis:<line>"."""
+    """Return whether the thread is "nemesis" or "nemesis:<line>"."""
     return isinstance(thread, str) and thread.split(":")[0] == NEMESIS
 
 
 def on_threads(passes: Callable[[Thread], bool], child: Any) -> Generator:
-    """The child on the threads that pass the filter."""
+    """Run the child only on the threads for which `passes` is true."""
     return OnThreads(passes, child)
 
 
 def clients(child: Any) -> Generator:
-    """The child on client threads only."""
+    """Run the child on client threads only."""
     return OnThreads(is_client, child)
 
 
 def nemesis(child: Any, thread: str = "") -> Generator:
-    """The child on nemesis threads only, or on the one with this name."""
+    """Run the child on nemesis threads only, or only on the named one."""
     return OnThreads(is_nemesis if not thread else lambda t: t == thread, child)
 
 
 class EachThread(Generator):
-    """An independent copy for each thread, seeing only that thread; PENDING while some thread is busy; ends when all copies have."""
+    """Runs an independent copy for each thread, which sees only that thread. Ends when all copies have, and no thread is busy."""
 
     __slots__ = ("copies", "original")
 
@@ -103,7 +103,7 @@ class EachThread(Generator):
 
 
 class EachProcess(EachThread):
-    """The same for each process: a crash creates a new copy, so with crashing clients it never ends."""
+    """Runs an independent copy for each process. A crash creates a new copy, so with crashing clients it never ends."""
 
     __slots__ = ()
 
@@ -112,17 +112,17 @@ class EachProcess(EachThread):
 
 
 def each_thread(child: Any) -> Generator:
-    """An independent copy of the child for each thread."""
+    """Run an independent copy of the child on each thread."""
     return EachThread(child)
 
 
 def each_process(child: Any) -> Generator:
-    """An independent copy of the child for each process."""
+    """Run an independent copy of the child for each process."""
     return EachProcess(child)
 
 
 class Synchronize(Generator):
-    """PENDING until every thread of its context is free; then the child."""
+    """A barrier: it is PENDING until every thread of its context is free, and then becomes the child."""
 
     __slots__ = ("child",)
 
@@ -138,17 +138,20 @@ class Synchronize(Generator):
 
 
 def synchronize(child: Any) -> Generator:
-    """A barrier before the child."""
+    """Wait until all threads are free, then run the child."""
     return Synchronize(child)
 
 
 def phases(*children: Any) -> Generator:
-    """Each child after a barrier."""
+    """Run the children one after the other, waiting before each until all threads are free."""
     return lift([Synchronize(child) for child in children])
 
 
 class Reserve(Generator):
-    """Threads 0..n-1 run the first child, the next m the second, and so on; the rest run the default. Soonest wins, weighted by threads."""
+    """Gives the first n threads to the first child, the next m to the second, and so on; the last child gets the rest.
+
+    The soonest op wins, with ties weighted by the number of threads. `sets` caches the split of the thread set `seen`.
+    """
 
     __slots__ = ("children", "counts", "seen", "sets", "turn")
 
@@ -196,7 +199,7 @@ class Reserve(Generator):
 
 
 def reserve(*args: Any) -> Generator:
-    """reserve(5, reads, 2, writes, rest): the first 5 threads read, the next 2 write, the others run `rest`."""
+    """Reserve threads for generators: in reserve(5, reads, 2, writes, rest), 5 threads read, 2 write, and the others run `rest`."""
     assert len(args) % 2 == 1, "reserve takes pairs of (count, generator) and a default"
     counts, children = tuple(args[:-1:2]), tuple(lift(child) for child in (*args[1:-1:2], args[-1]))
     return Reserve(counts, children)

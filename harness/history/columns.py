@@ -1,8 +1,21 @@
-"""Columns of a large history of objects (registers, queues, sets, ..), straight from the bytes of its lines, JSON or EDN.
+"""Reads a large history of objects (registers, queues, sets, ...) from JSON or EDN lines straight into arrays.
 
-Why it exists  creating a million ops as Python objects takes ten seconds; as arrays they take less than one.
-Relies on      the grammar of kernels.py. The nemesis's lines are decoded one by one; a file with any other line gets no columns and goes
-               to the general reader. So nothing is repaired or guessed here.
+Creating a million ops as Python objects takes ten seconds; parsing them into one array per field (columns) takes less than one. The text is
+split into pieces at line ends (pieces.py), and one thread per piece parses its lines into its slice of the shared arrays
+(column_kernels.py). Each piece numbers its keys and operation names independently, so they are renumbered afterwards. The nemesis's lines
+are decoded by Python and removed from the arrays. `Op` objects are built only on demand, from the original bytes.
+
+Invariant: the columns describe exactly the history that the general reader (the pure-Python reader of the format) would return. Nothing is
+repaired or guessed here: if any line is "unusual", that is, outside the kernel's grammar, there are no columns and the general reader takes
+the whole file.
+
+A *position* counts all lines of the history; a *row* counts only the clients' lines. For example:
+
+    position  line                                       row  kind  f  process  key  value  null
+    0         process 3 invokes write {key: a, value: 5} 0    0     0  3        0    5      False
+    1         the nemesis starts a partition             (in `odd`, under position 1)
+    2         process 3 completes it ok                  1    1     0  3        0    5      False
+    3         process 4 invokes read {key: b}            2    0     1  4        1    0      True
 """
 
 from __future__ import annotations
@@ -31,13 +44,19 @@ if TYPE_CHECKING:
 _DECODER = msgspec.json.Decoder(Op)
 LARGE = 1_800_000  # bytes; for smaller files the general reader is faster than loading the kernels
 TYPES = ("invoke", "ok", "fail", "info")
-STRING, NULL = 1 << 61, -(1 << 62)  # encoding of values in transactions: integers as they are, strings as STRING + number
+STRING, NULL = 1 << 61, -(1 << 62)  # values in transactions: an integer as is, a string as STRING + its number, or NULL
 INDEXED = re.compile(rb"""[^\n]{0,4000}?["':]index\b""")
 TXN = re.compile(rb""""value" *: *\[ *\[ *"(?:append|r|w)" *,|:value \[\[:(?:append|r|w) """)
 
 
 class _Piece(NamedTuple):
-    """Lines that one thread read: their place, the texts of their keys, errors, names of f; shapes and fields as `parse` gives them."""
+    """What one thread parsed.
+
+    lines           its range among all lines
+    keys            (starts, ends) in the text of each distinct key, by the piece's own key numbers
+    errors, fs      as in Columns
+    shapes, fields  bit sets of the value shapes and of the fields that occurred in its clients' lines
+    """
 
     lines: slice
     keys: tuple[NDArray[np.int64], NDArray[np.int64]]
@@ -48,21 +67,25 @@ class _Piece(NamedTuple):
 
 
 class Columns(NamedTuple):
-    """One entry, or row, for each line of a client, in order.
+    """A history as parallel arrays, with one row for each line of a client, in order.
 
-    kind     number in TYPES; f: number in `fs`; process
-    key      number of the key; ops without a key share a number
-    value    0 if it is not a number; null: whether it is `null`
+    data     the text of the file
+    kind     the op's type, as an index into TYPES
+    f        the op's name, as an index into `fs`
+    process  the client's number
+    key      the number of the key; ops without a key share one number
+    value    the integer value; 0 if it is not a number
+    null     whether the value is `null`
     result   1 for true, 2 for false, 3 for [value, true], 4 for [value, false], else 0
-    line     start of each line in `data`, the nemesis's too; one more entry for the end
+    line     by position (so including the nemesis): where the line starts in `data`; one more entry for the end
     errors   (row, begin, end in `data`) of each error that is not null
-    keys     number of keys
-    fs       the names of f
-    pairs    True if the values are [a, b]; whether a is a key depends on the requests
+    keys     the number of distinct keys
+    fs       the distinct names of ops
+    pairs    True if the values are [a, b], stored as key a and value b; whether a really is a key depends on the invocations
     edn      True if the lines are EDN
-    clock    how the lines tell the time (clock_of)
-    plain    True if ours look the same: an index, a time in ns, and no key beside the value
-    odd      the nemesis's ops by their positions in the history, ascending
+    clock    how the lines give order and time (see `detect_clock`)
+    plain    True if the lines have our own fields: an index, a time in ns, and no key field outside the value
+    odd      the nemesis's ops by position, ascending
     """
 
     data: bytes
@@ -84,10 +107,12 @@ class Columns(NamedTuple):
     odd: Mapping[int, Op] = MappingProxyType({})
 
     def ops(self, numbers: NDArray[np.int64]) -> list[Op]:
-        """The ops of these rows."""
+        """Decode the ops in these rows."""
         import numpy as np
 
         odd = np.fromiter(self.odd, np.int64)
+        # Rows to positions: the j-th nemesis line has odd[j] - j rows before it, so this counts the nemesis lines that
+        # precede each row.
         places = numbers + np.searchsorted(odd - np.arange(len(odd)), numbers, side="right")
         lines = [self.data[begin:end] for begin, end in zip(self.line[places].tolist(), self.line[places + 1].tolist(), strict=True)]
         if self.plain and not self.edn:
@@ -95,26 +120,27 @@ class Columns(NamedTuple):
         return client_ops(lines, places.tolist(), edn=self.edn, clock=self.clock)
 
     def rows(self, places: Any) -> NDArray[np.int64]:
-        """The rows of the clients' ops at these positions of the history."""
+        """Return the rows of the client ops at these positions."""
         import numpy as np
 
         rows: NDArray[np.int64] = np.asarray(places, np.int64) - np.searchsorted(np.fromiter(self.odd, np.int64), places)
         return rows
 
     def error_texts(self) -> Counter[tuple[str, str]]:
-        """(type, the error as text) of completions -> count."""
+        """Count the completions by (type, error text)."""
         return error_texts(self.data, self.errors, (TYPES[kind] for kind in self.kind[self.errors[:, 0]].tolist()), edn=self.edn)
 
     def pair(self) -> NDArray[np.int64] | None:
-        """For each invocation the position of its completion and vice versa, -1 for an op still pending at the end.
+        """Return, for each row, the row of its completion or invocation; -1 for an op still pending at the end.
 
-        None if a process has two pending ops, completes an op without invocation, or completes it on another key.
+        Return None if a process has two pending ops, completes an op that it did not invoke, or completes it on another key.
         """
         import numpy as np
 
         from splitbrain.harness.history.kernels import match
 
         count, most = len(self.kind), int(self.process.max(initial=0))
+        # The kernel needs a table indexed by process, which sparse process numbers would make too large.
         if most >= 4 * count + 1024:
             return None
         partner = np.empty(count, np.int64)
@@ -123,21 +149,21 @@ class Columns(NamedTuple):
 
 
 class AllLines:
-    """The ops of columns together with the nemesis's, by their positions in the history."""
+    """A view of columns that includes the nemesis's ops, and is indexed by position instead of row."""
 
     def __init__(self, columns: Columns) -> None:
         self.columns = columns
 
     @cached_property
     def kind(self) -> NDArray[np.int8]:
-        """Of each op its number in TYPES."""
+        """The type of each op, as an index into TYPES."""
         import numpy as np
 
         odd = self.columns.odd
         return np.insert(self.columns.kind, self.columns.rows(list(odd)), [TYPES.index(op.type) for op in odd.values()])
 
     def ops(self, numbers: NDArray[np.int64]) -> list[Op]:
-        """The ops at these positions."""
+        """Decode the ops at these positions."""
         odd, places = self.columns.odd, numbers.tolist()
         of_clients = iter(self.columns.ops(self.columns.rows([at for at in places if at not in odd])))
         return [odd[at] if at in odd else next(of_clients) for at in places]
@@ -153,7 +179,7 @@ class Decodable(Protocol):
 
 
 class LazyOps(Sequence[Op]):
-    """The ops of a history with columns: single ops and slices are decoded on demand, all of them on iteration."""
+    """The ops of a history with columns. Indexing and slicing decode only those ops; iterating reads and caches all of them."""
 
     def __init__(self, columns: Decodable, read: Callable[[], Sequence[Op]]) -> None:
         self.columns, self.read = columns, read
@@ -194,25 +220,31 @@ class LazyOps(Sequence[Op]):
 
 
 def times(data: Any, begin: int, count: int) -> NDArray[np.float64]:
-    """Room for the times of so many lines, if the first has no index: then the times are compared with the order of the lines."""
+    """Allocate an array for the times of `count` lines, or an empty one if the first line has an index.
+
+    Times are needed only without indexes, to check that the lines are in real-time order.
+    """
     import numpy as np
 
     return np.empty(0 if INDEXED.match(data, begin) is not None else count)
 
 
 def clock_of(fields: int, kind: NDArray[np.int8], process: NDArray[np.int64], time: NDArray[np.float64]) -> str | None:
-    """How the lines tell the order and the time (OURS, NANOSECONDS or SECONDS), from the bits of all their fields; None if the general
-    reader must judge that."""
+    """Return how the lines give order and time (OURS, NANOSECONDS or SECONDS), or None if the general reader must decide.
+
+    `fields` is the bit set of the fields in all lines (field_kernels.py).
+    """
     import numpy as np
 
     from splitbrain.harness.history.field_kernels import FLOAT_TIME, FRACTION, INDEX, TIME, WHOLE_TIME, is_reversed
 
     timed, whole = fields >> TIME & 1, fields >> WHOLE_TIME & 1
+    # `& 3` tests both FLOAT_TIME and the next bit, FRACTION.
     if whole and fields >> FLOAT_TIME & 3:
-        return None  # some of both
+        return None  # integer and decimal times are mixed
     if timed and not fields >> INDEX & 1:
         if len(time) < len(kind):
-            return None  # "index" was only a value in the first line
+            return None  # the times were not kept: "index" in the first line was part of a value
         most = int(process.max(initial=0)) + 1
         if most > 4 * len(kind) + 1024 or is_reversed(kind, process, time, np.full(most, -1, np.int64), np.empty(most, np.int64)):
             return None
@@ -225,17 +257,22 @@ def with_nemesis(
     data: bytes, line: NDArray[np.int64], kind: NDArray[np.int8], process: NDArray[np.int64], time: NDArray[np.float64], fields: int,
     *, edn: bool, ours: bool,
 ) -> tuple[str, dict[int, Op]] | None:  # fmt: skip
-    """Decode the lines whose process is -1, and fill in their kind: (the clock of all lines, the nemesis's ops); None if one is not the
-    nemesis's, or tells order and time otherwise than the clients' lines, whose fields these are."""
+    """Decode the lines that the kernel skipped (process -1), and fill in their `kind`.
+
+    Return (the clock of all lines, the nemesis's ops by position). Return None if such a line is not the nemesis's, or gives order and time
+    differently from the clients' lines, whose field bits are `fields`.
+    """
     from splitbrain.harness.history.field_kernels import FLOAT_TIME, FRACTION, INDEX, TIME, WHOLE_TIME
 
     places = (process < 0).nonzero()[0].tolist()
     raws = nemesis_raws((data[line[at] : line[at + 1]] for at in places), edn=edn, ours=ours)
     if raws is None:
         return None
+    # The order check needs process numbers, so each nemesis process gets one above those of the clients.
     numbered, numbers = process.copy() if raws and len(time) else process, dict[str, int]()
     first = int(process.max()) + 1 if numbered is not process else 0
     for at, raw in zip(places, raws, strict=True):
+        # The line must have an index and a time exactly if the clients' lines do.
         if raw.index != (at if fields >> INDEX & 1 else None) or (raw.time is None) == bool(fields >> TIME & 1):
             return None
         kind[at] = TYPES.index(raw.type)
@@ -251,8 +288,12 @@ def with_nemesis(
 
 
 def read_columns(data: bytes, begin: int, end: int | None = None, *, ours: bool = False) -> Columns | None:
-    """Columns of the lines from `begin` to `end`, or None if any line is unusual. ours: the file has our header. Cost: 2 ns per byte."""
+    """Parse the lines from `begin` to `end` into columns; return None if any is unusual. This takes 2 ns per byte.
+
+    `ours` means that the file has Splitbrain's header.
+    """
     end = len(data) if end is None else end
+    # Transactions have their own reader, txn_columns.py.
     if begin >= end or TXN.search(data, begin, begin + WINDOW) is not None:
         return None
     import numpy as np
@@ -265,6 +306,7 @@ def read_columns(data: bytes, begin: int, end: int | None = None, *, ours: bool 
         return None
     announce(parse, "reading a large history of objects")
     bounds, edn = pieces(data, begin, end), data[begin : begin + 2] in (b"{:", b"#j")
+    # Counting lines first tells each thread where its rows begin, so that all can write to the same arrays.
     firsts = [0, *accumulate(lines_of(data, bounds))]
     count = firsts[-1]
     kind, f, result = np.empty(count, np.int8), np.empty(count, np.int8), np.empty(count, np.int8)
@@ -285,6 +327,7 @@ def read_columns(data: bytes, begin: int, end: int | None = None, *, ours: bool 
     every = side_by_side(parsed, len(bounds) - 1)
     found = [one for one in every if one is not None and one.fields]  # without fields: only the nemesis's lines
     shape, fields = reduce(or_, (one.shapes for one in found), 0), reduce(or_, (one.fields for one in found), 0)
+    # All values must have one shape, and the pieces must agree on the fields that are in all lines or none.
     if None in every or shape not in (PLAIN, KEYED, PAIR) or any((one.fields ^ fields) & ONCE for one in found):
         return None
     if (told := with_nemesis(data, line, kind, process, time, fields, edn=edn, ours=ours)) is None:
@@ -292,13 +335,15 @@ def read_columns(data: bytes, begin: int, end: int | None = None, *, ours: bool 
     clock, odd = told
     keys, called = _numbered_anew(data, found, key, f)
     plain, errors = clock == OURS and not fields >> KEY & 1, np.concatenate([one.errors for one in found])
+    # So far everything is indexed by position. Drop the nemesis's lines to get rows.
     errors[:, 0] -= np.searchsorted(np.fromiter(odd, np.int64), errors[:, 0])
     rows = _without(list(odd), [kind, f, process, key, value, null, result])
     return Columns(data, *rows, line, errors, keys, called, shape == PAIR, edn, clock, plain, odd)  # type: ignore[call-arg]
 
 
 def _without(places: Sequence[int], columns: list[Any]) -> list[Any]:
-    """The columns without these entries, ascending ones, in the same memory."""
+    """Remove the entries at these ascending positions from each column, in place, and return the shortened columns."""
+    # Shift each run between two removed entries left by the number removed so far.
     for gone, (at, end) in enumerate(pairwise([*places, len(columns[0])]), 1):
         for column in columns if end > at + 1 else ():
             column[at + 1 - gone : end - gone] = column[at + 1 : end]
@@ -306,7 +351,7 @@ def _without(places: Sequence[int], columns: list[Any]) -> list[Any]:
 
 
 def _numbered_anew(data: bytes, found: Sequence[_Piece], key: NDArray[np.int64], f: NDArray[np.int8]) -> tuple[int, tuple[str, ...]]:
-    """Number the keys and the names of f across all pieces; (number of keys, names)."""
+    """Replace each piece's own numbers for keys and op names by global ones. Return (the number of keys, the op names)."""
     import numpy as np
 
     from splitbrain.harness.history.scan import join_texts

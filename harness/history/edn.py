@@ -1,10 +1,12 @@
-"""EDN, as Jepsen and Elle write it, into plain Python values: keywords, symbols and characters become strings, sets and lists become lists.
+"""Parses EDN, as Jepsen and Elle write it, into plain Python values.
 
-Why it exists  most published histories are EDN; no maintained parser reads a 50 MB file in seconds, or says where an incomplete file breaks
-               off.
-Relies on      one pass over tokens with an explicit stack, so that deep nesting cannot exhaust the interpreter's. Values that are equal in
-               Clojure become equal: a set's elements are sorted, whatever order they were printed in.
-Source         the EDN format description (github.com/edn-format/edn), the parts that histories use, and Clojure's extensions when printing.
+Keywords, symbols and characters become strings; sets and lists become lists. Values that are equal in Clojure become equal here: a set's
+elements are sorted, whatever order they were printed in. The parser makes one pass over the tokens with an explicit stack, so deep nesting
+cannot overflow Python's.
+
+Most published histories are EDN, and no maintained parser reads a 50 MB file in seconds or says where a truncated file breaks off.
+
+Source: the EDN format description (github.com/edn-format/edn), limited to what histories use, and Clojure's printing extensions.
 """
 
 from __future__ import annotations
@@ -36,7 +38,7 @@ MOST_DIGITS = 400
 
 
 class EdnError(ValueError):
-    """Not EDN; `offset` is where. `torn`: start of the top-level form in which the text ends, -1 if the error is another one."""
+    """Invalid EDN at byte `offset`. If the text is truncated, `torn` is the start of the unfinished top-level form; otherwise -1."""
 
     def __init__(self, says: str, offset: int, torn: int = -1) -> None:
         super().__init__(says)
@@ -44,7 +46,7 @@ class EdnError(ValueError):
 
 
 class _Open(NamedTuple):
-    """A form that is not closed yet; `space`: the namespace of a map's keys, as in `#:account{:id 1}`."""
+    """A form that is not closed yet. `space` is the namespace of a map's keys, as in `#:account{:id 1}`."""
 
     opener: bytes
     start: int
@@ -53,12 +55,12 @@ class _Open(NamedTuple):
 
 
 def forms(data: bytes) -> list[tuple[int, Any]]:
-    """All top-level forms with their offsets. Raises EdnError."""
+    """Return (offset, value) for each top-level form. Raise EdnError for invalid EDN."""
     return [(start, value) for start, _, value in each_form(data)]
 
 
 def each_form(data: bytes) -> Iterator[tuple[int, int, Any]]:
-    """(begin, end, value) of each top-level form in turn. Raises EdnError at the first position that is not EDN."""
+    """Yield (begin, end, value) for each top-level form. Raise EdnError at the first position that is not EDN."""
     stack: list[_Open] = []
     position, discard, space = 0, list[int](), ""
     while (match := TOKEN.match(data, position)) is not None:
@@ -70,7 +72,7 @@ def each_form(data: bytes) -> Iterator[tuple[int, int, Any]]:
             space = text.decode(errors="replace").lstrip("#:")
             continue
         if kind == "open":
-            if text in (b"#_", b"^"):  # what is commented out, and what Clojure notes about the next value
+            if text in (b"#_", b"^"):  # a discarded form, or metadata: drop the next value at this depth
                 discard.append(len(stack))
                 continue
             if len(stack) >= MAX_DEPTH:
@@ -100,12 +102,12 @@ def each_form(data: bytes) -> Iterator[tuple[int, int, Any]]:
 
 
 def _qualified(name: str, space: str) -> str:
-    """A key in a map with a namespace; `:_/name` means a key without namespace."""
+    """Return a key of a namespaced map with its namespace. `:_/name` means a key without one."""
     return name.removeprefix("_/") if "/" in name else f"{space}/{name}"
 
 
 def set_of(items: list[Any]) -> list[Any]:
-    """A set's elements in canonical order, so that equal sets give equal lists."""
+    """Return a set's elements in canonical order, so that equal sets give equal lists."""
     kinds = set(map(type, items))
     return sorted(items) if kinds in ({int}, {str}) else sorted(items, key=_rank)
 
@@ -121,7 +123,7 @@ def _rank(value: Any) -> tuple[Any, ...]:
 
 
 def map_of(items: list[Any], start: int) -> dict[str, Any]:
-    """A map from alternating keys and values. Raises EdnError."""
+    """Build a dict from alternating keys and values. Raise EdnError for a missing value or a duplicate key."""
     if len(items) % 2:
         raise EdnError("a map with a key but no value", start)
     names = items[::2]
@@ -138,7 +140,7 @@ def map_of(items: list[Any], start: int) -> dict[str, Any]:
 
 
 def _key(value: Any) -> str:
-    """A value as a JSON object key, which must be a string: 1 and "1" become the same."""
+    """Convert a value to a JSON object key. That must be a string, so 1 and "1" become the same."""
     if isinstance(value, str):
         return value
     if isinstance(value, list | dict):
@@ -147,14 +149,14 @@ def _key(value: Any) -> str:
 
 
 def _by_names(value: Any) -> Any:
-    """The value with sorted maps, so that equal values have equal text."""
+    """Return the value with all its maps sorted by key, so that equal values print the same."""
     if isinstance(value, list):
         return list(map(_by_names, value))
     return {name: _by_names(value[name]) for name in sorted(value)} if isinstance(value, dict) else value
 
 
 def atom_of(kind: str, text: bytes, start: int) -> Any:
-    """The value of a string, character or atom token. Raises EdnError."""
+    """Return the value of a string, character or atom token. Raise EdnError if it is invalid."""
     try:
         if kind == "string":
             plain = text[1:-1].decode()
@@ -173,7 +175,7 @@ def atom_of(kind: str, text: bytes, start: int) -> Any:
 
 
 def _number(text: bytes, start: int) -> Any:
-    """An integer, a float, or the text of a ratio, of a decimal that is not exact as a float, or of a symbol."""
+    """Return an integer or float. A ratio, a decimal that no float represents exactly, and a symbol are returned as text."""
     if len(text) > MOST_DIGITS and text.rstrip(b"NM").lstrip(b"+-").isdigit():
         raise EdnError(f"a number with more than {MOST_DIGITS} digits", start)
     if _INTEGER.match(text):
@@ -187,7 +189,7 @@ def _number(text: bytes, start: int) -> Any:
 
 
 def decimal_of(text: str) -> int | float | str:
-    """A decimal number as an integer or a float, or as text if neither is exact: 7M, 7.0M and 7.00M are the same number."""
+    """Return a decimal as an integer or float, or as text if neither is exact. 7M, 7.0M and 7.00M give the same number."""
     try:
         decimal = Decimal(text)
     except DecimalException:  # an exponent that is too large
@@ -219,16 +221,15 @@ SAMPLE, MOST_PIECES = 1 << 16, 40
 
 
 def plain_to_json(data: bytes) -> bytes | None:
-    """Rewrite EDN lines with maps, but without sets, tags, comments or strings of several words, as JSON lines; None if there is anything
-    else.
+    """Rewrite simple EDN lines as JSON lines by text replacement, at about 0.02 s per MB.
 
-    Keys with the keywords between them (`, :type :ok, :process `) are collected from a sample and replaced everywhere with `bytes.replace`:
-    about 0.02 s per MB. Anything else (a keyword that was not in the sample, a map in a list, a nil after a nil) gives invalid JSON, so the
-    result is correct if it decodes as JSON lines.
+    Return None if there are sets, tags, comments or strings of several words. Otherwise, fragments made of keys and keywords (`, :type :ok,
+    :process `) are collected from a sample and replaced everywhere with `bytes.replace`. Anything that this misses (a keyword that was not
+    in the sample, a map in a list, a nil after a nil) leaves invalid JSON, so the result is correct if it decodes.
     """
     quotes = data.count(b'"')
     words = _WORD.findall(data) if quotes else []
-    if 2 * len(words) != quotes:  # the patterns replaced below have a blank or a bracket, so they cannot be inside such a string
+    if 2 * len(words) != quotes:  # every fragment has a space or bracket, so it cannot occur inside a one-word string
         return None
     if any(mark in data for mark in (b"#", b";", b"\\", b"(", b"'", b"\t")):
         return None

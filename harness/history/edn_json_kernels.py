@@ -1,8 +1,13 @@
-"""The compiled part of edn_lines.py: rewrites lines of EDN as lines of JSON in one pass.
+"""The kernels of edn_lines.py: they rewrite EDN lines as JSON lines in one pass.
 
-Why it exists  C code decodes JSON ten times as fast as edn.py reads EDN.
-Relies on      edn_scan.py having found the line to be one value. Lines with anything but maps, vectors, lists, keywords, strings, integers,
-               nil, true and false are left to edn.py.
+msgspec decodes JSON ten times as fast as edn.py parses EDN, so translating first pays off:
+
+    {:type :ok, :value [[:r 1 nil]]}   becomes   {"type":"ok","value":[["r",1,null]]}
+
+Invariant: a line is translated only after edn_scan.py has found it to be one well-formed value, so the translation need not check brackets.
+Lines with anything but maps, vectors, lists, keywords, strings, integers, nil, true and false are left to edn.py.
+
+`d` and `at` follow the conventions in scan.py. `out` is the output buffer, and `to` the position at which to write.
 """
 
 from __future__ import annotations
@@ -30,7 +35,8 @@ _NIL, _NULL, _TRUE, _FALSE = (as_bytes(text) for text in ("nil", "null", "true",
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _copy(d, begin, end, out, to, quoted):  # type: ignore[no-untyped-def]
-    """Position in `out` after a copy of d[begin:end]."""
+    """Copy d[begin:end] to `out`, in quotes if `quoted` is 1. Return the new output position."""
+    # Both quotes are always written, to avoid a branch. If `quoted` is 0 they are overwritten or lie past the end.
     out[to] = QUOTE
     to += quoted
     for j in range(begin, end):
@@ -41,7 +47,7 @@ def _copy(d, begin, end, out, to, quoted):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _scalar(d, at, end, out, to, is_key):  # type: ignore[no-untyped-def]
-    """Position in `out` after the value at d[at:end], or -1."""
+    """Write the scalar d[at:end] as JSON. Return the new output position, or -1 if it is not supported."""
     if d[at] == COLON:
         return _copy(d, at + 1, end, out, to, 1)
     if d[at] == QUOTE or literal_at(d, at, _TRUE) == end or literal_at(d, at, _FALSE) == end:
@@ -53,7 +59,9 @@ def _scalar(d, at, end, out, to, is_key):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _value(d, at, end, out, to):  # type: ignore[no-untyped-def]
-    """The same for any value. maps, keyed: a bit for each open form: it is a map; its last item was a key."""
+    """Write the value d[at:end] as JSON. Return the new output position, or -1 if it is not supported."""
+    # Two stacks with one bit per open form, the innermost lowest: whether it is a map, and whether its last item was a
+    # key.
     maps = keyed = 0
     first = True
     while at < end and to >= 0:
@@ -64,6 +72,7 @@ def _value(d, at, end, out, to):  # type: ignore[no-untyped-def]
         elif byte == HASH:
             return -1
         elif byte != BLANK and byte != COMMA:
+            # A new item. Its separator is overwritten if it is the first of its form; in a map, keys and values alternate.
             out[to] = COLON if keyed & 1 else COMMA
             to, keyed = to + (0 if first else 1), keyed ^ (maps & 1)
             first = byte in (OPEN, PAREN, BRACE)
@@ -79,8 +88,10 @@ def _value(d, at, end, out, to):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def rewrite(d, out, left):  # type: ignore[no-untyped-def]
-    """Write each line that is a usual map to `out`, which has room for twice the text; (number of usual lines before it, begin, end) of the
-    others to `left`. Returns (bytes written, lines left)."""
+    """Translate each supported line into `out`, which must hold twice the text. Return (bytes written, number of other lines).
+
+    Each other line gets a row in `left`: (number of translated lines before it, begin, end).
+    """
     at = to = usual = others = 0
     while at < len(d):
         end = edn_end(d, at) if d[at] == BRACE else -1

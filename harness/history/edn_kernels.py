@@ -1,8 +1,17 @@
-"""The compiled part of write_edn.py: rewrites operations from JSON lines as EDN maps in one pass.
+"""The kernels of write_edn.py: they rewrite operations from JSON lines as EDN maps in one pass.
 
-Why it exists  writing EDN value by value in Python takes several times as long as checking the history.
-Relies on      lines as msgspec writes an op: all nine fields, in order, without blanks. Unusual lines (a process with a name, an escape
-               that EDN does not have, micro-ops mixed with other values) are left to write_edn.py.
+Writing EDN value by value in Python takes several times as long as checking the history. Instead, msgspec encodes the ops as JSON and these
+kernels translate the bytes:
+
+    {"index":0,"time":0,"process":0,"type":"invoke","f":"txn","value":[["r",1,null]],"error":null,"node":null,"ext":null}
+    {:index 0, :time 0, :type :invoke, :process 0, :f :txn, :value [[:r 1 nil]]}
+
+Invariant: the output equals what write_edn.py writes in Python. The input must be as msgspec writes an op: valid JSON with all nine fields
+in order, without spaces, and a final newline. Unusual lines (a named process, an escape that EDN lacks, micro-ops mixed with other values)
+are left to write_edn.py.
+
+`d` and `at` follow the conventions in scan.py. `out` is the output buffer, and `to` the position at which to write. The `_write_*` kernels
+return the new (at, to), where `at` is -1 if the line is unusual.
 """
 
 from __future__ import annotations
@@ -24,7 +33,7 @@ from splitbrain.harness.history.scan import (
     literal_at,
 )
 
-MOST_DEPTH = 60  # nested containers, one bit each
+MOST_DEPTH = 60  # nested containers; each takes one bit of an int64
 BLANK, COLON = ord(" "), ord(":")
 _INDEX, _TIME, _PROCESS, _TYPE, _F, _VALUE = (
     as_bytes(text) for text in ('{"index":', ',"time":', ',"process":', ',"type":"', '","f":"', '","value":')
@@ -35,7 +44,7 @@ _TO_INDEX, _TO_TIME, _TO_TYPE, _TO_PROCESS, _TO_F, _TO_VALUE = (
 )
 _TO_ERROR, _TO_NODE, _TO_EXT = (as_bytes(text) for text in (", :error ", ", :node ", ", :ext "))
 _KEYED, _HELD = as_bytes('{"key":'), as_bytes(',"value":')
-_MICRO = as_bytes('append"r"w"send"poll"')
+_MICRO = as_bytes('append"r"w"send"poll"')  # each name is followed by its closing quote
 _SIGNS = as_bytes("*+!?<>=_.-")
 
 
@@ -55,7 +64,7 @@ def _copy(d, begin, end, out, to):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _string_end(d, at):  # type: ignore[no-untyped-def]
-    """Position after a string whose escapes are also valid in EDN, or -1."""
+    """Return the position after a string whose escapes are also valid in EDN, or -1."""
     at += 1
     while at < len(d) and d[at] >= BLANK:
         if d[at] == QUOTE:
@@ -70,21 +79,24 @@ def _string_end(d, at):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _is_word(d, begin, end, dots):  # type: ignore[no-untyped-def]
-    """Whether a text can be a keyword: it must begin with a letter, as a map key also with a sign."""
+    """Return whether d[begin:end] can be written as a keyword.
+
+    With `dots` (the name of an op) it may contain dots and must begin with a letter. Without (a map key) it may begin with punctuation.
+    """
     for j in range(begin, end):
-        if 97 <= (d[j] | 32) <= 122 or (j > begin and ZERO <= d[j] <= NINE):
+        if 97 <= (d[j] | 32) <= 122 or (j > begin and ZERO <= d[j] <= NINE):  # a letter (| 32 lower-cases it), or a digit
             continue
         sign = False
         for known in _SIGNS:
             sign = sign or d[j] == known
-        if not sign or (dots and j == begin) or (not dots and d[j] == 46):
+        if not sign or (dots and j == begin) or (not dots and d[j] == 46):  # 46 is a dot
             return False
     return end > begin
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _micro_end(d, at):  # type: ignore[no-untyped-def]
-    """Position after the closing quote of a micro-op's name at `at`, or -1."""
+    """Return the position after the closing quote if the name of a micro-op is at `at`, or -1."""
     begin = 0
     for j in range(len(_MICRO)):
         if _MICRO[j] == QUOTE:
@@ -96,7 +108,7 @@ def _micro_end(d, at):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _key(d, at, out, to):  # type: ignore[no-untyped-def]
-    """(position after a map's key and its colon, output position) for a keyword, integer or string; (-1, ..) if it is unusual."""
+    """Write a map key as an integer, a keyword or a string, and consume its colon."""
     end = _string_end(d, at)
     if end < 0 or end >= len(d) or d[end] != COLON:
         return -1, to
@@ -114,7 +126,7 @@ def _key(d, at, out, to):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _scalar(d, at, out, to):  # type: ignore[no-untyped-def]
-    """(position after a string, number, null, true or false; output position), or (-1, ..)."""
+    """Write a string, number, null, true or false."""
     if d[at] == QUOTE:
         end = _string_end(d, at)
         return end, (_copy(d, at, end, out, to) if end >= 0 else to)
@@ -128,7 +140,7 @@ def _scalar(d, at, out, to):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _open(d, at, out, to, micro):  # type: ignore[no-untyped-def]
-    """(position of the first value of a non-empty container, output position), or (-1, ..)."""
+    """Write the opening of a non-empty container, and its first key if it is a map or its name if it is a micro-op."""
     out[to] = d[at]
     at, to = at + 1, to + 1
     if d[at - 1] == BRACE:
@@ -146,8 +158,8 @@ def _open(d, at, out, to, micro):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _value(d, at, out, to, micro):  # type: ignore[no-untyped-def]
-    """(position after a value, output position), or (-1, ..). micro: a list of lists whose first values become keywords."""
-    depth, maps = 0, 0
+    """Write any value. With `micro` it is a list of micro-ops, whose names become keywords."""
+    depth, maps = 0, 0  # `maps` is a stack with one bit per open container: whether it is a map
     while True:
         if depth > MOST_DEPTH or (micro and depth == 1 and (d[at] != OPEN or d[at + 1] == CLOSE)):
             return -1, to
@@ -164,6 +176,7 @@ def _value(d, at, out, to, micro):  # type: ignore[no-untyped-def]
             at, to = _scalar(d, at, out, to)
             if at < 0:
                 return -1, to
+        # A value is complete. Close the containers that end here, then continue with the next item.
         while depth > 0 and (d[at] == CLOSE or d[at] == BRACE_END):
             out[to] = d[at]
             at, to, depth, maps = at + 1, to + 1, depth - 1, maps >> 1
@@ -183,7 +196,7 @@ def _value(d, at, out, to, micro):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _more(d, at, name, out, to, to_name):  # type: ignore[no-untyped-def]
-    """(position after a field that is omitted if null, output position), or (-1, ..)."""
+    """Write the field `name` as `to_name`, unless its value is null."""
     at = literal_at(d, at, name)
     if at < 0:
         return -1, to
@@ -195,7 +208,7 @@ def _more(d, at, name, out, to, to_name):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _keyed(d, at, out, to):  # type: ignore[no-untyped-def]
-    """The same for {"key":K,"value":V}, written as [K V]."""
+    """Write {"key":K,"value":V} as [K V]."""
     at = literal_at(d, at, _KEYED)
     if at < 0:
         return -1, to
@@ -214,7 +227,8 @@ def _keyed(d, at, out, to):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _line(d, at, tuples, out, to):  # type: ignore[no-untyped-def]
-    """(position after the line, output position), or (-1, ..)."""
+    """Write one operation. With `tuples`, keyed values become Jepsen's [key value] tuples."""
+    # Locate the fields before the value first, because EDN has them in another order.
     index = literal_at(d, at, _INDEX)
     index_end = integer_at(d, index)[0]
     time = literal_at(d, index_end, _TIME)
@@ -261,7 +275,10 @@ def _line(d, at, tuples, out, to):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def rewrite(d, tuples, out, ends):  # type: ignore[no-untyped-def]
-    """Write each line's map to `out`; `ends`: its end there, equal to its start if the line is left to write_edn.py."""
+    """Translate all lines into `out` and return their number.
+
+    `ends[i]` is the output position after line i. A line that is left to write_edn.py has no output, so it ends where the previous one did.
+    """
     at = to = i = 0
     while at < len(d):
         past, end = _line(d, at, tuples, out, to)

@@ -1,7 +1,8 @@
-"""The operations of a large EDN file that has one on each line, whatever their values: most lines by way of JSON, the others one by one.
+"""Reads a large EDN file with one operation per line into objects, whatever their values.
 
-Why it exists  histories that have no arrays, and all that are converted, need every op as an object.
-Relies on      lines that are whole values meaning together what they mean alone. Anything else is left to the parser, with its messages.
+This serves histories that cannot be read as arrays, and conversions, which need every op as an object. Most lines are translated to JSON by
+a kernel and decoded by msgspec; the rest are parsed one by one. That is sound because each line must be one complete value. Any other file
+is left to the full parser, which also reports the errors.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from splitbrain.harness.history.pieces import newlines, room
 
 
 def raws_of_lines(data: bytes) -> list[Raw] | None:
-    """None if a line is neither blank nor one operation, or if a string has the letters of a keyword (apart.py)."""
+    """Return the operations, or None if a line is neither blank nor one operation, or a string equals a keyword (apart.py)."""
     import numpy as np
 
     try:
@@ -30,11 +31,12 @@ def raws_of_lines(data: bytes) -> list[Raw] | None:
     raws: list[Raw] = []
     try:
         usual, taken = LOOSE.decode_lines(out[:size].data), 0
+        # Merge the untranslated lines back in at their places.
         for before, begin, end in left[:others].tolist():
             raws += usual[taken:before]
             taken = before
             if line := data[begin:end].strip():
-                (fields,) = values(line if line.endswith(b"}") else b"")  # after it, `#_` would comment out the next line
+                (fields,) = values(line if line.endswith(b"}") else b"")  # a trailing `#_` would discard the next line
                 raws.append(raw_of(fields))
         (first,) = values(data[: data.find(b"\n") + 1 or None])
     except (EdnError, ValueError, msgspec.MsgspecError, RecursionError):

@@ -1,8 +1,8 @@
-"""A fast EDN reader: one tight loop for common values; anything unusual goes to the exact parser.
+"""A fast EDN parser for common values, which falls back to the full parser.
 
-Why it exists  edn.py handles each token separately and takes ten times as long; the other fast readers do not support sets.
-Relies on      edn.py, whose functions also create the values here. A text with a comment, an escape, a character, a namespace or an error
-               is read again by that parser, which reports the position.
+edn.py matches each token separately and takes ten times as long; the other fast readers do not support sets. Values are built by edn.py's
+own functions, so both parsers agree. A text with a comment, an escape, a character, a namespace or an error is parsed again by edn.py,
+which also reports where an error is.
 """
 
 from __future__ import annotations
@@ -16,19 +16,19 @@ _TOKEN = re.compile(rb"""[\[\](){}]|\#\{|"[^"\\]*"|[^\s,;"\[\](){}\\]+|[;"\\]"""
 _OPENS = {b"[": b"]", b"(": b")", b"{": b"}", b"#{": b"}"}
 _CLOSES = frozenset(_OPENS.values())
 _TAG = re.compile(rb"#[A-Za-z][\w./-]*")
-_RARE = frozenset((b";", b"\\", b'"'))  # as single tokens: a comment, a character or an escape, a string that continues after one
+_RARE = frozenset((b";", b"\\", b'"'))  # as single tokens, these mean a comment, a character or a string with an escape
 _MOST_KNOWN = 1 << 16
 _BLOCK = 1 << 20  # bytes that are tokenized at once
 
 
 def values(data: bytes) -> list[Any]:
-    """All top-level values. Raises EdnError."""
+    """Return all top-level values. Raise EdnError for invalid EDN."""
     read = _quick(data)
     return read if read is not None else [value for _, _, value in each_form(data)]
 
 
 def _quick(data: bytes) -> list[Any] | None:
-    """The values; None if there is anything unusual or invalid."""
+    """Return all top-level values, or None if anything is unsupported or invalid."""
     known: dict[bytes, Any] = {}
     stack: list[tuple[bytes, list[Any]]] = []  # for each open form: its opening token, and the values before it
     items: list[Any] = []

@@ -1,9 +1,12 @@
-"""Where an EDN value ends that nobody needs as an array, compiled: an error, or a field without a meaning here.
+"""Kernels that skip over an EDN value which is not stored in an array: an error, or a field that Splitbrain does not read.
 
-Why it exists  Jepsen's clients put whatever they like into `:error` and `:exception`, and one such line must not cost a large file its
-               arrays.
-Relies on      accepting less than edn.py does, never more: no comments, characters or metadata; only names, plain strings and integers as
-               a map's keys, and no two of them with the same letters.
+Jepsen's clients put anything into `:error` and `:exception`, and one such line must not force a large file through the slow reader. So the
+value is validated and skipped. For example, at `{:cause [1 "x"]}, :f ...` the kernel returns the position of the comma.
+
+Invariant: this accepts less than edn.py does, never more. It rejects comments, characters and metadata. Map keys must be keywords, plain
+strings or integers, and no two may have the same letters, since they would be the same JSON key.
+
+`d` and `at` follow the conventions in scan.py.
 """
 
 from __future__ import annotations
@@ -27,8 +30,8 @@ from splitbrain.harness.history.scan import (
 )
 
 HASH, PAREN, PAREN_END = (ord(c) for c in "#()")
-MOST_DEPTH, MOST_KEYS, LONGEST = 60, 256, 300  # nested forms; keys of the open maps together; bytes of an atom
-CLOSER, ITEMS, FIRST_KEY = range(3)  # of an open form; ITEMS is -1 unless it is a map
+MOST_DEPTH, MOST_KEYS, LONGEST = 60, 256, 300  # MAX_KEYS counts the keys of all open maps together
+CLOSER, ITEMS, FIRST_KEY = range(3)  # the columns of `forms` in `_form_end`
 _OF_TAGS = np.array([chr(byte).isalnum() or chr(byte) in "_./-" for byte in range(128)] + [False] * 128)
 _OF_ATOMS = np.array([_OF_TAGS[byte] or chr(byte) in "*+!?<>=$%&:'" for byte in range(256)])
 _BETWEEN = np.array([chr(byte) in " ,[](){}" for byte in range(256)])
@@ -36,7 +39,7 @@ _BETWEEN = np.array([chr(byte) in " ,[](){}" for byte in range(256)])
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _word_end(d, at, letters):  # type: ignore[no-untyped-def]
-    """Position after a word of these letters that stands alone, or -1."""
+    """Return the position after a word of the bytes that the table `letters` allows, or -1. A delimiter must follow it."""
     begin = at
     while at < len(d) and letters[d[at]]:
         at += 1
@@ -45,7 +48,10 @@ def _word_end(d, at, letters):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _is_new_key(d, begin, end, keys, first, count):  # type: ignore[no-untyped-def]
-    """Whether a key is allowed and none of keys[first:count]; its hash is then stored at `count`."""
+    """Return whether d[begin:end] is an allowed map key whose hash is not in keys[first:count]. If so, store it at `count`.
+
+    A hash collision only rejects the line, which is safe.
+    """
     if d[begin] == QUOTE and string_at(d, begin) == end:
         begin, end = begin + 1, end - 1
     elif d[begin] == COLON:
@@ -65,7 +71,7 @@ def _is_new_key(d, begin, end, keys, first, count):  # type: ignore[no-untyped-d
 
 @njit(cache=True, nogil=True, _nrt=False, inline="never")
 def edn_end(d, at):  # type: ignore[no-untyped-def]
-    """Position after an EDN value on one line, or -1."""
+    """Return the position after an EDN value on one line, or -1."""
     if at < 0 or at >= len(d):
         return -1
     if d[at] == QUOTE:
@@ -75,7 +81,9 @@ def edn_end(d, at):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=True)
 def _form_end(d, at):  # type: ignore[no-untyped-def]
-    """The same for a value that may have others inside."""
+    """Return the position after a collection or tagged value, or -1."""
+    # `forms` is the stack of open collections: the byte that closes each, its items so far (-1 unless it is a map), and
+    # where its keys begin in `keys`. keys[:count] holds the hashed keys of all open maps.
     forms, keys = np.empty((MOST_DEPTH, 3), np.int64), np.empty(MOST_KEYS, np.int64)
     depth = count = 0
     while 0 <= at < len(d):
@@ -85,11 +93,12 @@ def _form_end(d, at):  # type: ignore[no-untyped-def]
             at += 1
             continue
         if depth > 0 and byte == forms[depth - 1, CLOSER]:
+            # A map may close only where a key is expected.
             if forms[depth - 1, ITEMS] >= 0 and not is_key:
                 return -1
             at, depth = at + 1, depth - 1
             count = forms[depth, FIRST_KEY]
-        elif byte == HASH and at + 1 < len(d) and 97 <= (d[at + 1] | 32) <= 122:  # a tag, which says nothing about the value
+        elif byte == HASH and at + 1 < len(d) and 97 <= (d[at + 1] | 32) <= 122:  # a tag such as #inst, which is ignored
             at = _word_end(d, at + 1, _OF_TAGS)
             continue
         elif byte in (OPEN, PAREN, BRACE) or (byte == HASH and byte_at(d, at + 1, BRACE) >= 0):
@@ -104,6 +113,7 @@ def _form_end(d, at):  # type: ignore[no-untyped-def]
             if at < 0 or (is_key and not _is_new_key(d, begin, at, keys, forms[depth - 1, FIRST_KEY], count)):
                 return -1
             count += is_key
+        # A value is complete: it is the whole result, or one more item of the enclosing form.
         if depth == 0:
             return at
         if forms[depth - 1, ITEMS] >= 0:

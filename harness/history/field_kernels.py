@@ -1,8 +1,13 @@
-"""The fields of a line, compiled: which one comes next, and where a value ends that nobody needs.
+"""Kernels for the fields of an operation's line: they identify the next field, parse times, and skip values that are not needed.
 
-Why it exists  files of other tools have their fields in any order, blanks after `:` and `,`, and more fields than we read.
-Relies on      the names that formats/raw.py gives a meaning. A line with one that is not read here, or with one spelled in another way, is
-               left to the general reader.
+Files of other tools have their fields in any order, spaces after `:` and `,`, and more fields than Splitbrain reads. So the line parsers
+loop over `field_at` and dispatch on its result. In `{"type": "ok", "latency": 3}` it returns TYPE with the position of `"ok"`, then OTHER
+with that of `3`, which `any_end` skips. The fields of a line are collected in a bit set: `1 << TYPE | 1 << OTHER`.
+
+Invariant: a field is skipped only if the general reader would ignore it too. A name that raw.py interprets but that is not read here, or a
+known name in another spelling ("Type"), makes the line unusual, so that the general reader takes the file.
+
+`d` and `at` follow the conventions in scan.py.
 """
 
 from __future__ import annotations
@@ -34,24 +39,24 @@ from splitbrain.harness.history.scan import (
 )
 
 INDEX, TIME, PROCESS, TYPE, F, VALUE, ERROR, NODE, EXT, KEY, OTHER = range(11)
-WHOLE_TIME, FLOAT_TIME, FRACTION = 11, 12, 13  # further bits of a line's fields: what its time looks like
+WHOLE_TIME, FLOAT_TIME, FRACTION = 11, 12, 13  # further bits in a line's field set: its time looks like 5, 5.0 or 5.5
 _KNOWN = ["index", "time", "process", "type", "f", "value", "error", "node", "ext", "key", "position", "link", "rebalance-log"]
 _KNOWN += ["seek-to-beginning?"]
-_NAMES, _STARTS = as_bytes("".join(_KNOWN)), np.cumsum([0, *map(len, _KNOWN)])
+_NAMES, _STARTS = as_bytes("".join(_KNOWN)), np.cumsum([0, *map(len, _KNOWN)])  # name i is _NAMES[_STARTS[i] : _STARTS[i + 1]]
 _INDEX, _TIME, _PROCESS, _TYPE, _F, _VALUE, _ERROR, _NODE, _EXT, _KEY = (
     as_bytes(name) for name in ("index", "time", "process", "type", "f", "value", "error", "node", "ext", "key")
 )
 _NULL, _TRUE, _FALSE = as_bytes("null"), as_bytes("true"), as_bytes("false")
 DOT, LETTER_E, PLUS = (ord(c) for c in ".e+")
 _RECORD, _NEMESIS, _NIL = as_bytes("#jepsen.history.Op{"), as_bytes("nemesis"), as_bytes("nil")
-MOST_DIGITS = 100  # with two more of an exponent, no number is too large for a float
+MOST_DIGITS = 100  # with an exponent of at most two digits, no number overflows a float
 _OF_NAMES = np.array([chr(byte).isalnum() or chr(byte) in "-_./?" for byte in range(128)] + [False] * 128)
-MOST_DEPTH = 60  # nested containers, one bit each
+MOST_DEPTH = 60  # nested containers; each takes one bit of an int64
 
 
 @njit(cache=True, nogil=True, _nrt=False, inline="never")
 def _other(d, at):  # type: ignore[no-untyped-def]
-    """Position after the name of a field without a meaning here, or -1: of letters, digits and -_./?; none of ours in any case."""
+    """Return the position after a field name made of letters, digits and -_./?. Return -1 if it is a known name in any case."""
     begin = at
     while at < len(d) and _OF_NAMES[d[at]]:
         at += 1
@@ -69,10 +74,11 @@ def _other(d, at):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def field_at(d, at, edn):  # type: ignore[no-untyped-def]
-    """(position of a field's value, its number), or (-1, ..)."""
+    """Parse a field's name. Return (the position of its value, the field's code), with position -1 if it is unusual."""
     at = byte_at(d, at, COLON) if edn else byte_at(d, past_blanks(d, at), QUOTE)
     if at < 0 or at + 2 >= len(d):
         return -1, 0
+    # The first two letters select the only known name that could match.
     first, second = d[at], d[at + 1]
     field, past = F, literal_at(d, at, _F)
     if first == 105:  # i
@@ -98,7 +104,7 @@ def field_at(d, at, edn):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _digits(d, at):  # type: ignore[no-untyped-def]
-    """Position after at least one digit and at most MOST_DIGITS, or -1."""
+    """Return the position after 1 to MAX_DIGITS digits, or -1."""
     begin = at
     while 0 <= at < len(d) and ZERO <= d[at] <= NINE:
         at += 1
@@ -107,7 +113,7 @@ def _digits(d, at):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def time_at(d, at):  # type: ignore[no-untyped-def]
-    """(position after a time, its number, WHOLE_TIME, FLOAT_TIME or FRACTION), or (-1, ..)."""
+    """Parse a time. Return (the position after it or -1, its value, its form: WHOLE_TIME, FLOAT_TIME or FRACTION)."""
     past, number = integer_at(d, at)
     if past < 0 or past >= len(d) or d[past] != DOT:
         return past, float(number), WHOLE_TIME
@@ -121,10 +127,15 @@ def time_at(d, at):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def is_reversed(kind, process, time, opened, latest):  # type: ignore[no-untyped-def]
-    """Whether the times of two ops contradict their order in the file (formats/raw.py says how). opened: -1 per process, latest: any."""
+    """Return whether the times of two ops contradict their order in the file. This is `_reversed_by_time` of raw.py.
+
+    `opened` and `latest` are scratch arrays indexed by process; `opened` must be filled with -1.
+    """
     least, most = time[0], time[0]
     for one in time:
         least, most = min(least, one), max(most, one)
+    # `newest` is the invocation with the latest time among the ops completed so far. opened[p] is the pending invocation
+    # of process p, and latest[p] is what `newest` was when it began.
     newest = -1
     for i in range(len(kind)):
         p = process[i]
@@ -135,6 +146,7 @@ def is_reversed(kind, process, time, opened, latest):  # type: ignore[no-untyped
         elif opened[p] >= 0:
             begun, before = opened[p], latest[p]
             opened[p] = -1
+            # By file order `before` ended before this op began, yet by time it began well after this op ended.
             if before >= 0 and time[before] - time[i] > (most - least) / 10:
                 return True
             if newest < 0 or time[begun] > time[newest]:
@@ -144,7 +156,7 @@ def is_reversed(kind, process, time, opened, latest):  # type: ignore[no-untyped
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _scalar_end(d, at):  # type: ignore[no-untyped-def]
-    """Position after a string, number, null, true or false, or -1."""
+    """Return the position after a JSON string, number, null, true or false, or -1."""
     if at < 0 or at >= len(d) or d[at] == QUOTE:
         return text_at(d, at)
     if d[at] == 110:  # n
@@ -163,6 +175,7 @@ def _scalar_end(d, at):  # type: ignore[no-untyped-def]
         if at < len(d) and d[at] in (PLUS, MINUS):
             at += 1
         begin, at = at, _digits(d, at)
+        # A positive exponent of three digits could overflow a float.
         if at > begin + 2 and d[begin - 1] != MINUS:
             return -1
     return at
@@ -170,14 +183,14 @@ def _scalar_end(d, at):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _named(d, at):  # type: ignore[no-untyped-def]
-    """Position after an object's key and its colon, or -1."""
+    """Return the position after an object's key and its colon, or -1."""
     return past_blanks(d, byte_at(d, past_blanks(d, text_at(d, past_blanks(d, at))), COLON))
 
 
 @njit(cache=True, nogil=True, _nrt=False, inline="never")
 def value_end(d, at):  # type: ignore[no-untyped-def]
-    """Position after any JSON value on one line, or -1."""
-    depth, maps = 0, 0
+    """Return the position after any JSON value on one line, or -1."""
+    depth, maps = 0, 0  # `maps` is a stack with one bit per open container: whether it is an object
     while True:
         if at < 0 or at >= len(d):
             return -1
@@ -193,6 +206,7 @@ def value_end(d, at):  # type: ignore[no-untyped-def]
             at += 1
         else:
             at = _scalar_end(d, at)
+        # A value is complete. Close containers until a comma announces the next one.
         while depth > 0:
             at = past_blanks(d, at)
             if at < 0 or at >= len(d):
@@ -209,20 +223,20 @@ def value_end(d, at):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def opened_at(d, at, edn):  # type: ignore[no-untyped-def]
-    """Position after the brace that opens a line's operation, or -1."""
+    """Return the position after the brace that opens a line's operation, or -1."""
     past = byte_at(d, at, BRACE)
     return literal_at(d, at, _RECORD) if past < 0 and edn else past
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def null_at(d, at, edn):  # type: ignore[no-untyped-def]
-    """Position after a null, or -1."""
+    """Return the position after a null (in EDN: nil), or -1."""
     return literal_at(d, at, _NIL) if edn else literal_at(d, at, _NULL)
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def any_end(d, at, edn):  # type: ignore[no-untyped-def]
-    """Position after any value, or -1."""
+    """Return the position after any JSON or EDN value, or -1."""
     past, _ = integer_at(d, at)
     if 0 <= past < len(d) and d[past] in (COMMA, BRACE_END):
         return past
@@ -231,7 +245,11 @@ def any_end(d, at, edn):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def closed_at(d, at, edn, opened, others):  # type: ignore[no-untyped-def]
-    """Position after a line whose closing brace is here, or -1. EDN allows no name twice, not even among the other fields."""
+    """Return the position after the line whose closing brace is at `at`, or -1.
+
+    `opened` is the position after its opening brace, and `others` the number of its unknown fields.
+    """
+    # EDN forbids duplicate keys. The caller has checked the known fields; rescanning the map checks the unknown ones.
     if edn and others > 1 and edn_end(d, opened - 1) != at + 1:
         return -1
     return line_end(d, at + 1)
@@ -239,7 +257,7 @@ def closed_at(d, at, edn, opened, others):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False, inline="never")
 def nemesis_end(d, at):  # type: ignore[no-untyped-def]
-    """Position after a line that may be the nemesis's, because it has that word; else -1."""
+    """Return the position after this line if it contains the word "nemesis" in any case, else -1. Python then decodes it."""
     matched, found = 0, False
     while at < len(d) and d[at] != NEWLINE:
         letter = d[at] | 32

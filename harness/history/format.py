@@ -1,7 +1,7 @@
-"""The base class for users' history formats: they turn a text into operations, and this fills in the rest.
+"""The base class for a user's own history format.
 
-Why it exists  to check their own logs, users should only have to write a parser.
-Relies on      the same reader of operations as JSON and tables have (formats/raw.py), which also says what is wrong with one.
+To check their own logs, users only write a parser that yields operations as mappings. Missing fields are filled in and errors are reported
+by the same code as for JSON and tables (raw.py).
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from splitbrain.harness.user_code import own_line
 
 
 class Format:
-    """A format of history files: `recognises` and `operations`; for full control `read` in place of `operations`.
+    """A format of history files. Implement `operations` (or, for full control, `read`), and optionally `recognises`.
 
     title  the line in `splitbrain list formats`
     """
@@ -24,22 +24,23 @@ class Format:
     title: ClassVar[str] = ""
 
     def recognises(self, head: bytes) -> bool:
-        """True if a file with this beginning (up to 4096 bytes) has this format. Default: never, so that the format must be named."""
+        """Return whether a file that begins with `head` (up to 4096 bytes) has this format. By default it must be named."""
         return False
 
     def operations(self, text: str) -> Iterable[Mapping[str, Any]]:
-        """Each invocation and each completion, in the order in which they happened, as a map:
+        """Yield each invocation and each completion, in the order in which they happened, as a mapping:
 
-        process  the number of the client, which has one operation open at a time
+        process  the number of the client, which has one operation pending at a time
         type     invoke; then ok (it happened), fail (it certainly did not) or info (unknown)
         f        the operation: read, write, ...; a completion may leave it out
         value    what was sent, or what came back
-        And if they are known: time (a date, or ns), node, error, key (of several objects).
+
+        Optional fields: time (a date, or ns), node, error, and key (if there are several objects).
         """
         raise NotImplementedError
 
     def read(self, path: Path, data: bytes) -> History:
-        """Read the history. Raises: HistoryError naming the file and the operation that cannot be read."""
+        """Return the history. Raise HistoryError, naming the file and the operation, if one cannot be read."""
         from splitbrain.harness.history.formats.raw import ops_of, raw_of
 
         raws = []
@@ -56,7 +57,7 @@ class Format:
 
 
 def _with_names(operations: Iterable[Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
-    """Completions with the f of their invocations."""
+    """Yield the operations, giving each completion without an `f` that of its invocation."""
     asked: dict[Any, Any] = {}
     for operation in operations:
         process = operation.get("process")

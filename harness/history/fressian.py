@@ -1,8 +1,7 @@
-"""Reads Fressian, the binary format of Jepsen's runs, into plain Python values, the same as from EDN.
+"""Reads Fressian, the binary format of Jepsen's runs, into the same plain Python values as from EDN.
 
-Why it exists  a crashed run leaves nothing else, and there is no Python package for it.
-Relies on      codes and caches as in org.fressian (impl/Codes.java, FressianReader.java); Jepsen adds tags to them (jepsen.store.fressian).
-               An object with an unknown tag is the list of its parts.
+A crashed run leaves nothing else, and there is no Python package for it. Codes and caches follow org.fressian (impl/Codes.java,
+FressianReader.java), and Jepsen adds its own tags (jepsen.store.fressian). An object with an unknown tag becomes the list of its parts.
 """
 
 from __future__ import annotations
@@ -17,9 +16,9 @@ from splitbrain.harness.history.edn import decimal_of, map_of, set_of
 
 _SHORT = {0xC0: "map", 0xC1: "set", 0xC3: "uuid", 0xC4: "regex", 0xC5: "uri", 0xC6: "bigint", 0xC7: "bigdec", 0xC8: "inst", 0xC9: "sym",
           0xCA: "key", 0xB0: "long[]", 0xB1: "double[]", 0xB2: "boolean[]", 0xB3: "int[]", 0xB4: "float[]", 0xB5: "Object[]"}  # fmt: skip
-_PARTS = {"sym": 2, "key": 2, "bigdec": 2}  # all others in _SHORT have one; arrays contain their length
+_PARTS = {"sym": 2, "key": 2, "bigdec": 2}  # the number of parts; all other tags in _TAG_CODES have one, and arrays contain their length
 _PLAIN = {0xF5: True, 0xF6: False, 0xF7: None, 0xFB: 0.0, 0xFC: 1.0, 0xFF: -1}
-# last code, code of zero, bytes
+# For each size of packed integer: (the code after its range, the code that stands for zero, the bytes that follow).
 _PACKED = ((0x60, 0x50, 1), (0x70, 0x68, 2), (0x74, 0x72, 3), (0x78, 0x76, 4), (0x7C, 0x7A, 5), (0x80, 0x7E, 6))
 _DOUBLE, _FLOAT, _INT = Struct(">d"), Struct(">f"), Struct(">q")
 OP = "jepsen.history.Op"
@@ -46,7 +45,7 @@ class Reader:
         self.tags: list[tuple[Any, int]] = []
 
     def read(self) -> Any:
-        """The next object. Raises: FressianError."""
+        """Read the next object. Raise FressianError if it is invalid or incomplete."""
         if self.at >= self.end:
             raise FressianError(f"byte {self.at}: an object was expected, but the data ends")
         code = self.data[self.at]
@@ -73,7 +72,7 @@ class Reader:
         return self.rare(code)
 
     def rare(self, code: int) -> Any:
-        """Less common objects."""
+        """Read an object with one of the less common codes."""
         if code in (0xED, 0xEE):  # a list with an end mark
             items = []
             while (item := self.read()) is not END:
@@ -90,7 +89,7 @@ class Reader:
             return self.of_cache(self.count())
         if code == 0xCD:
             number = len(self.cached)
-            self.cached.append(END)
+            self.cached.append(END)  # reserve the cache slot before nested objects take theirs
             self.cached[number] = self.read()
             return self.cached[number]
         if code in (0xF8, 0xF9, 0xFA):
@@ -104,25 +103,29 @@ class Reader:
         raise FressianError(f"byte {self.at - 1}: 0x{code:02x} is not a known object code")
 
     def take(self, size: int) -> bytes:
-        """The next bytes."""
+        """Read the next `size` bytes."""
         if size < 0 or self.at + size > self.end:
             raise FressianError(f"byte {self.at}: {size} bytes were expected, {self.end - self.at} are left")
         self.at += size
         return self.data[self.at - size : self.at]
 
     def count(self) -> int:
-        """A count of following elements."""
+        """Read the number of elements that follow."""
         count = self.read()
         if type(count) is not int or not 0 <= count <= self.end:
             raise FressianError(f"byte {self.at}: a count was expected, not {str(count)[:40]!r}")
         return count
 
     def several(self, count: int) -> list[Any]:
-        """That many objects."""
+        """Read `count` objects."""
         return [self.read() for _ in range(count)]
 
     def chunked(self, code: int, first: int) -> bytes:
-        """Bytes, or a string's bytes, with codes from `first` on: up to seven bytes, a given number, or a chunk followed by others."""
+        """Read a byte array or the bytes of a string.
+
+        The codes `first` to `first + 7` give the length directly, `first + 8` starts a chunk that others follow, and `first + 9` has a
+        count.
+        """
         parts = []
         while code == first + 8:
             parts.append(self.take(self.count()))
@@ -133,19 +136,19 @@ class Reader:
         return b"".join(parts)
 
     def of_cache(self, number: int) -> Any:
-        """An earlier object from the cache."""
+        """Return an earlier object from the cache."""
         if number >= len(self.cached) or self.cached[number] is END:
             raise FressianError(f"byte {self.at}: a reference to an unknown object")
         return self.cached[number]
 
     def tag(self, number: int) -> tuple[Any, int]:
-        """An earlier (tag, number of parts)."""
+        """Return an earlier (tag, number of parts)."""
         if number >= len(self.tags):
             raise FressianError(f"byte {self.at}: a reference to an unknown tag")
         return self.tags[number]
 
     def tagged(self, tag: Any, parts: int) -> Any:
-        """An object from its tag and parts."""
+        """Read the parts of a tagged object and construct it."""
         if tag == OP:
             op = dict(zip(OP_FIELDS, self.several(len(OP_FIELDS)), strict=True))
             return op | (self.read() or {})

@@ -1,7 +1,7 @@
 """A history: ops in index order, and the pairing of invocations with completions.
 
-Why it exists  it gives checkers the ops (small histories, plain Python) or columns (large ones, numpy).
-Relies on      index order being correct; nothing here sorts, repairs or drops an op.
+Checkers get the ops as Python objects and, for large histories, also as numpy columns. The index order is trusted: nothing here sorts,
+repairs or drops an op.
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ class Call(NamedTuple):
 
     @property
     def outcome(self) -> str:
-        """ok | fail | info; a pending op is info."""
+        """The type of the completion: ok, fail or info. A pending op counts as info."""
         return "info" if self.completion is None else self.completion.type
 
 
 class History:
-    """Ops in index order, with the file's header and notes from reading; for a large history of objects also columns."""
+    """Ops in index order, with the file's header and the reader's notes. A large history also has `columns`, `txns` or `lines`."""
 
     def __init__(
         self, ops: Sequence[Op], header: dict[str, Any] | None = None, notes: Sequence[str] = (), columns: Columns | None = None
@@ -46,7 +46,7 @@ class History:
         self.columns = columns
         self.txns: TxnColumns | None = None  # for a large history of transactions
         self.lines: RunLines | None = None  # for a long run of our own
-        self.shared: dict[str, Any] = {}  # checker -> result of its `warm`, made before the fork
+        self.shared: dict[str, Any] = {}  # checker -> the result of its `warm`, computed before the checkers are forked
 
     def __len__(self) -> int:
         return len(self.ops)
@@ -67,14 +67,14 @@ class History:
         return outline_of(self.ops) if self.lines is None else self.lines.outline
 
     def where(self, chosen: Mask) -> Iterator[Op]:
-        """The ops that a mask over the outline chooses; of a long run, few are objects at a time."""
+        """Yield the ops that a mask over the outline selects. For a long run they are decoded in small batches."""
         numbers = chosen.nonzero()[0]
         for at in range(0, len(numbers), AT_A_TIME):
             some = numbers[at : at + AT_A_TIME]
             yield from (self.ops[number] for number in some.tolist()) if self.lines is None else self.lines.ops(some)
 
     def of_nemesis(self) -> list[Op]:
-        """The nemesis's ops; in a large history they are found without decoding a million others."""
+        """Return the nemesis's ops, without decoding the others of a large history."""
         if (columns := self.txns or self.columns) is not None:
             return [op for _, op in sorted(columns.odd.items())]
         return [op for op in self.ops if not op.is_client] if self.lines is None else list(self.where(self.outline.process < 0))
@@ -87,14 +87,14 @@ class History:
     def calls(self, *, nemesis: bool = False) -> Iterator[Call]:
         """Pair client ops (or the nemesis's) by process, in order of invocation.
 
-        Raises: HistoryError naming the index, if a completion has no invocation or a process has two pending ops.
+        Raise HistoryError, naming the index, if a completion has no invocation or a process has two pending ops.
         """
         pending: dict[int | str, int] = {}
         invoked: list[Op] = []
         completed: list[Op | None] = []
         for op in self.of_nemesis() if nemesis else self.ops:
             process = op.process
-            if isinstance(process, int) is nemesis:  # as op.is_client, but for millions of ops
+            if isinstance(process, int) is nemesis:  # op.is_client, inlined for speed
                 continue
             if op.type == INVOKE:
                 if process in pending:

@@ -1,8 +1,8 @@
-"""Reads the history from Jepsen's test.jepsen and the older test.fressian: whole runs in one file.
+"""Reads the history from Jepsen's test.jepsen and the older test.fressian, which hold a whole run in one file.
 
-Why it exists  a crashed run leaves no other file, and its last minutes are not even in that file's index.
-Relies on      jepsen.store.format: `JEPSEN`, a version, the position of the index, then blocks with length, checksum and type. A block's
-               header is written last, so in a crashed run the last block is read up to its last complete object.
+A crashed run leaves no other file, and its last minutes are not even in that file's index. The layout is that of jepsen.store.format:
+`JEPSEN`, a version, the position of the index, then blocks with length, checksum and type. A block's header is written last, so in a
+crashed run the last block is read up to its last complete object.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class _Block(NamedTuple):
 
 
 def read(path: Path, data: bytes) -> History:
-    """The history, with a note about operations that were incomplete when the run crashed."""
+    """Return the history, with a note if the run crashed and operations may be missing."""
     notes: list[str] = []
     try:
         if data.startswith(MAGIC):
@@ -73,7 +73,7 @@ class _Run:
         self.places: dict[int, int] = {}
 
     def operations(self, notes: list[str]) -> Iterator[Any]:
-        """The objects of the history: those in the index, then those written after it."""
+        """Yield the objects of the history: those in the index, then those written after it."""
         after = _FILE.size
         if self.index_at:
             index = self.block(self.index_at)
@@ -85,14 +85,14 @@ class _Run:
         yield from self.unfinished(after, notes)
 
     def of_history(self, root: _Block) -> Iterator[Any]:
-        """The history referenced by the test's map."""
+        """Yield the objects of the history that the test's map refers to."""
         begin = root.begin + (4 if root.kind == PARTIAL_MAP else 0)
         test = Reader(self.data, begin, root.end).read()
         history = test.get("history") if isinstance(test, dict) else None
         yield from self.objects(self.named(history.block)) if isinstance(history, Ref) else history or []
 
     def objects(self, block: _Block) -> Iterator[Any]:
-        """The elements of a vector: in one block, in a stream, or in several referenced blocks."""
+        """Yield the elements of a vector that is stored in one block, in a stream, or in several referenced blocks."""
         if block.kind == BIG_VECTOR:
             for _, chunk in _CHUNK.iter_unpack(self.data[block.begin + _COUNT.size : block.end]):
                 yield from self.objects(self.named(chunk))
@@ -104,7 +104,7 @@ class _Run:
             yield reader.read()
 
     def unfinished(self, at: int, notes: list[str]) -> Iterator[Any]:
-        """Operations after the last index, which only a crashed run has."""
+        """Yield the operations after the last index, which only a crashed run has."""
         count, known = 0, set(self.places.values())
         while at + _HEADER.size < len(self.data):
             length, _, kind = _HEADER.unpack_from(self.data, at)
@@ -115,6 +115,7 @@ class _Run:
                     yield item
                 at = block.end
                 continue
+            # A length of 0: the run crashed before it wrote this block's header.
             reader = Reader(self.data, at + _HEADER.size, len(self.data))
             while isinstance(item := _next(reader), dict) and "type" in item:
                 count += 1
@@ -124,13 +125,13 @@ class _Run:
             notes.append(f"the run crashed: its last {count} operations are not in the file's index, and others may be missing")
 
     def named(self, number: int) -> _Block:
-        """The block with this number."""
+        """Return the block with this number."""
         if number not in self.places:
             raise FressianError(f"byte {self.index_at}: the index has no block {number}")
         return self.block(self.places[number])
 
     def block(self, at: int) -> _Block:
-        """The block at this position; its checksum covers its content, then its header."""
+        """Return the block at this position, after checking its checksum, which covers its content and then its header."""
         length, checksum, kind = _HEADER.unpack_from(self.data, at) if at + _HEADER.size <= len(self.data) else (0, 0, 0)
         if length < _HEADER.size or at + length > len(self.data):
             raise FressianError(f"byte {at}: the block is incomplete; the file may have been cut off")
@@ -141,7 +142,7 @@ class _Run:
 
 
 def _next(reader: Reader) -> Any:
-    """The next object, or None if it is incomplete."""
+    """Return the next object, or None if it is incomplete."""
     try:
         return reader.read()
     except (FressianError, ValueError, TypeError):

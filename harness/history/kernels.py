@@ -1,14 +1,24 @@
-"""The compiled part of columns.py: parses the bytes of a history in one pass.
+"""The kernels of columns.py: they parse the lines of a history of objects into arrays in one pass.
 
-Why it exists  numpy cannot express a tokenizer; compiled, it reads a million ops in half a second.
-Relies on      numba's cache: compiled once (`splitbrain prepare --kernels`), loaded in a tenth of a second afterwards.
+numpy cannot express a tokenizer; compiled, this reads a million ops in half a second. `_parse_line` parses one line into a scratch array,
+and `_parse_lines` copies that to the columns. Keys and op names are interned: each distinct text gets the next number. So
 
-Grammar        Each line is a map with these fields in any order: the index (all lines or none), a time (a number), a process, a type, an
-               f, a value, a key, an error, a node, an ext, any others. JSON, with blanks where it allows them; or EDN, maps or Jepsen's
-               records, with keywords as words, nil, and blanks for commas in vectors.
-               Value: A, {"key":K,"value":A}, or [I,A] (a pair), all alike; A: null, true, false, I, or [I,true], [I,false]; K: I or S.
-               Error: anything. Node: null or S. Ext: null. S: a string of printable ASCII without quotes and backslashes. I has no leading
-               zeros and 18 digits at most. Another line that may be the nemesis's gets the process -1, and is left to the caller.
+    {"process":3,"type":"ok","f":"read","value":{"key":"a","value":5}}
+
+gives kind 1, process 3, value 5, and the numbers of `read` and `"a"`. `d` and `at` follow the conventions in scan.py.
+
+Invariant: every line that is accepted means the same to the general reader. The grammar is therefore narrow:
+
+    line    a map with process, type, f and value, in any order, and optionally index, time, key, error, node, ext and other fields
+    value   A, {"key":K,"value":A} or the pair [I,A]; the same shape in all lines
+    A       null, true, false, I, [I,true] or [I,false]
+    K       I or S
+    I       an integer of at most 18 digits, without leading zeros
+    S       a string of printable ASCII without quotes and backslashes
+    time    a number; error: anything; node: null or S; ext: null
+
+Index, time and key must be in all lines or in none. JSON may have spaces between tokens. EDN has maps or Jepsen's records, with keywords,
+nil, and spaces in vectors. Any other line that may be the nemesis's gets the process -1 and is left to the caller.
 """
 
 from __future__ import annotations
@@ -59,8 +69,8 @@ from splitbrain.harness.history.scan import (
 
 ONCE = (1 << INDEX) | (1 << TIME) | (1 << KEY)  # in all lines or in none
 NEEDED = (1 << PROCESS) | (1 << TYPE) | (1 << F) | (1 << VALUE)
-NO_RESULT, IS_TRUE, IS_FALSE, PAIRED = range(4)  # kinds of values; [I,true] and [I,false] are IS_TRUE and IS_FALSE + PAIRED - 1
-KEYS, FS, ERRORS, SHAPES, FIELDS = range(5)  # indices in `counts`; the last two have a bit for each that a client's line had
+NO_RESULT, IS_TRUE, IS_FALSE, PAIRED = range(4)  # the column `result`; [I,true] and [I,false] add PAIRED - 1 to IS_TRUE and IS_FALSE
+KEYS, FS, ERRORS, SHAPES, FIELDS = range(5)  # indices in `counts`; the last two are bit sets over the clients' lines
 PLAIN, KEYED, PAIR = 1 << 0, 1 << 2, 1 << 3  # shapes of values: without a key, with one, [key, value]
 MOST_FS = 16
 _INVOKE, _OK, _FAIL, _INFO = as_bytes("invoke"), as_bytes("ok"), as_bytes("fail"), as_bytes("info")
@@ -70,8 +80,7 @@ HYPHEN, LETTER_A, LETTER_Z, UNDERSCORE = (ord(c) for c in "-az_")
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _word(d, at, edn):  # type: ignore[no-untyped-def]
-    """(position after the word, its start, its end): `"word"` or `:word` of lower-case letters, digits, _ and -; (-1, ..) if there is
-    none."""
+    """Parse `"word"` or `:word` (lower-case letters, digits, _ and -). Return (the position after it or -1, its start, its end)."""
     if at < 0 or at >= len(d) or d[at] != (COLON if edn else QUOTE):
         return -1, 0, 0
     at += 1
@@ -90,7 +99,7 @@ def _same(d, begin, end, text):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _kind(d, begin, end):  # type: ignore[no-untyped-def]
-    """0 invoke, 1 ok, 2 fail, 3 info; -1: unknown."""
+    """Return the code of the type d[begin:end]: 0 invoke, 1 ok, 2 fail, 3 info, or -1 for any other."""
     if _same(d, begin, end, _INVOKE):
         return 0
     if _same(d, begin, end, _OK):
@@ -102,7 +111,10 @@ def _kind(d, begin, end):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _f(d, begin, end, fs, count):  # type: ignore[no-untyped-def]
-    """The number of an f; `count` if it is new (it is then stored), -1 if there are too many."""
+    """Return the number of the op name d[begin:end], or -1 if there are too many. A new name is stored and gets the number `count`.
+
+    fs[i] holds the start and end in `d` of name i.
+    """
     for known in range(count):
         if fs[known, 1] - fs[known, 0] == end - begin:
             same = True
@@ -120,7 +132,7 @@ def _f(d, begin, end, fs, count):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _atom(d, at, edn):  # type: ignore[no-untyped-def]
-    """(position after it, number, whether it is null, result) for null, true, false or an integer; (-1, ..) for anything else."""
+    """Parse null, true, false or an integer. Return (the position after it or -1, the integer, whether it is null, result)."""
     if at < 0 or at >= len(d):
         return -1, 0, False, 0
     if ZERO <= d[at] <= NINE or d[at] == MINUS:
@@ -137,7 +149,10 @@ def _atom(d, at, edn):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _answer(d, at, edn):  # type: ignore[no-untyped-def]
-    """(position after it, number, null, result, start of A) for A or [I,A] (0: not a pair of key and value); (-1, ..) for anything else."""
+    """Parse A or the pair [I,A]. Return (the position after it or -1, the integer, whether it is null, result, second_at).
+
+    For a pair, the integer is I and `second_at` is the position of its A. Otherwise `second_at` is 0; [I,true] and [I,false] are not pairs.
+    """
     if at < 0 or at >= len(d) or d[at] != OPEN:
         past, number, null, result = _atom(d, at, edn)
         return past, number, null, result, 0
@@ -154,19 +169,22 @@ def _answer(d, at, edn):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _named(d, at, name):  # type: ignore[no-untyped-def]
-    """Position of the value of this name of an object, or -1."""
+    """Return the position of the value if the object member `name` is at `at`, else -1."""
     return past_blanks(d, byte_at(d, past_blanks(d, literal_at(d, past_blanks(d, at), name)), COLON))
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _key_at(d, at):  # type: ignore[no-untyped-def]
-    """Position after a key, or -1."""
+    """Return the position after a key (a string or an integer), or -1."""
     return string_at(d, at) if 0 <= at < len(d) and d[at] == QUOTE else integer_at(d, at)[0]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _value(d, at, edn):  # type: ignore[no-untyped-def]
-    """(position after it, key's start and end, number, null, result, 1 for a pair of key and value); (-1, ..) if it is unusual."""
+    """Parse a value. Return (the position after it or -1, the key's start, the key's end, the integer, null, result, 1 if a pair).
+
+    Without a key, its start equals its end.
+    """
     unusual = (-1, 0, 0, 0, False, 0, 0)
     if at >= len(d):
         return unusual
@@ -190,7 +208,7 @@ def _value(d, at, edn):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _tail(d, at, edn, code):  # type: ignore[no-untyped-def]
-    """(position after an error, node or ext; start of an error that is not null)."""
+    """Parse an error, node or ext. Return (the position after it or -1, the start of a non-null error or else 0)."""
     past = null_at(d, at, edn)
     if past >= 0 or code == EXT:
         return past, 0
@@ -201,7 +219,7 @@ def _tail(d, at, edn, code):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def _grown(d, table, starts, ends, keys):  # type: ignore[no-untyped-def]
-    """Key tables of twice the size."""
+    """Return (table, starts, ends) of twice the capacity, holding the same keys under the same numbers."""
     starts, ends = np.concatenate((starts, starts)), np.concatenate((ends, ends))
     table = np.full(2 * len(starts), -1, np.int64)
     for k in range(keys):
@@ -211,11 +229,16 @@ def _grown(d, table, starts, ends, keys):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _line(d, at, edn, row, clock):  # type: ignore[no-untyped-def]
-    """(position after a line, its fields as bits), or (-1, 0). row: index, process, type, start and end of f, start and end of the key,
-    value, null, result, 1 for a pair, start and end of an error; clock: the time."""
+    """Parse one line into `row`, and its time into clock[0]. Return (the position after it, the bit set of its fields), or (-1, 0).
+
+    row[0]    index          row[3:5]  start and end of f        row[9]      result
+    row[1]    process        row[5:7]  start and end of the key  row[10]     1 if the value is a pair
+    row[2]    type           row[7:9]  value, null               row[11:13]  start (0: none) and end of the error
+    """
     seen = others = 0
     row[5] = row[6] = row[11] = 0
     opened = opened_at(d, at, edn)
+    # At the top of the loop, `at` is the byte before a field: the opening brace or the separator.
     at = opened - 1
     while at >= 0:
         at, code = field_at(d, at + 1, edn)
@@ -243,7 +266,7 @@ def _line(d, at, edn, row, clock):  # type: ignore[no-untyped-def]
             row[8] = null
             if begin < end:
                 if row[5] < row[6]:
-                    return -1, 0  # a key of the line, too
+                    return -1, 0  # the line already has a key field
                 row[5], row[6] = begin, end
         elif code == KEY and not edn and row[5] == row[6]:
             row[5], at = at, _key_at(d, at)
@@ -261,13 +284,13 @@ def _line(d, at, edn, row, clock):  # type: ignore[no-untyped-def]
             return closed_at(d, at, edn, opened, others), seen
         if byte_at(d, at, COMMA) < 0 or (edn and byte_at(d, at + 1, BLANK) < 0):
             return -1, 0
-        at += edn
+        at += edn  # skip the space after EDN's comma
     return -1, 0
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _lines(d, i, edn, base, rows, line, errors, fs, time, row, clock, counts, table, starts, ends):  # type: ignore[no-untyped-def]
-    """Parse from line i on, until the table of keys is full; the first line that is not done, -1 if one is unusual."""
+    """Parse lines from i on, until the end or until the key table is full. Return the next line to parse, or -1 if one is unusual."""
     kind, f, process, key, value, null, result = rows
     while i < len(kind) and counts[KEYS] < len(starts):
         past, seen = _line(d, line[i], edn, row, clock)
@@ -277,6 +300,8 @@ def _lines(d, i, edn, base, rows, line, errors, fs, time, row, clock, counts, ta
             if past < 0:
                 return -1
             process[i], key[i], f[i] = -1, 0, 0
+        # A client's line must have the required fields, agree with earlier lines on the optional ones, and have its
+        # position as its index.
         elif seen & NEEDED != NEEDED or (fields and (seen ^ fields) & ONCE) or (seen & (1 << INDEX) and row[0] != base + i):
             return -1
         else:
@@ -291,8 +316,10 @@ def _lines(d, i, edn, base, rows, line, errors, fs, time, row, clock, counts, ta
             if row[11]:
                 failed = counts[ERRORS]
                 errors[failed, 0], errors[failed, 1], errors[failed, 2], counts[ERRORS] = base + i, row[11], row[12], failed + 1
+            # A text was new if it got the next free number.
             counts[KEYS] += key[i] == counts[KEYS]
             counts[FS] += number == counts[FS]
+            # This gives PLAIN, KEYED or PAIR; a pair always has a key.
             counts[SHAPES] |= 1 << (row[10] + 2 * (row[5] < row[6]))
             counts[FIELDS] = fields | seen
         i += 1
@@ -302,12 +329,21 @@ def _lines(d, i, edn, base, rows, line, errors, fs, time, row, clock, counts, ta
 
 @njit(cache=True, nogil=True)
 def parse(d, edn, base, rows, line, errors, fs, time, counts):  # type: ignore[no-untyped-def]
-    """Fill the columns: rows as `_lines` names them; line: given for the first; time: filled if it has room; fs: start and end of each name
-    of an f. base: the first line's index. Returns (whether all lines are in the grammar; texts of the keys: starts, ends)."""
+    """Parse one piece into the columns. Return (whether all lines are in the grammar, starts and ends in `d` of the distinct keys).
+
+    base    the position in the history of the piece's first line
+    rows    the piece's slices of the columns kind, f, process, key, value, null and result
+    line    the start of each line in `d`; the caller sets the first
+    errors  gets (position, start, end) of each error
+    fs      gets the start and end of each distinct op name
+    time    gets the times, unless it is empty
+    counts  zeros; gets the totals at KEYS, FS, ERRORS, SHAPES and FIELDS
+    """
     table = np.full(2048, -1, np.int64)
     starts, ends = np.empty(1024, np.int64), np.empty(1024, np.int64)
     row, clock = np.zeros(13, np.int64), np.zeros(1, np.float64)
     i = np.int64(0)
+    # `_parse_lines` is compiled without allocation, so it returns here whenever the key table must grow.
     while True:
         i = _lines(d, i, edn, base, rows, line, errors, fs, time, row, clock, counts, table, starts, ends)
         if i < 0 or i == len(line) - 1:
@@ -317,9 +353,10 @@ def parse(d, edn, base, rows, line, errors, fs, time, counts):  # type: ignore[n
 
 @njit(cache=True, nogil=True, _nrt=False)
 def match(kind, process, key, open_, partner):  # type: ignore[no-untyped-def]
-    """Pair invocations with completions: partner[i] is the other's position, -1 for an op pending at the end.
+    """Pair invocations with completions: set partner[i] to the row of the other one, or -1 for an op pending at the end.
 
-    Returns the number of ops, or -1 if a process has two pending ops, completes one without invocation, or on another key.
+    open_[p] is the pending invocation of process p, and must be -1 at first. Return the number of invocations, or -1 if a process has two
+    pending ops, completes one that it did not invoke, or completes it on another key.
     """
     count = 0
     for i in range(len(kind)):

@@ -1,8 +1,8 @@
-"""Independent keys: a history of many objects, where each op's value contains the object's key.
+"""Independent keys: histories of many objects, in which each op's value contains its object's key.
 
-Why it exists  model inference and all checkers must agree on the objects and their keys.
-Relies on      keys as {"key": k, "value": v}, which is unambiguous (requests may omit the value); or as Jepsen's tuples [k, v], which look
-               like other lists: they are keys if all requests for a value are [k, null].
+Model inference and all checkers use these functions, so that they agree on the objects. A key is written as {"key": k, "value": v}, which
+is unambiguous (an invocation may omit the value), or as Jepsen's tuple [k, v]. Tuples look like any other list, so they count as keys only
+if all reads are invoked with [k, null].
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from splitbrain.harness.op import INVOKE, OK, Op
 
 
 def keyed_by_tuples(ops: Iterable[Op], asking: Set[str]) -> bool:
-    """Jepsen's independent keys: the invocations of all f that request a value are [key, nil].
+    """Return whether values are Jepsen's [key, value] tuples: all ops whose f is in `asking` are invoked with [key, nil].
 
-    Without such requests cas decides: in [k, [old, new]] k is a key if all written values are pairs, too.
+    If there are no such ops, `cas` decides: in [k, [old, new]], k is a key if all written values are pairs too.
     """
     asked = cas = False
     pairs = True
@@ -36,32 +36,35 @@ def keyed_by_tuples(ops: Iterable[Op], asking: Set[str]) -> bool:
 
 
 def answers_by_tuples(ops: Iterable[Op], asking: Set[str]) -> bool:
-    """The same if answers are lists: each must repeat its key. (Some histories request [0 nil] and get plain elements.)"""
+    """Return whether values are tuples, for objects whose reads return lists: each result must also be a pair.
+
+    Some histories invoke reads with [0 nil] and get plain elements back.
+    """
     ops = [op for op in ops if op.is_client and op.f in asking]
     return keyed_by_tuples(ops, asking) and all(is_pair(op.value) for op in ops if op.type == OK)
 
 
 def is_pair(value: Any) -> bool:
-    """[a, b]"""
+    """Return whether the value is a list of two elements."""
     return isinstance(value, list) and len(value) == 2
 
 
 def has_named_key(value: Any) -> bool:
-    """{"key": k, "value": v}, or {"key": k} alone."""
+    """Return whether the value is {"key": k, "value": v}, or {"key": k} alone."""
     return type(value) is dict and "key" in value and value.keys() <= {"key", "value"}
 
 
 def without_key(value: Any, tuples: bool) -> Any:
-    """An op's value without its key."""
+    """Return an op's value without its key."""
     if has_named_key(value):
         return value.get("value")
     return value[1] if tuples and is_pair(value) else value
 
 
 def refuse_missing_keys(history: History, keys: Collection[Any]) -> None:
-    """Raise HistoryError if only some ops have a key: the others would be judged as a separate object.
+    """Raise HistoryError if only some ops have a key, since the others would be checked as a separate object.
 
-    keys: all keys, None for ops without one.
+    `keys` holds all keys, with None for ops that have none.
     """
     if None not in keys or len(keys) < 2:
         return

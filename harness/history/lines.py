@@ -1,8 +1,8 @@
-"""Single lines of a history that is read as arrays, as ops: those of clients when somebody asks, those of the nemesis at once.
+"""Decodes single lines of a history that was read as arrays: the clients' on demand, and the nemesis's at once.
 
-Why it exists  witnesses quote ops, and the compiled readers leave the nemesis's lines to Python, since their values can be anything.
-Relies on      giving the ops that the general reader gives (formats/raw.py). If that depends on other lines in any further way, there
-               are none, and the general reader must read the file.
+Witnesses quote ops, and the kernels leave the nemesis's lines to Python because their values can be anything. The ops must equal those that
+the general reader gives (raw.py). Where that cannot be ensured from these lines alone, the functions return None and the general reader
+takes the file.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from splitbrain.harness.op import INVOKE, Op
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-OURS, NANOSECONDS, SECONDS = "ours", "ns", "s"  # how lines tell order and time: an index and ns; ns or nothing; seconds
+OURS, NANOSECONDS, SECONDS = "ours", "ns", "s"  # clocks: lines have an index and ns; ns or no time; seconds
 RECORD = b"#jepsen.history.Op{"  # since 2022 Jepsen writes operations as records
-MANY = 50  # lines of EDN from which on it pays to rewrite them as JSON
+MANY = 50  # from this many EDN lines on, rewriting them as JSON is faster
 _UNREAD = (HistoryError, EdnError, msgspec.MsgspecError, UnicodeDecodeError, RecursionError, ValueError)
 
 
 def client_ops(lines: Sequence[bytes], places: Iterable[int], *, edn: bool, clock: str) -> list[Op]:
-    """The ops of lines that a compiled reader has accepted, which stand at these positions."""
+    """Decode lines that a kernel has accepted. `places` are their positions in the history."""
     raws = _edn_raws(lines) if edn else map(LOOSE.decode, lines)
     return [
         Op(at, _nanoseconds(raw, clock), raw.process, raw.type, raw.f, value_of(raw), raw.error, raw.node, _mark_final(raw))
@@ -40,7 +40,7 @@ def client_ops(lines: Sequence[bytes], places: Iterable[int], *, edn: bool, cloc
 
 
 def _mark_final(raw: Raw) -> dict[str, Any] | None:
-    """The only field for `ext` that compiled readers let pass."""
+    """Return the op's `ext`. `final?` is the only such field that the kernels accept."""
     return None if raw.final is None else {"final?": raw.final}
 
 
@@ -59,7 +59,7 @@ def _nanoseconds(raw: Raw, clock: str) -> int:
 
 
 def nemesis_raws(lines: Iterable[bytes], *, edn: bool, ours: bool) -> list[Raw] | None:
-    """What these lines say; None unless each is one operation of a nemesis. ours: the file has our header."""
+    """Decode the lines; return None unless each is one operation of a nemesis. `ours` means that the file has our header."""
     try:
         raws = [_our_raw(line) if ours else _raw(line, edn) for line in lines]
     except _UNREAD:
@@ -73,7 +73,7 @@ def _our_raw(line: bytes) -> Raw:
 
 
 def _raw(line: bytes, edn: bool) -> Raw:
-    """Raises: one of _UNREAD."""
+    """Decode one line. Raise one of _DECODE_ERRORS if the general reader must do it."""
     (fields,) = values(line) if edn else [msgspec.json.decode(line)]
     if not isinstance(fields, dict) or not is_spelled_usually(fields):
         raise ValueError("the general reader knows more spellings")
@@ -81,7 +81,7 @@ def _raw(line: bytes, edn: bool) -> Raw:
 
 
 def nemesis_ops(raws: Sequence[Raw], places: Sequence[int], *, ours: bool, clock: str) -> dict[int, Op] | None:
-    """Position -> op; None if the general reader may refuse them. In our own files nothing is filled in."""
+    """Return the ops by position, or None if the general reader may reject them. In our own files nothing is filled in."""
     try:
         ops = ops_of(Path(), raws, 0)
     except HistoryError:
@@ -94,7 +94,10 @@ def nemesis_ops(raws: Sequence[Raw], places: Sequence[int], *, ours: bool, clock
 
 
 def error_texts(data: bytes, errors: NDArray[Any], types: Iterable[str], *, edn: bool) -> Counter[tuple[str, str]]:
-    """(type, the error as text) of clients' completions -> count. errors: rows of (any, begin, end in `data`); types: of their ops."""
+    """Count the clients' completions by (type, error text).
+
+    `errors` has the rows (ignored, begin, end in `data`), and `types` the type of each one's op.
+    """
     texts = Counter((type_, data[begin:end]) for type_, (_, begin, end) in zip(types, errors.tolist(), strict=True))
     told: Counter[tuple[str, str]] = Counter()
     for (type_, text), count in texts.items():

@@ -1,7 +1,7 @@
-"""Logs of applications: operations as JSON or EDN at the end of lines that begin with a date, a level or a host's name.
+"""Extracts operations from application logs, where they follow a date, a level or a host name as JSON or EDN.
 
-Why it exists  applications log operations with their usual logger: `2026-01-02T03:04:05Z INFO {"type": "invoke", ...}`.
-Relies on      an operation and its type being on the same line. Line numbers stay the same, so that errors name the right one.
+Applications log operations with their usual logger: `2026-01-02T03:04:05Z INFO {"type": "invoke", ...}`. An operation must be on one line
+with its type. Line numbers are preserved, so that errors name the right one.
 """
 
 from __future__ import annotations
@@ -10,12 +10,12 @@ import re
 
 from splitbrain.harness.words import counted
 
-HEAD = 4096  # bytes in which the first operation must be
+HEAD = 4096  # the first operation must be within this many bytes
 _TYPE = re.compile(rb'(?i)\{[^\n]*(?:"type"\s*:\s*":?|:type\s+:)(?:invoke|ok|fail|info)\b')
 
 
 def without_prefixes(data: bytes) -> tuple[bytes, list[str]] | None:
-    """The operations of a log, each on its line, with a note on skipped lines; None if this is not such a log."""
+    """Return (the log with only its operations left, notes on skipped lines), or None if it is not such a log."""
     head = data[:HEAD].lstrip()
     if head[:1] in (b"{", b"#", b";", b"(", b"") or re.match(rb"\[\s*[\[{#]", head):
         return None

@@ -1,8 +1,8 @@
-"""Stored runs of Maelstrom: translates their operations, and finds the consistency model that they were held to.
+"""Reads Maelstrom's stored runs: translates their operations, and finds the consistency model that they were held to.
 
-Why it exists  Maelstrom records broadcasts and echoes in its own way, and its sets and counters promise only eventual consistency.
-Relies on      Maelstrom's workloads (src/maelstrom/workload in jepsen-io/maelstrom), and the test's options at the start of jepsen.log.
-               The files beside a history are only searched for text.
+Maelstrom records broadcasts and echoes in its own way, and its sets and counters promise only eventual consistency. This follows
+Maelstrom's workloads (src/maelstrom/workload in jepsen-io/maelstrom) and the test options at the start of jepsen.log. The files next to a
+history are only searched for text.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _MODEL = re.compile(r"^ :consistency-models\s+[(\[]:([A-Za-z0-9+-]+)[)\]]", re.M
 
 
 def translate_ops(history: History) -> None:
-    """Turn `broadcast` into `add` of an eventual set, and an echo's whole answer into the value that came back."""
+    """Turn `broadcast` into `add` on an eventually consistent set, and reduce an echo's reply to the echoed value."""
     fs = {op.f for op in history.ops if op.is_client}
     if "broadcast" in fs and fs <= {"broadcast", "read"}:
         history.header.setdefault("consistency", EVENTUAL)
@@ -35,7 +35,7 @@ def translate_ops(history: History) -> None:
 
 
 def add_promise(history: History, path: Path) -> None:
-    """If the file lies in the folder of a Maelstrom run: name the run's consistency model in the header."""
+    """If the file is in the folder of a Maelstrom run, put that run's consistency model into the history's header."""
     if path.name not in FILES:
         return
     folder = path.absolute().parent
@@ -56,7 +56,7 @@ def add_promise(history: History, path: Path) -> None:
 
 
 def _read_head(path: Path) -> str:
-    """The beginning of a regular file; "" if there is none."""
+    """Return the beginning of a regular file, or "" if it cannot be read."""
     try:
         if not path.is_file():
             return ""

@@ -1,9 +1,10 @@
-"""Reads large regular files straight from the pages of the kernel's cache, without a copy in the process's own memory.
+"""Reads large histories through a memory map, without copying the file into the process's own memory.
 
-Why it exists  a copy takes a tenth of a check's time, and as much memory as the file has.
-Relies on      the readers of arrays, which leave every other file to the general reader: a packed one, one in another encoding, one with a
-               comment or a torn end. And on a process that is ours: if somebody shortens the file, its pages are gone, and the kernel ends
-               the process with a signal. That is caught only to say what happened, so programs that import Splitbrain read a copy.
+A copy takes a tenth of a check's time, and as much memory as the file has. Only the array readers work on a map; compressed files, other
+encodings and anything else that they reject go to the general reader.
+
+If the file is truncated while it is mapped, the operating system kills the process with SIGBUS. The handler can only print what happened
+and exit. So only Splitbrain's own command maps files, and programs that import Splitbrain read a copy.
 """
 
 from __future__ import annotations
@@ -22,12 +23,12 @@ from splitbrain.harness.history.formats import HEAD, OF_FILES, recognise
 if TYPE_CHECKING:
     from splitbrain.harness.history.history import History
 
-LEAST = 800_000  # bytes; smaller files are read at once
-_caught: list[Any] = []  # called by the kernel, so it must stay allocated
+LEAST = 800_000  # smaller files are simply copied
+_caught: list[Any] = []  # keeps the C callbacks alive
 
 
 def read_mapped(path: Path, size: int, format: str) -> History | None:
-    """The history of a large file in a format that has arrays; None if the general reader must read it."""
+    """Return the history of a large file whose format has an array reader, or None if the general reader must read it."""
     with path.open("rb") as file:
         head = file.read(HEAD)
         chosen = recognise(head) if format == "auto" else format
@@ -43,7 +44,7 @@ def read_mapped(path: Path, size: int, format: str) -> History | None:
 
 
 def shortened(path: Path) -> HistoryError:
-    """The error of a file that lost its end while it was read."""
+    """Return the error for a file that was truncated while it was read."""
     return HistoryError(f"{path} got shorter while it was read", "nothing was judged", "copy it, and check the copy")
 
 

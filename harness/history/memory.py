@@ -1,8 +1,8 @@
-"""Checks whether a history fits into the free memory, before the kernel kills the process.
+"""Checks that a history fits into free memory before it is read.
 
-Why it exists  a process killed by the kernel prints nothing, so the user does not learn that memory was the cause, or how much is needed.
-Relies on      measured memory use of each way to read a history, as a multiple of the text (ARRAYS, ..); free memory as the kernel counts
-               it, the limits of this process's control groups (v1 and v2) and of the process itself.
+A process that the OOM killer ends prints nothing, so the user would not learn that memory was the cause, or how much is needed. The need is
+estimated as a measured multiple of the text's size, depending on how it is read. Free memory is the least that the machine, the process's
+cgroups (v1 and v2) and its resource limits allow.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from splitbrain.harness.errors import HistoryError
 
 MB = 1 << 20
 OWN = 80 * MB  # the program itself, with numpy and compiled code
-# Memory per byte of text, beside the text itself. As arrays: registers and other objects, transactions of lists, of registers, sessions.
+# Bytes of memory per byte of text, in addition to the text. "lists" and "transactions" are transactions on lists and on registers.
 ARRAYS = {"objects": 1.0, "lists": 1.7, "transactions": 3.5, "sessions": 7.0}
 OPS = 10.0  # one Python object per operation, including a checker
 SESSIONS = 55.0  # short text, in which each micro-op becomes objects
-VIRTUAL, OWN_VIRTUAL = 8.0, 420 * MB  # the same including memory that is reserved but unused, which counts against a process's own limit
+VIRTUAL, OWN_VIRTUAL = 8.0, 420 * MB  # including reserved but unused memory, which counts against `ulimit`
 SMALL, HEAD = 8 * MB, 1 << 16
-LOW = 48 * MB  # below this a checker is stopped, before the kernel kills other processes
+LOW = 48 * MB  # with less free memory a checker is stopped, before the OOM killer ends other processes
 _KINDS = {
     "sessions": re.compile(rb"\s*(?:[-=]+\s+)*[rw][( ]"),
     "lists": re.compile(rb'.*?(?:\["append"|\[:append)', re.S),
@@ -35,7 +35,7 @@ _PROC, _GROUPS = Path("/proc"), Path("/sys/fs/cgroup")
 
 
 class Free(NamedTuple):
-    """Bytes still available, and the source of that limit; `virtual`: the limit also counts reserved, unused memory."""
+    """The bytes still available under a limit, and a description of it (`bound`). If `virtual`, it counts reserved memory too."""
 
     size: int
     bound: str
@@ -43,12 +43,12 @@ class Free(NamedTuple):
 
 
 def free(proc: Path = _PROC, groups: Path = _GROUPS) -> Free:
-    """The smallest of all limits."""
+    """Return the free memory under the tightest of all limits."""
     return min([*_machine(proc), *_control_groups(proc, groups), *_own(proc)], default=Free(1 << 62, "nothing known"))
 
 
 def low(proc: Path = _PROC, groups: Path = _GROUPS) -> bool:
-    """Whether the machine or a control group is so full that the kernel may soon kill a process."""
+    """Return whether the machine or a cgroup is so full that the OOM killer may soon act."""
     return any(bound.size < LOW for bound in [*_machine(proc), *_control_groups(proc, groups)])
 
 
@@ -67,7 +67,7 @@ def _own(proc: Path) -> Iterator[Free]:
 
 
 def _control_groups(proc: Path, groups: Path) -> Iterator[Free]:
-    """The limits of the process's group and its parents; in a container the path may name groups that are not visible."""
+    """Yield the limits of the process's cgroup and its parents. In a container, its path may name groups that are not visible."""
     try:
         lines = (proc / "self" / "cgroup").read_text().splitlines()
     except OSError:
@@ -98,12 +98,13 @@ def _of_group(group: Path, most: str, used: str, *cached: str) -> Free | None:
         return None
     if limit >= 1 << 60:
         return None
+    # The page cache counts as used, but can be reclaimed.
     held = _fields(group / "memory.stat")
     return Free(max(0, limit - taken + sum(held.get(name, 0) for name in cached)), f"the control group's limit is {text(limit)}")
 
 
 def _fields(path: Path) -> dict[str, int]:
-    """The numbers of lines such as `VmData:  123 kB`, by name."""
+    """Return the numbers in lines such as `VmData:  123 kB`, by name."""
     try:
         words = (line.replace(":", " ").split() for line in path.read_text().splitlines())
         return {word[0]: int(word[1]) for word in words if len(word) > 1 and word[1].isdecimal()}
@@ -112,25 +113,27 @@ def _fields(path: Path) -> dict[str, int]:
 
 
 def text(size: float) -> str:
-    """Bytes as readable text."""
+    """Format a size as MB or GB."""
     return f"{size / (1 << 30):.1f} GB" if size >= 1 << 30 else f"{max(1, round(size / MB))} MB"
 
 
 def refuse_objects(path: Path, data: bytes, times: float = OPS) -> None:
-    """Raise HistoryError if there is not enough memory for one object per operation. Cost: nothing for small files."""
+    """Raise HistoryError if there is not enough memory for one object per operation. Small files are not checked."""
     if len(data) > SMALL:
         refuse_beyond(path, len(data), times, data[:HEAD], held=1.0)
 
 
 def refuse_large(path: Path, size: int, head: bytes, copies: int = 1) -> None:
-    """Raise HistoryError if memory is not enough for a text of this size even as arrays; `head`: its beginning; copies: 0 if it is read
-    from its file's pages."""
+    """Raise HistoryError if there is not enough memory for a text of this size, even as arrays.
+
+    `head` is its beginning. `copies` is the number of copies of the text itself: 0 if it is memory-mapped.
+    """
     kind = next(kind for kind, known in _KINDS.items() if known.match(head))
     refuse_beyond(path, size, ARRAYS[kind] + copies, head)
 
 
 def refuse_beyond(path: Path, size: int, times: float, head: bytes, held: float = 0.0) -> None:
-    """Raise HistoryError if a text of this size needs more memory than there is: `times` its size, of which `held` is already in use."""
+    """Raise HistoryError unless `times` * `size` bytes fit into memory, of which `held` * `size` are already allocated."""
     there = free()
     times, own = (max(times, VIRTUAL), OWN_VIRTUAL) if there.virtual else (times, OWN)
     need = round(size * times) + own
@@ -145,7 +148,7 @@ def refuse_beyond(path: Path, size: int, times: float, head: bytes, held: float 
 
 
 def _way_out(path: Path, head: bytes, size: float) -> str:
-    """Suggest more memory, or checking only the beginning of the history, if its lines are in time order. size: what fits."""
+    """Suggest more memory or, if the history has one op per line, checking only its first `size` bytes."""
     more = "provide that much memory"
     lines = head.count(b"\n")
     if size < MB or not lines or not head.lstrip().startswith((b"{", b"#jepsen")) or path.suffix in (".gz", ".bz2", ".xz", ".zip", ".zst"):

@@ -1,7 +1,10 @@
-"""The outline of a history as arrays: who did what, where, when and with which outcome, but not with which values.
+"""The outline of a history as arrays: which process did what, where, when and with which outcome, but without the values.
 
-Why it exists  counts, coverage and plots look at every operation of a run, and ten minutes at full rate have millions.
-Relies on      run_lines.py, which reads the same arrays from a large run's file without making an object for each line.
+Counts, coverage and plots look at every operation of a run, and ten minutes at full rate produce millions. On the outline these are numpy
+expressions: `outline.of_clients(OK) & outline.named("read")` is the mask of successful reads.
+
+Invariant: entry i of every array describes op i, so a mask selects ops (`History.where`). The outline is the same whether it is built here
+from objects or parsed from a long run's file by run_lines.py.
 """
 
 from __future__ import annotations
@@ -20,12 +23,13 @@ Mask = NDArray[np.bool_]
 
 
 class Outline(NamedTuple):
-    """One entry per line, in order.
+    """Parallel arrays with one entry per op, in order.
 
-    kind     as in KINDS
-    process  -1 for the nemesis
-    f, node  numbers in `names`, where no node is ""
-    erred    whether it has an error
+    kind     the op's type, coded as in KINDS
+    process  the client's number; -1 for the nemesis
+    time     ns since the start of the run
+    f, node  indexes into `names`; an op without a node has the name ""
+    erred    whether the op has an error
     """
 
     kind: NDArray[np.int8]
@@ -37,26 +41,32 @@ class Outline(NamedTuple):
     names: list[str]
 
     def of_clients(self, type_: str) -> Mask:
-        """The clients' lines of this type."""
+        """Return the mask of the clients' ops of this type."""
         found: Mask = (self.kind == KINDS[type_]) & (self.process >= 0)
         return found
 
     def named(self, f: str) -> Mask:
-        """The lines with this f."""
+        """Return the mask of the ops with this f."""
         found: Mask = self.f == (self.names.index(f) if f in self.names else -1)
         return found
 
     def counted(self, numbers: NDArray[np.int32]) -> dict[str, int]:
-        """How often each name occurs in a part of `f` or `node`, in the order of the alphabet."""
+        """Count how often each name occurs in a selection of `f` or `node`, sorted by name."""
         return dict(sorted((self.names[number], count) for number, count in enumerate(np.bincount(numbers).tolist()) if count))
 
     def calls(self) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-        """The clients' invocations in order, and the completion of each, or -1. Raises: HistoryError if they do not alternate."""
-        small = self.process.astype(np.int16) if self.process.max(initial=0) < 1 << 15 else self.process  # sorted in linear time
-        order = np.argsort(small, kind="stable")[np.count_nonzero(small < 0) :]
+        """Return the positions of the clients' invocations, and of each one's completion (-1 if it is pending).
+
+        Raise HistoryError if the invocations and completions of a process do not alternate.
+        """
+        # A stable sort by process puts each completion right after its invocation. For example, the processes [0, 1, 1, 0]
+        # give the order [0, 3, 1, 2], and so the pairs (0, 3) and (1, 2).
+        small = self.process.astype(np.int16) if self.process.max(initial=0) < 1 << 15 else self.process  # numpy radix-sorts int16
+        order = np.argsort(small, kind="stable")[np.count_nonzero(small < 0) :]  # the nemesis sorts first and is dropped
         process, invokes = small[order], self.kind[order] == KINDS[INVOKE]
-        follows = np.zeros(len(order), np.bool_)  # an invocation by the same process
+        follows = np.zeros(len(order), np.bool_)  # whether the previous entry is an invocation by the same process
         follows[1:] = invokes[:-1] & (process[1:] == process[:-1])
+        # A completion must follow such an invocation, and an invocation must not.
         if (wrong := follows == invokes).any():
             raise HistoryError(f"op {order[wrong].min()}: the invocations and completions of its process do not alternate")
         done = np.full(len(self.kind), -1, np.int64)
@@ -66,7 +76,7 @@ class Outline(NamedTuple):
 
 
 def outline_of(ops: Sequence[Op]) -> Outline:
-    """The outline of ops that are objects already."""
+    """Return the outline of ops that are already objects."""
     names: dict[str, int] = {}
     return Outline(
         np.array([KINDS[op.type] for op in ops], np.int8),

@@ -1,7 +1,6 @@
-"""Reads compressed histories: gzip, bzip2, xz, a zip of one file; zstd if Python supports it.
+"""Reads compressed histories with the standard library: gzip, bzip2, xz, a zip of one file, and zstd if Python supports it.
 
-Why it exists  users need not unpack 300 MB of text to check it.
-Relies on      the standard library. An archive of several files is refused, since it is unclear which one is meant.
+An archive of several files is rejected, since it is unclear which one is meant.
 """
 
 from __future__ import annotations
@@ -21,14 +20,14 @@ from splitbrain.harness.errors import HistoryError
 from splitbrain.harness.history import memory
 
 PART = 64 << 20  # bytes unpacked at a time
-MOST = 8 << 30  # maximum unpacked size; a history of some fifty million operations
+MOST = 8 << 30  # a history of some fifty million operations
 KINDS = {b"\x1f\x8b": "gzip", b"BZh": "bzip2", b"\xfd7z": "xz", b"\x28\xb5": "zstd", b"PK": "zip", b"7z\xbc": "7z", b"Rar": "rar"}
 COMMANDS = {"zstd": "zstd -d", "7z": "7z x", "rar": "unrar x"}
 _BROKEN = (EOFError, OSError, ValueError, RuntimeError, zlib.error, lzma.LZMAError, zipfile.BadZipFile)
 
 
 def unpacked(path: Path, data: bytes) -> bytes:
-    """The content. Raises: HistoryError if it is damaged, too large, or not supported by this Python."""
+    """Return the decompressed data. Raise HistoryError if it is damaged, too large, or not supported by this Python."""
     kind = next(kind for mark, kind in KINDS.items() if data.startswith(mark))
     try:
         with _opened(path, BytesIO(data), kind) as file:
@@ -38,14 +37,13 @@ def unpacked(path: Path, data: bytes) -> bytes:
         raise HistoryError(seen, way_out="copy it again, or unpack the intact part and use that") from error
     if len(content) > MOST:
         raise HistoryError(f"{path} is larger than {MOST >> 30} GB when unpacked", way_out="give a smaller part of the history")
-    if content[257:262] == b"ustar":
+    if content[257:262] == b"ustar":  # a tar archive
         _refuse_archive(path, "several files")
     return content
 
 
 def _content(path: Path, file: IO[bytes]) -> bytes:
-    """The unpacked data, up to one byte more than allowed, if there is enough memory to check it; its size is known only after
-    unpacking."""
+    """Read up to one byte more than allowed. Free memory is checked after each chunk, since the size is not known in advance."""
     parts, size = list[bytes](), 0
     while size <= MOST and (part := file.read(min(PART, MOST + 1 - size))):
         parts.append(part)

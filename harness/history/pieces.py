@@ -1,7 +1,10 @@
-"""The text of a large history in pieces that are read side by side, and memory for what they give.
+"""Splits the text of a large history into pieces that are parsed in parallel, and allocates arrays for the results.
 
-Why it exists  every compiled reader cuts its file at line ends, counts the lines of each piece, and needs arrays of unknown size.
-Relies on      `data` being bytes or a file's pages, which have the same methods.
+Every array reader works the same way: split the text at line ends, count the lines of each piece, and let one thread per piece fill its own
+slice of the arrays. For example, 40 MB on two cores give the bounds [0, b, 40 MB], where b is the first line start after 20 MB. If the
+first piece has 90,000 lines, the second thread writes from entry 90,000 on.
+
+Invariant: every piece is non-empty and consists of whole lines. `data` is bytes or a memory map, which have the same methods.
 """
 
 from __future__ import annotations
@@ -16,37 +19,37 @@ from splitbrain.harness.compiled.threads import cores, side_by_side
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-LEAST_PIECE = 8 << 20  # bytes; a smaller one is not worth a thread
-PIECE, NEWLINE = 1 << 18, ord("\n")  # bytes looked at together
-HUGE = 16 << 20  # bytes from which on pages of 2 MB save more time than they waste memory
-WINDOW = 1 << 16  # bytes at a file's beginning or end that show what it is like
+LEAST_PIECE = 8 << 20  # a smaller piece is not worth a thread
+PIECE, NEWLINE = 1 << 18, ord("\n")  # newlines are counted block by block; smaller arrays are not memory-mapped
+HUGE = 16 << 20  # from this size on, 2 MB pages save more time than they waste memory
+WINDOW = 1 << 16  # how much of a file's beginning or end is inspected to tell its kind
 BLANKS = b" \t\r\n"
 
 
 def room(count: int, dtype: str) -> NDArray[Any]:
-    """An array of which most may stay unused: it takes memory only where something is written, whatever its size."""
+    """Return an array that uses physical memory only where it is written, so that it can be sized for the worst case."""
     import numpy as np
 
     kind = np.dtype(dtype)
     if count * kind.itemsize < PIECE:
         return np.empty(count, kind)
-    flags = mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS | getattr(mmap, "MAP_NORESERVE", 0x4000)  # it has the name since Python 3.12
+    flags = mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS | getattr(mmap, "MAP_NORESERVE", 0x4000)  # Python has this name since 3.12
     pages = mmap.mmap(-1, count * kind.itemsize, flags=flags)
     if len(pages) >= HUGE:
-        with suppress(OSError, AttributeError):  # a kernel without huge pages
+        with suppress(OSError, AttributeError):  # the system has no huge pages
             pages.madvise(mmap.MADV_HUGEPAGE)
     return np.ndarray(count, kind, pages)
 
 
 def shorten(array: NDArray[Any], count: int) -> None:
-    """Give back the memory of a `room` behind its first entries."""
-    start = -(-count * array.itemsize // mmap.PAGESIZE) * mmap.PAGESIZE
+    """Give back the memory behind the first `count` entries of an array from `reserve_array`."""
+    start = -(-count * array.itemsize // mmap.PAGESIZE) * mmap.PAGESIZE  # rounded up to a page boundary
     if isinstance(array.base, mmap.mmap) and start < len(array.base):
         array.base.madvise(mmap.MADV_DONTNEED, start)
 
 
 def newlines(data: Any, begin: int, end: int | None = None) -> int:
-    """The number of lines from `begin` on; the last needs no line end."""
+    """Return the number of lines from `begin` to `end`. The last one need not end in a newline."""
     import numpy as np
 
     text = np.frombuffer(data, np.uint8)[:end]
@@ -55,7 +58,7 @@ def newlines(data: Any, begin: int, end: int | None = None) -> int:
 
 
 def last_line(data: Any) -> tuple[int, int]:
-    """Where the last line that is not blank begins and ends, without its line end."""
+    """Return the start and end of the last line that is not blank, without its newline."""
     end = len(data)
     while end and data[end - 1] in BLANKS and len(data) - end < WINDOW:
         end -= 1
@@ -63,13 +66,14 @@ def last_line(data: Any) -> tuple[int, int]:
 
 
 def pieces(data: Any, begin: int, end: int | None = None) -> list[int]:
-    """Where the pieces begin that are read side by side, each with a line, and the end."""
+    """Return the start of each piece, followed by the end. There is at most one piece per core."""
     end = len(data) if end is None else end
     count = max(1, min(cores(), (end - begin) // LEAST_PIECE))
     places = [begin + (end - begin) * number // count for number in range(1, count)]
+    # Move each cut to the next line start. The set merges cuts that fall into the same line.
     return sorted({begin, *(data.find(b"\n", place, end) + 1 or begin for place in places), end})
 
 
 def lines_of(data: Any, bounds: Sequence[int]) -> list[int]:
-    """The number of lines in each piece."""
+    """Return the number of lines in each piece."""
     return side_by_side(lambda number: newlines(data, bounds[number], bounds[number + 1]), len(bounds) - 1)

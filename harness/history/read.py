@@ -1,7 +1,6 @@
-"""Reading a history of any format from a file or folder.
+"""Reads a history of any format from a file or folder.
 
-Why it exists  all commands that check, explain or convert use this, so that paths are interpreted and refused in the same way.
-Relies on      the formats (formats/), which are recognised by content.
+All commands that check, explain or convert use this, so they interpret and reject paths in the same way.
 """
 
 from __future__ import annotations
@@ -23,9 +22,9 @@ OF_JEPSEN = ("history.edn", "test.jepsen", "history.txt", "jepsen.log")  # the f
 
 
 def read_history(path: Path, format: str = "auto", *, every_op: bool = False) -> History:
-    """The history in a file or a run's folder. every_op: all will be needed as objects, so arrays would be of no use.
+    """Return the history in a file or a run's folder. With `every_op` all ops are needed as objects, so arrays are skipped.
 
-    Raises: HistoryError naming the file, the line and what was expected. An incomplete last line of our own format is dropped with a note.
+    Raise HistoryError, naming the file, the line and what was expected, if it is invalid. An incomplete last line is dropped with a note.
     """
     named = format_named(format) if format != "auto" else None
     path, names = _place(path, format)
@@ -41,7 +40,7 @@ def read_history(path: Path, format: str = "auto", *, every_op: bool = False) ->
 
 
 def _unchanged(path: Path, before: int, history: History) -> History:
-    """The history, with a note if the file grew. Raises: HistoryError if it got shorter."""
+    """Return the history, with a note if the file grew while it was read. Raise HistoryError if it shrank."""
     if (after := _size(path)) < before:
         raise mapped.shortened(path)
     if after > before:
@@ -50,7 +49,7 @@ def _unchanged(path: Path, before: int, history: History) -> History:
 
 
 def _read(path: Path, format: str, named: Format | None, names: bytes, every_op: bool) -> History:
-    """The history by its format's own reader. names: of a folder's files."""
+    """Read the history with its format's reader. `names` lists the files if the path is a folder."""
     data = b"" if names else _content(path)
     head, folder = names or data, bool(names)
     chosen = recognise(head, folder) if format == "auto" else format
@@ -89,7 +88,7 @@ def _read(path: Path, format: str, named: Format | None, names: bytes, every_op:
 
 
 def _place(path: Path, format: str) -> tuple[Path, bytes]:
-    """(file, nothing) or (folder, names of its files for the formats)."""
+    """Return (the history file, b""), or (the folder, its file names) for a format that reads a whole folder."""
     try:
         if path.is_dir():
             names = "\n".join(sorted(entry.name for entry in path.iterdir())).encode()
@@ -106,7 +105,7 @@ def _place(path: Path, format: str) -> tuple[Path, bytes]:
 
 
 def _content(path: Path) -> bytes:
-    """The file's text, if there is enough memory to check it."""
+    """Return the file's text as UTF-8, after checking that there is enough memory."""
     try:
         _refuse_large(path, path.stat().st_size)
         data = as_text(path, path.read_bytes())
@@ -131,7 +130,7 @@ def _size(path: Path) -> int:
 
 
 def _history_in(folder: Path) -> Path | None:
-    """The history in a run's folder: ours, or the first existing file of a Jepsen run."""
+    """Return the history file in a run's folder: ours, or else the first of a Jepsen run's files that is not empty."""
     files = [folder / name for name in ("history.jsonl", *OF_JEPSEN)]
     return next((file for file in files if file.is_file() and file.stat().st_size), files[0] if files[0].is_file() else None)
 
@@ -141,7 +140,7 @@ def _unread(path: Path, error: OSError) -> HistoryError:
 
 
 def compile_kernels() -> None:
-    """Compile the code for large histories by reading and checking a small one; cached for later processes."""
+    """Compile and cache all kernels by reading and checking small histories."""
     from splitbrain.harness.history.edn_lines import raws_of_lines
     from splitbrain.harness.history.formats import text_objects
     from splitbrain.harness.history.run_lines import read_run_lines

@@ -1,7 +1,13 @@
-"""The lines of our own runs, compiled: the outline of each, and its value if that is an integer.
+"""The kernels of run_lines.py: they parse the lines of Splitbrain's own runs into the outline and the integer values.
 
-Why it exists  see run_lines.py.
-Relies on      the form in which the journal writes an op: all fields, in their order, without blanks.
+The journal writes every op in one fixed form, with all fields in order and without spaces:
+
+    {"index":7,"time":120,"process":2,"type":"ok","f":"add","value":5,"error":null,"node":"n1","ext":null}
+
+So a line is parsed by a straight sequence of matches. This one gives kind 1, process 2, time 120, value 5, and the numbers of the names
+"add" and "n1". Invariant: a line either matches completely or gets the kind UNPARSED and is left to the caller.
+
+`d` and `at` follow the conventions in scan.py.
 """
 
 from __future__ import annotations
@@ -19,12 +25,12 @@ _TIME, _PROCESS, _TYPE, _F, _VALUE, _ERROR, _NODE, _EXT = (
 _INVOKE, _OK, _FAIL, _INFO = (as_bytes(f'"{name}"') for name in ("invoke", "ok", "fail", "info"))
 MOST_NAMES = 1024
 ODD = -1  # the kind of a line that is left to the caller
-NOTHING, OTHER = -(1 << 62), 1 - (1 << 62)  # values: null; neither null nor an integer of at most 18 digits
+NOTHING, OTHER = -(1 << 62), 1 - (1 << 62)  # codes in the column `value`, outside the range of 18-digit integers
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _kind_at(d, at):  # type: ignore[no-untyped-def]
-    """(position after a type, its number), or (-1, ..)."""
+    """Parse a type. Return (the position after it or -1, its code)."""
     past, kind = literal_at(d, at, _INVOKE), 0
     if past < 0:
         past, kind = literal_at(d, at, _OK), 1
@@ -37,7 +43,7 @@ def _kind_at(d, at):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _value_at(d, at):  # type: ignore[no-untyped-def]
-    """(position after any value; the integer, NOTHING or OTHER), or (-1, ..)."""
+    """Parse any value. Return (the position after it or -1, the integer or NULL_VALUE or NON_INTEGER)."""
     past = literal_at(d, at, _NULL)
     if past >= 0:
         return past, NOTHING
@@ -48,11 +54,16 @@ def _value_at(d, at):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def parse(d, begin, first, kind, process, time, f, node, erred, value, line):  # type: ignore[no-untyped-def]
-    """Fill the columns from the lines at `begin`, whose indices count from `first`. Returns (starts, ends) of the names' JSON texts."""
+    """Fill the columns from the lines at `begin`, whose indices count from `first`. The text must end with a newline.
+
+    The columns are those of `Outline`, plus `value` and `line` (the start of each line). `f` and `node` share one numbering of names.
+    Return the (starts, ends) in `d` of these names as JSON.
+    """
     table, starts, ends = np.full(4 * MOST_NAMES, -1, np.int64), np.empty(MOST_NAMES, np.int64), np.empty(MOST_NAMES, np.int64)
     names = np.int64(0)
     for i in range(len(kind)):
         line[i] = begin
+        # A mismatch gives -1, which every later step passes on, so one test at the end suffices.
         at, index = integer_at(d, literal_at(d, begin, _INDEX))
         at, time[i] = integer_at(d, literal_at(d, at, _TIME))
         at, process[i] = integer_at(d, literal_at(d, at, _PROCESS))
@@ -73,6 +84,7 @@ def parse(d, begin, first, kind, process, time, f, node, erred, value, line):  #
             continue
         erred[i] = error != NOTHING
         f[i] = text_number(d, f_at, f_end, table, starts, ends, names)
+        # A name was new if it got the next free number.
         names += f[i] == names
         node[i] = text_number(d, node_at, node_end, table, starts, ends, names)
         names += node[i] == names

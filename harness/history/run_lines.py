@@ -1,8 +1,7 @@
-"""The lines of a large run of our own, with their outline; an op becomes an object only when somebody asks for it.
+"""Reads a long run of Splitbrain's own as an outline; ops become objects only on demand.
 
-Why it exists  as objects, the operations of ten minutes at full rate take a minute and ten times the size of their file.
-Relies on      the grammar of run_kernels.py. Other lines are decoded one by one: those of the nemesis are kept; with any other the file
-               goes to the general reader.
+As objects, the operations of ten minutes at full rate take a minute to read and ten times the memory of their file. Lines that the kernel
+(run_kernels.py) does not accept are decoded by Python. They must be the nemesis's; otherwise the general reader takes the file.
 """
 
 from __future__ import annotations
@@ -20,11 +19,15 @@ from splitbrain.harness.history.outline import KINDS, Outline
 from splitbrain.harness.history.pieces import lines_of, pieces
 from splitbrain.harness.op import Op
 
-LONG = 1 << 20  # bytes of a line that is decoded only once, such as the read of a large set
+LONG = 1 << 20  # longer lines, such as the read of a large set, are decoded only once
 
 
 class RunLines:
-    """value: of each line the integer, or NOTHING or OTHER of run_kernels.py. line: where each begins in `data`, and the end."""
+    """The lines of a run with their outline.
+
+    value  for each line: its integer value, or `NOTHING` or `OTHER` of run_kernels.py
+    line   where each line starts in `data`; one more entry for the end
+    """
 
     def __init__(self, data: bytes, outline: Outline, value: NDArray[np.int64], line: NDArray[np.int64]) -> None:
         self.data, self.outline, self.value, self.line = data, outline, value, line
@@ -32,11 +35,11 @@ class RunLines:
         self._long: dict[int, Op] = {}
 
     def text(self, at: int) -> bytes:
-        """The line at this position."""
+        """Return the line at this position."""
         return self.data[self.line[at] : self.line[at + 1]]
 
     def ops(self, numbers: NDArray[np.int64]) -> list[Op]:
-        """The ops at these positions."""
+        """Decode the ops at these positions."""
         return [self._long.get(at) or self._op(at) for at in numbers.tolist()]
 
     def _op(self, at: int) -> Op:
@@ -48,7 +51,7 @@ class RunLines:
 
 
 def read_run_lines(data: bytes, begin: int) -> RunLines | None:
-    """The lines from `begin` on, or None if a client's line is unusual. Cost: 42 bytes of memory a line."""
+    """Parse the lines from `begin` on; return None if a client's line is unusual. This takes 42 bytes of memory per line."""
     if data[-1:] != b"\n" or begin == len(data):
         return None
     try:
@@ -64,6 +67,7 @@ def read_run_lines(data: bytes, begin: int) -> RunLines | None:
     kind, process, time, f, node, erred, value = columns
     line, text = np.full(firsts[-1] + 1, len(data), np.int64), np.frombuffer(data, np.uint8)
     found = side_by_side(lambda n: parse(text, bounds[n], firsts[n], *(column[parts[n]] for column in (*columns, line))), len(parts))
+    # Each piece has numbered its names independently. Translate them to one numbering.
     names: dict[str, int] = {}
     for part, (starts, ends) in zip(parts, found, strict=True):
         called = [msgspec.json.decode(data[start:end]) or "" for start, end in zip(starts, ends, strict=True)] or [""]

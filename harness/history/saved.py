@@ -1,8 +1,8 @@
-"""Handles compression, encodings and line ends of files, so that the formats get only UTF-8 with plain line ends.
+"""Undoes compression, encodings and line-end conventions, so that the formats get plain UTF-8 with newlines.
 
-Why it exists  editors, spreadsheets, Windows and mail programs change the bytes of a text but not its content.
-Relies on      magic bytes of compressed files, a byte-order mark, the zeros in UTF-16. An old code page has no mark and is not guessed: the
-               error names the line and the way to convert the file.
+Editors, spreadsheets, Windows and mail programs change the bytes of a text but not its content. Their changes are detected by magic bytes,
+a byte-order mark, or the zeros in UTF-16. A legacy code page has no mark and is not guessed: the error names the line and how to convert
+the file.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pathlib import Path
 
 from splitbrain.harness.errors import HistoryError
 
-HEAD = 64  # within this many first bytes binary files have a zero
+HEAD = 64  # binary files have a zero within this many bytes
 FENCE = b"```"
 _COMMENTS = re.compile(rb"(?:\s*(?://|# )[^\n]*\n)+(?=\s*(?:[\[{]|#\S))")
 NO_TEXT = b"\xc0"  # never valid in UTF-8; starts a Fressian map
@@ -24,7 +24,7 @@ _SPACED = {"utf-16-le": re.compile(rb"(?:[\t\n\r -~]\0){8}"), "utf-16-be": re.co
 
 
 def as_text(path: Path, data: bytes) -> bytes:
-    """The text of a file as plain UTF-8; binary files are unchanged. Raises: HistoryError. Cost: nothing for a normal file."""
+    """Return a file's text as plain UTF-8, and a binary file unchanged. Raise HistoryError if it cannot be decoded."""
     if _PACKED.match(data) is not None:
         from splitbrain.harness.history.packed import unpacked  # imports four modules that are needed only here
 
@@ -43,7 +43,7 @@ def as_text(path: Path, data: bytes) -> bytes:
 
 
 def _without_frame(data: bytes) -> bytes:
-    """The text without a Markdown code fence around it, and without comments above JSON; line numbers stay the same."""
+    """Remove a Markdown code fence around the text, and comments above JSON, preserving line numbers."""
     lines = data.split(b"\n")
     if data.startswith(FENCE):
         end = next((i for i, line in enumerate(lines[1:], 1) if line.strip() == FENCE), len(lines))
@@ -77,7 +77,7 @@ def refuse_old_encoding(path: Path, data: bytes) -> None:
 
 
 def old_encoding(path: Path, data: bytes, error: UnicodeDecodeError) -> tuple[str, str, str]:
-    """(file and line, the error, how to fix it)."""
+    """Return (file and line, message, hint) for a text that is not UTF-8."""
     line = data.count(b"\n", 0, error.start) + 1
     what = f"byte 0x{data[error.start]:02x} is not UTF-8, so the file is binary, or text in an old encoding"
     way_out = f"save it as UTF-8; from Windows-1252: iconv -f WINDOWS-1252 -t UTF-8 {shlex.quote(str(path))} > NEW"

@@ -1,7 +1,7 @@
-"""A summary of a history's beginning, for recognising its model: names of operations, written values, and results of reads.
+"""A summary of a history's first operations, from which its model is recognised.
 
-Why it exists  models share names of operations and differ in the values, which are analysed once for all models.
-Relies on      the first operations being like the others.
+Different models share operation names and differ only in the values, so these are analysed once for all models. The first operations are
+assumed to be representative.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ FIRST = 5000  # number of analysed operations
 
 
 class Seen:
-    """fs: the names (`f`) of the clients' first operations."""
+    """What the first client operations of a history look like. `clients` holds these ops, and `fs` their names (`f`)."""
 
     def __init__(self, history: History, first: int = FIRST) -> None:
         self.history = history
@@ -27,18 +27,18 @@ class Seen:
         self.fs = {op.f for op in self.clients}
 
     def values(self, f: str, type_: str) -> list[Any]:
-        """The values of such operations, without their keys."""
+        """Return the values of the ops with this name and type, without their keys."""
         return [without_key(op.value, self._tuples) for op in self.clients if op.f == f and op.type == type_]
 
     @cached_property
     def answers(self) -> list[Any]:
-        """Non-empty results of reads, with keys."""
+        """The results of reads that are not null, with their keys."""
         reads = (op.value for op in self.clients if op.f == "read" and op.type == OK)
         return [value for value in reads if without_key(value, self._tuples) is not None]
 
     @cached_property
     def found(self) -> list[Any]:
-        """The same without keys."""
+        """The results of reads that are not null, without their keys."""
         return [without_key(value, self._tuples) for value in self.answers]
 
     @cached_property
@@ -47,13 +47,13 @@ class Seen:
         return [without_key(op.value, self._tuples) for op in self.clients if op.f == "write" and op.value is not None]
 
     def changes(self, kind: type) -> bool:
-        """Whether reads return a list (a map), though no list (map) was written."""
+        """Return whether all reads return a `kind` (list or dict), although none was written."""
         found, written = self.found, self.written
         return bool(found and written) and all(isinstance(v, kind) for v in found) and not any(isinstance(v, kind) for v in written)
 
     @cached_property
     def writes_micro_ops(self) -> bool:
-        """Whether writes are written as [["w", key, value]]."""
+        """Whether the values of writes have the form [["w", key, value]]."""
         return bool(self.written) and all(isinstance(v, list) and v and isinstance(v[0], list) and v[0][:1] == ["w"] for v in self.written)
 
     @cached_property
@@ -74,12 +74,12 @@ class Seen:
 
     @property
     def adds(self) -> bool:
-        """Whether the only operations are add and read."""
+        """Whether the only operations are add, remove and read, and not only reads."""
         return bool(self.fs & {"add", "remove"}) and self.fs <= {"add", "read", "remove"}
 
     @cached_property
     def counts(self) -> bool:
-        """Whether added values are summed: reads return a number, not a list; without a read, the same number is added repeatedly."""
+        """Whether the object is a counter, not a set: reads return a number or, without reads, some number is added repeatedly."""
         ops = self.history.ops
         tuples = answers_by_tuples(ops, READS)
         reads = (without_key(op.value, tuples) for op in ops if op.is_client and op.f == "read" and op.type == OK)
@@ -95,5 +95,5 @@ class Seen:
 
 
 def is_read_txn(value: Any) -> bool:
-    """Whether a value is a transaction that only reads: [["r", key, value], ...]."""
+    """Return whether a value is a transaction that only reads: [["r", key, value], ...]."""
     return isinstance(value, list) and bool(value) and all(isinstance(mop, list) and len(mop) == 3 and mop[0] == "r" for mop in value)

@@ -1,8 +1,14 @@
-"""Columns of a large history of sessions, straight from the bytes of Plume's or AWDIT's text or of Cobra's logs.
+"""Reads a large history of sessions (Plume's or AWDIT's text, Cobra's logs) straight into arrays.
 
-Why it exists  creating a million transactions as Python objects takes a minute; as arrays they take a second.
-Relies on      the compiled grammar (session_kernels.py): a file with any other line gets no columns and goes to the format's own reader.
-               Both give the same history.
+Creating a million transactions as Python objects takes a minute; as arrays they take a second. A kernel (session_kernels.py) parses one
+array entry per micro-op. These are then grouped into transactions, each a contiguous range of micro-ops, ordered by session:
+
+    w(1,5,0,0)      micro-ops      write [T, F, F]   key [1, 2, 1]   value [5, 0, 5]   null [F, T, F]
+    r(2,0,0,0)      transactions   session [0, 1]    start [0, 2]    size [2, 1]
+    r(1,5,1,7)
+
+Invariant: the result equals the history that the format's general reader gives. A file with a line outside the kernel's grammar gets no
+columns and goes to that reader.
 """
 
 from __future__ import annotations
@@ -27,12 +33,13 @@ if TYPE_CHECKING:
 
 
 class SessionColumns(NamedTuple):
-    """Transactions, ordered by session; transaction i has the ops 2 i (its invocation) and 2 i + 1 (its completion).
+    """Transactions as arrays, ordered by session. Transaction i has the ops 2i (invocation) and 2i + 1 (completion).
 
-    session      per transaction: its session's number; ok: whether it committed
-    start, size  per transaction: its micro-ops
-    write, key, value, null   per micro-op; null: a read of the initial state (`value` is then ignored)
-    unsigned     keys and values are unsigned numbers
+    session, ok        per transaction: the number of its session, and whether it committed
+    start, size        per transaction: the range of its micro-ops
+    write, key, value  per micro-op
+    null               per micro-op: it read the initial state, so `value` is ignored
+    unsigned           keys and values are to be read as uint64
     """
 
     session: Ints
@@ -47,7 +54,7 @@ class SessionColumns(NamedTuple):
 
     @property
     def kind(self) -> NDArray[np.int8]:
-        """Per op: its number in TYPES."""
+        """The type of each op, as an index into TYPES."""
         import numpy as np
 
         kinds = np.zeros(2 * len(self.ok), np.int8)
@@ -55,11 +62,11 @@ class SessionColumns(NamedTuple):
         return kinds
 
     def ops(self, numbers: Ints) -> list[Op]:
-        """The ops at these positions."""
+        """Build the ops at these positions."""
         return [self.op(number) for number in numbers.tolist()]
 
     def op(self, number: int) -> Op:
-        """One op."""
+        """Build the op at this position."""
         txn, completes = divmod(number, 2)
         ok = bool(self.ok[txn])
         mops: list[list[Any]] = [[f, key, value if f == "w" or (completes and ok) else None] for f, key, value in self.mops(txn)]
@@ -67,19 +74,20 @@ class SessionColumns(NamedTuple):
         return Op(number, 0, int(self.session[txn]), type_, "txn", mops, ABORTED_ERROR if completes and not ok else None)
 
     def writing(self, pairs: Iterable[tuple[Any, ...]]) -> list[Op]:
-        """The invocations of transactions that may write one of these (key, value): all that do, and perhaps some more."""
+        """Return the invocations of all transactions that write one of these (key, value) pairs, and perhaps some more."""
         import numpy as np
 
         numbers = [pair for pair in pairs if None not in pair]
         keys, values = (np.array([pair[at] % (1 << 64) for pair in numbers], np.uint64).view(np.int64) for at in (0, 1))
         found = np.flatnonzero(np.isin(self.key, keys))
         found = found[self.write[found] & np.isin(self.value[found], values)]
+        # A micro-op belongs to the last non-empty transaction that starts at or before it.
         by_start = np.flatnonzero(self.size)
         by_start = by_start[np.argsort(self.start[by_start], kind="stable")]
         return self.ops(2 * np.unique(by_start[np.searchsorted(self.start[by_start], found, side="right") - 1]))
 
     def holding(self, value: Any) -> Flags:
-        """Per micro-op whether it reads or writes this value; None is the initial state."""
+        """Return the mask of the micro-ops that read or write this value. None stands for the initial state."""
         if value is None:
             return self.null
         least = 0 if self.unsigned else -(1 << 63)
@@ -89,12 +97,12 @@ class SessionColumns(NamedTuple):
         return held
 
     def starting_as(self, initial: Any) -> SessionColumns | None:
-        """The same with reads of this value as reads of the initial state; None if somebody writes it."""
+        """Return a copy in which reads of `initial` are reads of the initial state, or None if that value is written."""
         starts = self.holding(initial)
         return None if (starts & self.write).any() else self._replace(null=self.null | starts)
 
     def mops(self, txn: int) -> list[tuple[str, int, int | None]]:
-        """A transaction's micro-ops: "w" or "r", key, value (None for a read of the initial state)."""
+        """Return a transaction's micro-ops as ("w" or "r", key, value). A read of the initial state has the value None."""
         begin = int(self.start[txn])
         here = slice(begin, begin + int(self.size[txn]))
         keys, values = self.key[here], self.value[here]
@@ -105,23 +113,23 @@ class SessionColumns(NamedTuple):
 
 
 def session_columns(history: History) -> SessionColumns | None:
-    """The columns of a history that has them."""
+    """Return the history's session columns, or None if it has none."""
     columns = history.ops.columns if isinstance(history.ops, LazyOps) else None
     return columns if isinstance(columns, SessionColumns) else None
 
 
 def read_plume(data: bytes, read: Callable[[], History]) -> History | None:
-    """The history, or None if a line is unusual; `read` is the general reader. Cost: about 6 ns per byte."""
+    """Return the history, or None if a line is unusual. `read` is the general reader. This takes about 6 ns per byte."""
     return _read("plume", data, read)
 
 
 def read_awdit(data: bytes, read: Callable[[], History]) -> History | None:
-    """The history, or None if a line is unusual; `read` is the general reader."""
+    """Return the history, or None if a line is unusual. `read` is the general reader."""
     return _read("awdit", data, read)
 
 
 def read_cobra(logs: list[tuple[int, bytes]], read: Callable[[], History]) -> History | None:
-    """The history from (session, records), or None if a record is unusual; `read` is the general reader."""
+    """Return the history of these (session, log) pairs, or None if a record is unusual. `read` is the general reader."""
     import numpy as np
 
     try:
@@ -150,7 +158,10 @@ def read_cobra(logs: list[tuple[int, bytes]], read: Callable[[], History]) -> Hi
 
 
 def _claims_hold(write: Flags, null: Flags, value: Ints, claim: Ints) -> bool:
-    """Whether every read names the transaction that made the write it names; a write's `claim` is its own transaction."""
+    """Return whether write ids are unique, and each read of a known write names the transaction that made it.
+
+    `value` is the write id. `claim` is the transaction that a read names, and for a write its own.
+    """
     import numpy as np
 
     ids, first = np.unique(value[write], return_index=True)
@@ -159,6 +170,7 @@ def _claims_hold(write: Flags, null: Flags, value: Ints, claim: Ints) -> bool:
     read = np.flatnonzero(~write & ~null)
     if not len(read):
         return True
+    # Look up each read's write id among the sorted ids. A read of an unknown id is left to the checker.
     at = np.minimum(np.searchsorted(ids, value[read]), max(len(ids) - 1, 0))
     known = ids[at] == value[read] if len(ids) else np.zeros(len(read), np.bool_)
     return bool((claim[write][first][at[known]] == claim[read[known]]).all())
@@ -173,7 +185,7 @@ def _read(format: str, data: bytes, read: Callable[[], History]) -> History | No
     except RuntimeError:  # numba finds no folder that it may keep compiled code in
         return None
     announce(kernels.plume if format == "plume" else kernels.awdit, "reading a large history of sessions")
-    bounds = pieces(data, 0) if format == "plume" else [0, len(data)]  # AWDIT's lines do not say where they belong
+    bounds = pieces(data, 0) if format == "plume" else [0, len(data)]  # AWDIT's lines do not name their session, so it cannot be split
     firsts = [0, *accumulate(lines_of(data, bounds))]
     write = np.empty(firsts[-1] + 1, np.bool_)
     key, value, session, txn = (np.empty(firsts[-1] + 1, np.int64) for _ in range(4))
@@ -189,14 +201,17 @@ def _read(format: str, data: bytes, read: Callable[[], History]) -> History | No
 
 
 def _grouped(write: Flags, key: Ints, value: Ints, session: Ints, txn: Ints, zero: bool) -> SessionColumns:
+    """Group per-line micro-ops into transactions ordered by session. With `zero`, 0 is the initial value."""
     import numpy as np
 
     from splitbrain.harness.history.session_kernels import bounds, group
 
+    # Fast path: if the file is in order, each run of lines with the same (session, txn) is one transaction.
     start = np.flatnonzero(np.r_[True, (session[1:] != session[:-1]) | (txn[1:] != txn[:-1])])
     if _in_order(session[start], txn[start]):
         size = np.diff(start, append=len(key))
         return SessionColumns(session[start], txn[start] >= 0, start, size, write, key, value, _initial(write, key, value, zero))
+    # Otherwise number the transactions by hashing, and sort the micro-ops if a transaction's lines are scattered.
     of_op, sessions, ids = (np.empty(len(key), np.int64) for _ in range(3))
     count, together = group(session, txn, of_op, sessions, ids)
     if not together:
@@ -209,13 +224,13 @@ def _grouped(write: Flags, key: Ints, value: Ints, session: Ints, txn: Ints, zer
 
 
 def _in_order(session: Ints, txn: Ints) -> bool:
-    """Whether sessions follow each other, each with rising ids, as in most files: then no transaction comes a second time."""
+    """Return whether sessions ascend and the committed ids ascend within each, as in most files. Then no transaction recurs."""
     of, ids = session[txn >= 0], txn[txn >= 0]
     return bool((session[1:] >= session[:-1]).all() and ((of[1:] != of[:-1]) | (ids[1:] > ids[:-1])).all())
 
 
 def _initial(write: Flags, key: Ints, value: Ints, zero: bool) -> Flags:
-    """The reads of the initial state; as sessions.initial_zero, for columns."""
+    """Return the mask of reads of the initial state. This is `initial_zero` of sessions.py, for columns."""
     import numpy as np
 
     null = np.zeros(len(key), np.bool_)
@@ -226,7 +241,7 @@ def _initial(write: Flags, key: Ints, value: Ints, zero: bool) -> Flags:
 
 
 def _is_first(columns: SessionColumns) -> bool:
-    """As sessions.is_first, for columns."""
+    """Return whether the first transaction writes the initial values. This is `is_first` of sessions.py, for columns."""
     import numpy as np
 
     if len(columns.ok) < 2 or not columns.ok[0] or columns.session[0] != 0 or columns.session[1] == 0:
@@ -235,6 +250,8 @@ def _is_first(columns: SessionColumns) -> bool:
     keys = np.sort(columns.key[here])
     if not columns.write[here].all() or (keys[1:] == keys[:-1]).any():
         return False
+    # It must write every key of the file. Test that in the cheapest way: by range, by bitmap, or by counting distinct
+    # keys.
     if keys[-1] - keys[0] + 1 == len(keys):
         return bool(keys[0] == columns.key.min() and keys[-1] == columns.key.max())
     if keys[-1] - keys[0] < 4 * len(columns.key):  # most keys are small numbers

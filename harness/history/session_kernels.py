@@ -1,8 +1,10 @@
-"""The compiled part of session_columns.py: parses the bytes of a file in one pass, and groups micro-ops.
+"""The kernels of session_columns.py: they parse a file into one array entry per micro-op, and group these into transactions.
 
-Why it exists  a million transactions are 50 MB of text; reading them line by line in Python takes half a minute, compiled half a second.
-Relies on      numba's cache. The grammar is that of the formats' own readers without empty lines in Plume's text, and with few optional
-               blanks; files with any other line are left to them.
+A million transactions are 50 MB of text. Reading them line by line takes half a minute in Python, and half a second compiled. Plume's line
+`w(1,5,2,7)`, for example, gives write True, key 1, value 5, session 2 and txn 7. `d` and `at` follow the conventions in scan.py.
+
+Invariant: the kernels accept a subset of what the formats' general readers accept (no empty lines in Plume's text, and fewer optional
+spaces), and give it the same meaning. Files with any other line are left to those readers.
 """
 
 from __future__ import annotations
@@ -15,13 +17,13 @@ from splitbrain.harness.history.scan import COMMA, MINUS, byte_at, integer_at, l
 R, W, PAREN, PAREN_END, BLANK, EQUALS, ONE = (ord(c) for c in "rw() =1")
 ABORTED = -1
 S, C, BIG_W, BIG_R = (ord(c) for c in "SCWR")  # records of Cobra's logs
-INITIAL, NULL = 0xBEBEEBEE, 0xDEADBEEF
-SHORTEST = 9  # bytes of a record
+INITIAL, NULL = 0xBEBEEBEE, 0xDEADBEEF  # Cobra's markers for a read of the initial state
+SHORTEST = 9  # a letter and one field
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def plume(d, write, key, value, session, txn):  # type: ignore[no-untyped-def]
-    """Fill the columns from lines f(key,value,session,txn); returns their number, or -1 if a line is unusual."""
+    """Fill the columns from lines `f(key,value,session,txn)`. Return their number, or -1 if a line is unusual."""
     at = count = 0
     while at < len(d):
         if at + 2 >= len(d) or (d[at] != R and d[at] != W) or d[at + 1] != PAREN:
@@ -40,7 +42,7 @@ def plume(d, write, key, value, session, txn):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def awdit(d, write, key, value, session, txn):  # type: ignore[no-untyped-def]
-    """Fill the columns from lines `f key value` with separators; returns their number, or -1 if a line is unusual."""
+    """Fill the columns from lines `f key value` and separators. Return the number of micro-ops, or -1 if a line is unusual."""
     at = count = sessions = txns = 0
     open_txn = open_session = False
     while at < len(d):
@@ -61,6 +63,7 @@ def awdit(d, write, key, value, session, txn):  # type: ignore[no-untyped-def]
             rule = d[at]
             while at < len(d) and d[at] == rule:
                 at += 1
+            # A separator starts a new transaction or session only if the current one has a micro-op.
             txns += open_txn
             open_txn = False
             if rule == EQUALS:
@@ -74,7 +77,7 @@ def awdit(d, write, key, value, session, txn):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def _field(d, at, number):  # type: ignore[no-untyped-def]
-    """A field of a record: 8 bytes, big-endian, as bits."""
+    """Return field `number` of the record at `at`: 8 big-endian bytes, reinterpreted as an int64."""
     bits = np.uint64(0)
     for j in range(at + 1 + 8 * number, at + 9 + 8 * number):
         bits = (bits << np.uint64(8)) | np.uint64(d[j])
@@ -83,7 +86,14 @@ def _field(d, at, number):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def cobra(d, counts, write, null, key, value, claim, start, size):  # type: ignore[no-untyped-def]
-    """Add the records of one log; `counts`: micro-ops and transactions so far. False if a record is unusual."""
+    """Append the records of one log to the columns. Return False if a record is unusual.
+
+    counts             the numbers of micro-ops and of transactions so far; updated
+    write, null, key   per micro-op, as in SessionColumns
+    value              per micro-op: the write id
+    claim              per micro-op: the transaction that a read names, or for a write its own
+    start, size        per transaction: the range of its micro-ops
+    """
     at = 0
     inside = False
     name = np.int64(0)
@@ -91,6 +101,7 @@ def cobra(d, counts, write, null, key, value, claim, start, size):  # type: igno
     while at < len(d):
         kind = d[at]
         length = 9 if kind in (S, C) else 25 if kind == BIG_W else 33 if kind == BIG_R else 0
+        # S must come outside a transaction, and every other record inside one.
         if length == 0 or at + length > len(d) or (kind == S) == inside:
             return False
         if kind == S:
@@ -102,6 +113,7 @@ def cobra(d, counts, write, null, key, value, claim, start, size):  # type: igno
             inside = False
             txns += 1
         else:
+            # A read has the writer's transaction as an extra first field, which shifts the others by one.
             shift = kind == BIG_R
             claim[mops] = _field(d, at, 0) if shift else name
             value[mops], key[mops] = _field(d, at, shift), _field(d, at, shift + 1)
@@ -119,7 +131,10 @@ def cobra(d, counts, write, null, key, value, claim, start, size):  # type: igno
 
 @njit(cache=True, nogil=True)
 def _slot(table, ids, others, one, other):  # type: ignore[no-untyped-def]
-    """The slot of a pair in the open hash table, existing or new."""
+    """Return the slot of the pair (one, other) in a linear-probing hash table, or the free slot where it belongs.
+
+    `table` holds indexes into `ids` and `others`, or -1.
+    """
     mixed = (np.uint64(one) * np.uint64(0x9E3779B97F4A7C15)) ^ (np.uint64(other) * np.uint64(0xC2B2AE3D27D4EB4F))
     mask = len(table) - 1
     slot = np.int64((mixed ^ (mixed >> np.uint64(29))) & np.uint64(mask))
@@ -130,19 +145,22 @@ def _slot(table, ids, others, one, other):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def group(session, txn, of_op, txn_session, txn_id):  # type: ignore[no-untyped-def]
-    """Number the transactions by their first lines: of_op per line; session and id (below 0: aborted) per transaction.
+    """Number the transactions in the order of their first lines. Return (their number, whether the lines of each are contiguous).
 
-    Returns (number of transactions, True if the lines of each are contiguous). Aborted lines of a session form one transaction until
-    another transaction of that session follows.
+    session, txn         per line: the input
+    of_op                per line: gets the number of its transaction
+    txn_session, txn_id  per transaction: get its session and its id (ABORTED if it aborted)
+
+    A session's aborted lines form one transaction until another transaction of that session follows.
     """
     count = 0
     together = True
-    table = np.full(1 << 12, -1, np.int64)
-    newest = np.full(1 << 8, -1, np.int64)  # per session: the first line of its newest transaction
-    named = np.zeros(1 << 8, np.int64)
-    zeros = np.zeros(1 << 8, np.int64)
+    table = np.full(1 << 12, -1, np.int64)  # hash table: (id, session) -> number of the committed transaction
+    newest = np.full(1 << 8, -1, np.int64)  # per session: the transaction of its latest line
+    named = np.zeros(1 << 8, np.int64)  # per session: its id in the file
+    zeros = np.zeros(1 << 8, np.int64)  # a constant second key, so that `_find_slot` also serves for sessions
     sessions = 0
-    of_session = np.full(1 << 10, -1, np.int64)
+    of_session = np.full(1 << 10, -1, np.int64)  # hash table: session id -> index into the three arrays above
     for i in range(len(session)):
         if i > 0 and session[i] == session[i - 1] and txn[i] == txn[i - 1]:
             of_op[i] = of_op[i - 1]
@@ -153,12 +171,13 @@ def group(session, txn, of_op, txn_session, txn_id):  # type: ignore[no-untyped-
             here = sessions
             of_session[slot], named[here] = here, session[i]
             sessions += 1
-            if sessions == len(named):
+            if sessions == len(named):  # grow the session arrays and rehash
                 named, zeros = np.concatenate((named, named)), np.concatenate((zeros, zeros))
                 newest = np.concatenate((newest, np.full(sessions, -1, np.int64)))
                 of_session = np.full(8 * len(named), -1, np.int64)
                 for k in range(sessions):
                     of_session[_slot(of_session, named, zeros, named[k], 0)] = k
+        # Find the transaction that this line continues, or -1 if it begins a new one.
         known = newest[here]
         if txn[i] == ABORTED:
             if known < 0 or txn_id[known] != ABORTED:
@@ -172,7 +191,7 @@ def group(session, txn, of_op, txn_session, txn_id):  # type: ignore[no-untyped-
             txn_session[count], txn_id[count] = session[i], txn[i]
             known = count
             count += 1
-            if 2 * count >= len(table):
+            if 2 * count >= len(table):  # keep the table less than half full
                 table = np.full(4 * len(table), -1, np.int64)
                 for k in range(count):
                     if txn_id[k] != ABORTED:
@@ -185,7 +204,7 @@ def group(session, txn, of_op, txn_session, txn_id):  # type: ignore[no-untyped-
 
 @njit(cache=True, nogil=True)
 def bounds(of_op, start, size):  # type: ignore[no-untyped-def]
-    """The start and number of each transaction's micro-ops, if they are contiguous."""
+    """Fill in the start and number of each transaction's micro-ops, which must be contiguous."""
     size[:] = 0
     for i in range(len(of_op)):
         if size[of_op[i]] == 0:

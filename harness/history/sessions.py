@@ -1,11 +1,10 @@
-"""Histories of sessions: transactions of registers for which only the order within each session is known.
+"""Histories of sessions: transactions on registers for which only the order within each session is known.
 
-Why it exists  the formats of Cobra, Plume, dbcop and AWDIT all contain this information, and their readers share this code.
-Relies on      header {"order": "session"}: positions of different processes do not show real time. {"first_txn": true}: the first
-               transaction of the file writes the initial values and precedes all others.
+The readers of Cobra, Plume, dbcop and AWDIT share this code. Each transaction becomes an invocation and its completion, session after
+session, with the session as the process. Micro-ops are ["w", k, v] and ["r", k, v | null].
 
-A transaction is an invocation and its completion, session after session; process = session. Micro-ops are ["w", k, v] and
-["r", k, v | null].
+The header {"order": "session"} says that the positions of different processes' ops do not reflect real time. {"first_txn": true} says that
+the first transaction writes the initial values and precedes all others.
 """
 
 from __future__ import annotations
@@ -22,8 +21,7 @@ ZERO = 0  # initial value in formats without null: Plume, dbcop
 
 
 class SessionTxn(NamedTuple):
-    """A transaction of a file: its session's number, ok | fail | info, its micro-ops with the results of reads, and the error if it is not
-    ok."""
+    """A transaction: its session's number, its outcome (ok, fail or info), its micro-ops with their results, and any error."""
 
     session: int
     outcome: str
@@ -32,7 +30,7 @@ class SessionTxn(NamedTuple):
 
 
 def history_of(txns: Sequence[SessionTxn], first_txn: bool = False) -> History:
-    """The history; transactions of one session must be together and in order."""
+    """Return the history of these transactions. Those of one session must be adjacent and in order."""
     ops: list[Op] = []
     for session, outcome, mops, error in txns:
         asked: list[Micro] = [[f, k, v if f == "w" else None] for f, k, v in mops]
@@ -42,12 +40,12 @@ def history_of(txns: Sequence[SessionTxn], first_txn: bool = False) -> History:
 
 
 def header_of(first_txn: bool) -> dict[str, Any]:
-    """The header of a history of sessions."""
+    """Return the header of a history of sessions."""
     return {"order": "session", "first_txn": True} if first_txn else {"order": "session"}
 
 
 def initial_zero(txns: Iterable[SessionTxn]) -> None:
-    """A read of 0 saw the initial state, unless 0 was also written to that key: then it is a value like any other."""
+    """Turn reads of 0 into reads of the initial state (None), except on keys to which 0 is also written."""
     txns = list(txns)
     written = {k for txn in txns for f, k, v in txn.mops if f == "w" and v == ZERO}
     for txn in txns:
@@ -57,6 +55,6 @@ def initial_zero(txns: Iterable[SessionTxn]) -> None:
 
 
 def is_first(txn: SessionTxn, txns: Sequence[SessionTxn]) -> bool:
-    """Whether a transaction, the only one in its session, writes the initial values: it only writes, and each key of the file once."""
+    """Return whether a transaction, alone in its session, sets the initial values: it only writes, and each key of the file once."""
     keys = {k for other in txns for _, k, _ in other.mops}
     return len(txns) > 1 and all(f == "w" for f, _, _ in txn.mops) and len(txn.mops) == len(keys) == len({k for _, k, _ in txn.mops})

@@ -1,7 +1,12 @@
-"""Columns of a large history of an object from the text of fastlin: `method value start end`, one completed operation a line.
+"""Reads a large file in fastlin's text format, `method value start end`, straight into the columns of columns.py.
 
-Why it exists  whoever comes from that tool has such files, and they should not take longer than our own.
-Relies on      formats/text_objects.py, which says what the methods mean, and reads every file that is unusual in any way.
+Each line is a completed operation, but columns have separate rows for invocations and completions, in real-time order. So the lines are
+parsed (text_kernels.py), their starts and ends are sorted together, and a row is written for each. Every line is its own process:
+
+    enq 7 0 5       time 0: process 0 invokes enqueue 7       time 5: process 0 completes
+    deq 7 2 9       time 2: process 1 invokes dequeue         time 9: process 1 completes with 7
+
+Invariant: the result equals what text_objects.py gives. That module defines the methods, and reads every file that is unusual in any way.
 """
 
 from __future__ import annotations
@@ -24,10 +29,10 @@ TRUE, FALSE = 3, 4  # results of the form [value, true] and [value, false]
 
 
 class TextColumns(Columns):
-    """Ops are made from the columns; `line` is their time."""
+    """Columns whose ops are built from the arrays instead of the text. `line` holds their times."""
 
     def ops(self, numbers: NDArray[np.int64]) -> list[Op]:
-        """The ops at these positions."""
+        """Build the ops at these positions."""
         return [self._op(number) for number in numbers.tolist()]
 
     def _op(self, number: int) -> Op:
@@ -39,9 +44,11 @@ class TextColumns(Columns):
 
 
 def read_text(data: bytes, begin: int, methods: Mapping[str, str], gives: frozenset[str], known: bool) -> Columns | None:
-    """The columns of the lines from `begin` on; None if any is unusual.
+    """Parse the lines from `begin` on into columns; return None if any is unusual.
 
-    methods: name -> f; gives: each f that puts its value into the object; known: answers are [value, whether it was changed or there].
+    methods  method name -> f
+    gives    each f that adds its value to the object
+    known    the object is a set, so results are [value, whether it was changed or present]
     """
     if data[-1:] != b"\n":
         return None
@@ -68,16 +75,18 @@ def read_text(data: bytes, begin: int, methods: Mapping[str, str], gives: frozen
     fs = list(dict.fromkeys(f.partition("_")[0] if known else f for f in methods.values()))
     of_method = np.array([fs.index(f.partition("_")[0] if known else f) for f in methods.values()], np.int8)
     adds = np.array([f in gives for f in methods.values()])
-    if adds[method[value == -1]].any():  # the answer of an empty object
+    if adds[method[value == -1]].any():  # -1 means an empty object, so it must not be added
         return None
     answers = np.array([(FALSE if f.endswith("_false") else TRUE) * known for f in methods.values()], np.int8)
     made: list[Any] = [np.empty(2 * count, dtype) for dtype in ("i1", "i1", "i8", "?", "i1", "i8")]
     rank, nothing = np.empty(2 * count, np.int64), np.empty((0, 3), np.int64)
     moments(start, end, rank)
     order = np.argsort(rank, kind="stable")
+    # The rows are independent of each other, so the same number of threads fills them.
     cuts = [slice(2 * first, 2 * last) for first, last in pairwise(firsts)]
     given = (rank, method, value, of_method, adds, answers)
     side_by_side(lambda n: spread(order[cuts[n]], *given, *(column[cuts[n]] for column in made)), len(cuts))
     kind, f, held, null, result, times = made
+    # `order` now holds each row's line number, which serves as its process. All rows have key 0.
     columns = (kind, f, order, np.zeros(2 * count, np.int64), held, null, result, times)
     return TextColumns(data, *columns, nothing, 1, tuple(fs), False, False, NANOSECONDS, False)

@@ -1,8 +1,15 @@
-"""Columns of a large history of transactions, of lists or of registers, straight from the bytes of JSON lines or Elle's EDN.
+"""Reads a large history of transactions, on lists or registers, from JSON lines or Elle's EDN straight into arrays.
 
-Why it exists  creating a million transactions as Python objects takes a minute; as arrays they take a second.
-Relies on      the grammar of txn_kernels.py. The nemesis's lines are decoded one by one; with any other line the file
-               gets no columns and goes to the general reader. Nothing is repaired or guessed here.
+Creating a million transactions as Python objects takes a minute; as arrays they take a second. The pieces of the text are parsed in
+parallel (txn_parts.py, txn_kernels.py), and then invocations are paired with completions. The arrays have four levels: lines, transactions,
+micro-ops and list elements. Each refers to the next by index or range. For example:
+
+    line 0  invoke [["append",1,5],["r",1,null]]     transactions  call [0]  ret [1]  outcome [1]  first [0]  size [2]
+    line 1  ok     [["append",1,5],["r",1,[4,5]]]    micro-ops     f [1, 0]  key [0, 0]  value [5, NULL]  length [-2, 2]
+                                                     elements      [4, 5]
+
+Invariant: the columns describe exactly the history that the general reader would return. The nemesis's lines are decoded by Python. With
+any other line outside the kernel's grammar the file gets no columns; nothing is repaired or guessed here.
 """
 
 from __future__ import annotations
@@ -31,17 +38,24 @@ NEVER = 1 << 62  # the return position of a transaction without completion
 class TxnColumns(NamedTuple):
     """A history's lines, its transactions in order of invocation, and their micro-ops.
 
-    kind, process   per line: number in TYPES; -1 for a line of the nemesis
-    line            start of each line in `data`; one more entry for the end
-    errors          (line, begin, end in `data`) of each client's error that is not null
-    odd             the nemesis's ops by line
-    call, ret, done, outcome   per transaction: lines (ret NEVER, done -1 if there is none), its number in TYPES
-    first, size     per transaction: its micro-ops, from the line whose value counts (for a fail, and an info without value, the invocation,
-    with null reads)
-    f, key          per micro-op: 0 "r", 1 "append", 2 "w"; number of the key
-    value           for an append, a write, a read of a register: integers as they are, STRING + number of a string, NULL
-    start, length   for a read: its elements in `elements`; length -1: null, -2: not a list
-    clock           how the lines tell the time (columns.clock_of)
+    Per line:
+        kind           the op's type, as an index into TYPES
+        process        the client's number; -1 for the nemesis
+        line           where it starts in `data`; one more entry for the end
+    Per transaction:
+        call, done     the lines of its invocation and its completion (-1 if there is none)
+        ret            the line by which it had ended: `done`, or NEVER if its outcome is unknown
+        outcome        the type of its completion, as an index into TYPES
+        first, size    the range of its micro-ops. For a fail, or an info without a value, they are the invocation's, with null reads
+    Per micro-op:
+        f, key         0 "r", 1 "append", 2 "w"; the number of its key
+        value          for an append, a write or a register read: the integer, STRING + the number of a string, or NULL
+        start, length  for a list read: its range in `elements`. The length is -1 for null, and -2 for a value that is not a list
+    Others:
+        errors         (line, begin, end in `data`) of each client error that is not null
+        odd            the nemesis's ops by line
+        key_texts      (starts, ends) in `data` of the keys, by number; `string_texts` likewise for string values
+        clock          how the lines give order and time (`clock_of`)
     """
 
     data: bytes
@@ -68,7 +82,7 @@ class TxnColumns(NamedTuple):
     clock: str = OURS
 
     def ops(self, numbers: Ints) -> list[Op]:
-        """The ops at these positions. Cost: about 3 us per op in JSON, 15 us in EDN."""
+        """Decode the ops at these positions. This takes about 3 us per op in JSON, and 15 us in EDN."""
         begins, ends = self.line[numbers].tolist(), self.line[numbers + 1].tolist()
         lines = {at: self.data[begin:end] for at, begin, end in zip(numbers.tolist(), begins, ends, strict=True) if at not in self.odd}
         plain = self.clock == OURS and not self.edn
@@ -77,12 +91,12 @@ class TxnColumns(NamedTuple):
         return [made[at] if at in made else self.odd[at] for at in numbers.tolist()]
 
     def key_name(self, number: int) -> int | str:
-        """A key by its number."""
+        """Return the key with this number."""
         name: int | str = msgspec.json.decode(self.data[self.key_texts[0][number] : self.key_texts[1][number]])
         return name
 
     def element(self, value: int) -> int | str | None:
-        """A value as in the history."""
+        """Decode an entry of `value` or `elements` to the value in the history."""
         if value < STRING:
             return None if value == NULL else int(value)
         begins, ends = self.string_texts
@@ -90,14 +104,15 @@ class TxnColumns(NamedTuple):
         return name
 
     def error_texts(self) -> Counter[tuple[str, str]]:
-        """(type, repr of the error) of clients' completions -> count."""
+        """Count the clients' completions by (type, error text)."""
         return error_texts(self.data, self.errors, (TYPES[kind] for kind in self.kind[self.errors[:, 0]].tolist()), edn=self.edn)
 
 
 def read_txn_columns(data: bytes, begin: int, end: int | None = None, *, edn: bool, ours: bool) -> TxnColumns | None:
-    """Columns of the lines from `begin` to `end`, or None if anything is unusual. Cost: 2 ns per byte, 25 bytes of memory per micro-op.
+    """Parse the lines from `begin` to `end` into columns; return None if anything is unusual.
 
-    ours: the file has our header; then an unknown outcome without a value keeps no value.
+    `ours` means that the file has Splitbrain's header, in which case an info without a value stays without one. This takes 2 ns per byte,
+    and 25 bytes of memory per micro-op.
     """
     end = len(data) if end is None else end
     if TXN.search(data, begin, begin + WINDOW) is None:
@@ -115,6 +130,7 @@ def read_txn_columns(data: bytes, begin: int, end: int | None = None, *, edn: bo
     if parsed is None:
         return None
     kind, process, first, count = parsed[:4]
+    # In another tool's file, the general reader would give an info without a value that of its invocation.
     if not ours and ((kind == 3) & (count < 0) & (process >= 0)).any():
         return None
     if (told := with_nemesis(data, parsed.line, kind, process, parsed.time, parsed.fields, edn=edn, ours=ours)) is None:
@@ -135,17 +151,18 @@ def read_txn_columns(data: bytes, begin: int, end: int | None = None, *, edn: bo
 
 
 def _unsee(txns: Ints, first: Ints, size: Ints, f: NDArray[np.int8], value: Ints, length: NDArray[np.int32]) -> None:
-    """Make the reads of these transactions null, since values in an invocation's reads were never observed."""
+    """Set the reads of these transactions to null, since values in the reads of an invocation were never observed."""
     import numpy as np
 
     begin, sizes = first[txns], size[txns]
+    # Concatenate the ranges: begin [10, 20] and sizes [2, 1] give [10, 11, 20].
     mops = np.repeat(begin - (np.cumsum(sizes) - sizes), sizes) + np.arange(sizes.sum())
     reads = mops[f[mops] == 0]
     value[reads], length[reads] = NULL, -1
 
 
 def _pair(kind: NDArray[np.int8], process: Ints, count: Ints) -> tuple[Any, ...] | None:
-    """call, ret, done, outcome, source per transaction (kernel `pair`), or None if lines do not pair."""
+    """Return the columns (call, ret, done, outcome, source) from the kernel `pair`, or None if the lines do not pair up."""
     import numpy as np
 
     from splitbrain.harness.history.txn_kernels import pair
@@ -154,6 +171,7 @@ def _pair(kind: NDArray[np.int8], process: Ints, count: Ints) -> tuple[Any, ...]
     if not clients:
         return None
     numbered = process
+    # The kernel needs a table indexed by process, so sparse process numbers are made dense first.
     if process.max() >= 4 * len(kind) + 1024:
         numbered = np.full(len(process), -1, np.int64)
         _, numbered[process >= 0] = np.unique(process[process >= 0], return_inverse=True)
@@ -164,7 +182,7 @@ def _pair(kind: NDArray[np.int8], process: Ints, count: Ints) -> tuple[Any, ...]
 
 
 def compile_kernels() -> TxnColumns:
-    """Compile this file's kernels by reading a small history; returns its columns."""
+    """Compile this module's kernels by reading a small history, and return its columns."""
     line = '{"index":%d,"time":0,"process":0,"type":"%s","f":"txn","value":[["%s",1,%s],["r",1,%s]]}\n'
     ops = [("invoke", "append", 1, "null"), ("ok", "append", 1, [1])]
     columns = read_txn_columns("".join(line % (i, *op) for i, op in enumerate(ops)).encode(), 0, edn=False, ours=False)

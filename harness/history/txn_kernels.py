@@ -1,15 +1,23 @@
-"""The compiled part of txn_columns.py: parses the bytes of a history of transactions in one pass.
+"""The kernels of txn_columns.py: they parse a history of transactions into arrays in one pass.
 
-Why it exists  a million transactions are 300 MB of text; creating Python objects takes a minute and 10 GB, arrays a second.
-Relies on      numba's cache. A list of integers that is a prefix of its key's longest list so far is compared as bytes and shares its
-               elements: lists grow at their end, so most reads cost a comparison and no memory. The micro-ops of an ok take the place of
-               its invocation's, which say nothing more.
+A million transactions are 300 MB of text. As Python objects they take a minute and 10 GB; as arrays, a second. Two ideas save memory:
 
-Grammar        a line is a map of these fields, each once, in any order: index N (all lines or none), time I, process N, type, f "txn",
-               value, any error, node S, ext null, any others. Value: null or micro-ops [f K V]: append (V integer or string), w
-               (or null), r (null, integer, string, or a list of integers and strings). K: integer or string. Integers: at most 18 digits.
-               Strings: of printable ASCII without quotes and backslashes. JSON, blanks where it allows them, or EDN with keywords as Elle
-               and Jepsen write it. Another line that may be the nemesis's gets the process -1, and is left to the caller.
+Lists grow only at their end, so most reads of a key are prefixes of one another. Each read is compared, as bytes, with its key's longest
+list so far. The read [1,2] after [1,2,3] stores only its length; [1,2,3,4] parses only the 4 and becomes the longest; [1,9] is stored
+separately. The longest lists are stored once, at the end. Invariant: a read with start -1 is a prefix of its key's longest list, which is
+only ever extended.
+
+And an ok repeats its invocation's micro-ops with the reads filled in, so it overwrites them instead of being stored too.
+
+Every line that is accepted must mean the same to the general reader, so the grammar is narrow:
+
+    line      a map with process, type, f "txn" and value, and optionally index and time (in all lines or none), any error,
+              node S, ext null and other fields; each once, in any order
+    value     null, or a list of micro-ops [append K V], [w K V-or-null], [r K V-or-null-or-list-of-V]
+    K, V      an integer of at most 18 digits, or S: a string of printable ASCII without quotes and backslashes
+
+JSON may have spaces between tokens; EDN has keywords as Elle and Jepsen write it. Any other line that may be the nemesis's gets the process
+-1 and is left to the caller. `d` and `at` follow scan.py; `parse_txn_lines` describes the arrays that the kernels pass around.
 """
 
 from __future__ import annotations
@@ -54,21 +62,21 @@ from splitbrain.harness.history.scan import (
     text_number,
 )
 
-UNUSUAL, FULL = -1, -2  # instead of a position: not in the grammar; a table must grow
+UNUSUAL, FULL = -1, -2  # returned instead of a position: not in the grammar; a text table must grow
 READ, APPEND, WRITE = 0, 1, 2
-NULL_LENGTH, SCALAR = -1, -2  # instead of a read's length
+NULL_LENGTH, SCALAR = -1, -2  # in the column `length`: the value is null; it is not a list
 MOPS, ELEMENTS, KEYS, STRINGS, ERRORS, FIELDS = range(6)  # indices in `counts`
 _INVOKE, _OK, _FAIL, _INFO = as_bytes("invoke"), as_bytes("ok"), as_bytes("fail"), as_bytes("info")
 _TXN, _APPEND = as_bytes("txn"), as_bytes("append")
-TEXT, TEXT_END, LENGTH = range(3)  # of a key's longest list
-CALLS = 4096  # slots for the open invocations of processes; if two meet in one, an invocation's micro-ops stay in memory
+TEXT, TEXT_END, LENGTH = range(3)  # the columns of `longest`: start and end in `d`, and number of elements
+CALLS = 4096  # for pending invocations, by process; a collision only keeps an invocation's micro-ops in memory
 NEEDED = (1 << PROCESS) | (1 << TYPE) | (1 << F) | (1 << VALUE)
 ONCE = (1 << INDEX) | (1 << TIME)  # in all lines or in none
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _word(d, at, edn, text):  # type: ignore[no-untyped-def]
-    """Position after a word (a keyword in EDN, a string in JSON), or -1; the caller checks what follows."""
+    """Return the position after `text` as a keyword (EDN) or a string (JSON), or -1. The caller checks what follows."""
     if edn:
         return literal_at(d, byte_at(d, at, COLON), text)
     return byte_at(d, literal_at(d, byte_at(d, at, QUOTE), text), QUOTE)
@@ -76,7 +84,7 @@ def _word(d, at, edn, text):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _scalar(d, at, counts, table, starts, ends):  # type: ignore[no-untyped-def]
-    """(position after an integer or string, its value)."""
+    """Parse an integer, or intern a string. Return (the position after it or a negative code, the encoded value)."""
     if at < 0 or at >= len(d):
         return -1, 0
     if d[at] != QUOTE:
@@ -94,10 +102,10 @@ def _scalar(d, at, counts, table, starts, ends):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _elements(d, at, separator, counts, elements, strings):  # type: ignore[no-untyped-def]
-    """Store a list's elements, starting at the first one: (position after the closing bracket, their number, whether all are integers)."""
+    """Append a list's elements to `elements`. Return (the position after the list, their number, whether all are integers)."""
     first, plain = counts[ELEMENTS], True
     while True:
-        if separator != BLANK:  # between blanks alone, two would count as two separators in `_list`
+        if separator != BLANK:  # not in EDN, where `_parse_list` counts each space as a separator
             at = past_blanks(d, at)
         plain = plain and at < len(d) and d[at] != QUOTE
         at, value = _scalar(d, at, counts, *strings)
@@ -116,10 +124,13 @@ def _elements(d, at, separator, counts, elements, strings):  # type: ignore[no-u
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _list(d, at, separator, counts, elements, longest, strings):  # type: ignore[no-untyped-def]
-    """(position after a list, start of its elements, their number; start -1: shares those of its key's longest list of integers).
-    `longest`: the place of that list's text, and its length; its elements are stored when it can grow no more."""
+    """Parse a list after its opening bracket. Return (the position after it, the start of its elements, their number).
+
+    The start is -1 if the list is a prefix of its key's longest list of integers, which the row `longest` describes.
+    """
     if at < len(d) and d[at] == CLOSE:
         return at + 1, 0, 0
+    # Find the common prefix with the longest list's text, counting the separators in it.
     base, size, same, before = longest[TEXT], longest[TEXT_END] - longest[TEXT], 0, 0
     most = min(size, len(d) - at)
     while same < most and d[np.uint64(at + same)] == d[np.uint64(base + same)]:
@@ -127,31 +138,33 @@ def _list(d, at, separator, counts, elements, longest, strings):  # type: ignore
         same += 1
     if at + same == len(d):
         return -1, 0, 0
+    # A prefix must end at an element boundary: [1,2] is not a prefix of [1,23].
     if size > 0 and d[at + same] == CLOSE and (same == size or d[base + same] == separator):
         return at + same + 1, -1, before + 1
+    # If the list extends the longest one, parse only the new elements. Otherwise store all of them.
     start, grows = counts[ELEMENTS], size == 0 or (same == size and d[at + same] == separator)
     begin = at + size + 1 if grows and size > 0 else at
     while True:
         past, length, plain = _elements(d, begin, separator, counts, elements, strings)
         if past < 0 or not grows:
             return past, start, length
-        counts[ELEMENTS] = start
+        counts[ELEMENTS] = start  # discard them: the longest list is stored at the end
         if plain:
             longest[TEXT], longest[TEXT_END] = at, past - 1
             longest[LENGTH] += length
             return past, -1, longest[LENGTH]
-        begin, grows = at, False  # text with strings is not compared, so this list is stored separately
+        begin, grows = at, False  # lists with strings are never shared, so parse it again and store it
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _next(d, at, edn):  # type: ignore[no-untyped-def]
-    """Position of the next value of a vector, or -1."""
+    """Return the position of the next value of a vector, or -1."""
     return byte_at(d, at, BLANK) if edn else past_blanks(d, byte_at(d, past_blanks(d, at), COMMA))
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _micro_op(d, at, edn, counts, mops, keys, strings, elements):  # type: ignore[no-untyped-def]
-    """Store a micro-op in `mops`; returns the position before its closing bracket, or a negative number."""
+    """Append a micro-op to `mops`. Return the position before its closing bracket, or a negative code."""
     fs, key, value, start, length = mops
     table, starts, ends, longest = keys
     separator = BLANK if edn else COMMA
@@ -194,7 +207,7 @@ def _micro_op(d, at, edn, counts, mops, keys, strings, elements):  # type: ignor
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _value(d, at, edn, counts, mops, keys, strings, elements):  # type: ignore[no-untyped-def]
-    """Position after the list of micro-ops, or a negative number."""
+    """Append a list of micro-ops to `mops`. Return the position after it, or a negative code."""
     mark = COLON if edn else QUOTE
     at = at if edn else past_blanks(d, at)
     if at < len(d) and d[at] == CLOSE:
@@ -217,7 +230,7 @@ def _value(d, at, edn, counts, mops, keys, strings, elements):  # type: ignore[n
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _kind(d, at, edn):  # type: ignore[no-untyped-def]
-    """(position after a type, its number), or (-1, ..)."""
+    """Parse a type. Return (the position after it or -1, its index in TYPES)."""
     past = _word(d, at, edn, _INVOKE)
     if past >= 0:
         return past, 0
@@ -232,8 +245,10 @@ def _kind(d, at, edn):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _line(d, at, edn, row, clock, counts, mops, keys, strings, elements):  # type: ignore[no-untyped-def]
-    """Position after a line, or a negative number. `row` gets kind, process, first micro-op, their number (-1: null), start and end of the
-    error, its fields as bits, the index; clock: the time."""
+    """Parse one line into `row`, and its time into clock[0]. Return the position after it, or a negative code.
+
+    `row` is: 0 type, 1 process, 2 first micro-op, 3 their number (-1: null), 4 and 5 start and end of the error, 6 field bits, 7 index.
+    """
     seen = others = 0
     row[5] = 0
     opened = opened_at(d, at, edn)
@@ -289,7 +304,7 @@ def _line(d, at, edn, row, clock, counts, mops, keys, strings, elements):  # typ
 
 @njit(cache=True, nogil=True)
 def _grown(d, count, table, starts, ends):  # type: ignore[no-untyped-def]
-    """A text table of twice the size."""
+    """Return (table, starts, ends) of twice the capacity, holding the same texts under the same numbers."""
     size = 2 * len(starts)
     starts, ends = np.concatenate((starts, starts)), np.concatenate((ends, ends))
     table = np.full(2 * size, -1, np.int64)
@@ -300,7 +315,10 @@ def _grown(d, count, table, starts, ends):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _repeats_writes(asked, told, size, f, key, value):  # type: ignore[no-untyped-def]
-    """Whether each write among `size` micro-ops from `asked` on is at the same place from `told` on; null is known only afterwards."""
+    """Return whether the completion repeats each write among the invocation's first `size` micro-ops, at the same place.
+
+    A write invoked with null gets its value only on completion, so it matches anything.
+    """
     for j in range(size):
         a, b = asked + j, told + j
         if (f[a] != READ) & (value[a] != NULL) & ((f[a] != f[b]) | (key[a] != key[b]) | (value[a] != value[b])):
@@ -310,7 +328,7 @@ def _repeats_writes(asked, told, size, f, key, value):  # type: ignore[no-untype
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _replace_call(i, calls, kind, process, first, count, counts, mops):  # type: ignore[no-untyped-def]
-    """Note an invocation; move the micro-ops of an ok, the last that were stored, onto those of its invocation if they answer them."""
+    """Remember line i if it is an invocation. If it is an ok that matches its invocation, move its micro-ops over those."""
     f, key, value, start, length = mops
     slot = process[i] & (len(calls) - 1)
     call, calls[slot] = calls[slot], i if kind[i] == 0 else -1
@@ -321,18 +339,19 @@ def _replace_call(i, calls, kind, process, first, count, counts, mops):  # type:
         for j in range(count[i]):
             a, b = np.uint64(to + j), np.uint64(m + j)
             f[a], key[a], value[a], start[a], length[a] = f[b], key[b], value[b], start[b], length[b]
+        # The ok's micro-ops were the last ones stored, so their space can be reused.
         first[i], counts[MOPS] = to, m
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _lines(d, i, edn, base, rows, errors, row, clock, calls, counts, mops, keys, strings, elements):  # type: ignore[no-untyped-def]
-    """Parse from line i on; (the first line that is not done, why: UNUSUAL, FULL, or 0 at the end)."""
+    """Parse lines from i on. Return (the next line to parse, why it stopped: UNUSUAL, TABLE_FULL, or 0 at the end)."""
     kind, process, first, count, line, time = rows
     while i < len(kind):
         mops_before = counts[MOPS]
         past = _line(d, line[i], edn, row, clock, counts, mops, keys, strings, elements)
         if past < 0:
-            counts[MOPS] = mops_before
+            counts[MOPS] = mops_before  # undo the partly parsed line
             if past == FULL:
                 return i, FULL
             past = nemesis_end(d, line[i])
@@ -357,15 +376,21 @@ def _lines(d, i, edn, base, rows, errors, row, clock, calls, counts, mops, keys,
 
 @njit(cache=True, nogil=True)
 def parse(d, edn, base, stored, rows, errors, counts, mops, elements, size):  # type: ignore[no-untyped-def]
-    """Fill the arrays. rows: kind, process, first micro-op, their number, start (given for the first line), time (filled if it has room).
-    base: the first line's index; stored: the place of `elements` among those of all pieces; size: of the tables at first, a power of two.
+    """Parse one piece. Return (whether all lines are in the grammar, starts and ends of the keys, starts and ends of the strings).
 
-    Returns (whether all lines are in the grammar; key texts: starts, ends; string texts: starts, ends).
+    base, stored  where the piece's first line and first element are among those of all pieces
+    rows          per line: kind, process, first micro-op, their number, start in `d` (the caller sets the first), time (unless empty)
+    errors        gets (line, start, end) of each error
+    counts        zeros; gets the totals at MOPS, ELEMENTS, KEYS, STRINGS and ERRORS, and the bit set of FIELDS
+    mops          per micro-op: f, key, value, start, length, as in TxnColumns; `elements` gets the elements of lists
+    size          the initial capacity of the text tables, a power of two
     """
+    # Two tables for `text_number`: (table, starts, ends). `keys` also has each key's longest list.
     keys = (np.full(2 * size, -1, np.int64), np.empty(size, np.int64), np.empty(size, np.int64), np.zeros((size, 3), np.int64))
     strings = (np.full(2 * size, -1, np.int64), np.empty(size, np.int64), np.empty(size, np.int64))
     row, clock, calls = np.zeros(8, np.int64), np.zeros(1, np.float64), np.full(CALLS, -1, np.int64)
     i = np.int64(0)
+    # `_parse_lines` is compiled without allocation, so it returns here whenever a text table must grow.
     while True:
         i, why = _lines(d, i, edn, base, rows, errors, row, clock, calls, counts, mops, keys, strings, elements)
         if why != FULL:
@@ -375,6 +400,7 @@ def parse(d, edn, base, stored, rows, errors, counts, mops, elements, size):  # 
             keys = (table, starts, ends, np.concatenate((keys[3], np.zeros_like(keys[3]))))
         else:
             strings = _grown(d, counts[STRINGS], strings[0], strings[1], strings[2])
+    # Store each key's longest list, and point the reads that are its prefixes at it.
     longest, shared = keys[3], np.empty(counts[KEYS], np.int64)
     for k in range(counts[KEYS]):
         shared[k] = counts[ELEMENTS]
@@ -388,8 +414,11 @@ def parse(d, edn, base, stored, rows, errors, counts, mops, elements, size):  # 
 
 @njit(cache=True, nogil=True)
 def pair(kind, process, count, open_, call, ret, done, outcome, source, never):  # type: ignore[no-untyped-def]
-    """Transactions from lines: positions of call, return (`never` if unknown) and completion (-1: none), outcome, and the line whose value
-    counts. Returns their number, or -1 if lines do not pair or a value that counts is null."""
+    """Pair lines into transactions. Return their number, or -1 if the lines do not pair up or a needed value is null.
+
+    This fills call, ret, done and outcome (see TxnColumns), and `source`: the line whose micro-ops count. `count` is the number of
+    micro-ops per line, and open_[p] the pending transaction of process p, -1 at first. Kinds are 0 invoke, 1 ok, 2 fail, 3 info.
+    """
     n = 0
     for i in range(len(kind)):
         p = process[i]
@@ -419,8 +448,10 @@ def pair(kind, process, count, open_, call, ret, done, outcome, source, never): 
 
 @njit(cache=True, nogil=True)
 def answered(call, done, outcome, first, count, f, key, value):  # type: ignore[no-untyped-def]
-    """Whether every write of an invocation (null: its value is known only afterwards) is at the same position in its completion, and
-    failures have the same micro-ops as their invocations."""
+    """Return whether the completions match their invocations.
+
+    An ok or info must repeat each write of its invocation at the same place. A fail must not have micro-ops if its invocation has none.
+    """
     for t in range(len(call)):
         if done[t] < 0 or count[done[t]] < 0:
             continue
@@ -432,6 +463,7 @@ def answered(call, done, outcome, first, count, f, key, value):  # type: ignore[
         both = min(size, count[done[t]])
         if asked != told and not _repeats_writes(asked, told, both, f, key, value):
             return False
+        # A shorter completion may lack only reads, and writes without a value.
         for a in range(asked + both, asked + size):
             if f[a] != READ and value[a] != NULL:
                 return False

@@ -1,8 +1,10 @@
-"""Parses the pieces of a large history of transactions side by side, and joins what they give.
+"""Parses the pieces of a large history of transactions in parallel, and merges the results.
 
-Why it exists  parsing is half of the time of a check, and machines have several cores.
-Relies on      kernels releasing Python's lock while they run. Each piece numbers its keys and strings by itself; joining numbers
-               them anew. Lists are compared with earlier ones of the same piece alone.
+Parsing is half the time of a check. The number of micro-ops in a piece is not known in advance, so each piece gets a worst-case share of
+the arrays: the piece at byte b writes micro-ops from b // 8 on and elements from b // 2 on. Unused parts take no memory.
+
+Each piece numbers its keys and strings independently, and shares lists only within itself. Merging renumbers them, and moves the micro-ops
+together. Elements stay where they are, since reads refer to them by absolute position.
 """
 
 from __future__ import annotations
@@ -24,8 +26,12 @@ if TYPE_CHECKING:
 
 
 class Parsed(NamedTuple):
-    """The lines and micro-ops of all pieces (TxnColumns says what they are); held: per line the number of its micro-ops, -1 for null;
-    fields: of all clients' lines, as bits; time: per line, if lines have no index."""
+    """The lines and micro-ops of all pieces, as described in TxnColumns.
+
+    first, held  per line: its first micro-op, and their number (-1 for null)
+    fields       the bit set of the fields in all clients' lines
+    time         per line, if the lines have no index; otherwise empty
+    """
 
     kind: NDArray[np.int8]
     process: Ints
@@ -42,7 +48,7 @@ class Parsed(NamedTuple):
 
 
 class _Piece(NamedTuple):
-    """What one thread read: its places among the lines, micro-ops and elements of all; the texts of its keys and strings."""
+    """What one thread parsed: its ranges among all lines, micro-ops and elements, and the texts of its keys and strings."""
 
     lines: slice
     mops: slice
@@ -54,7 +60,7 @@ class _Piece(NamedTuple):
 
 
 def parse_parts(data: bytes, begin: int, end: int, edn: bool) -> Parsed | None:
-    """All lines from `begin` to `end`; None if one is unusual, or if the pieces tell order and time differently."""
+    """Parse all lines from `begin` to `end`. Return None if one is unusual, or if the pieces disagree on having index and time."""
     import numpy as np
 
     from splitbrain.harness.history.txn_kernels import ELEMENTS, ERRORS, FIELDS, KEYS, MOPS, ONCE, STRINGS, parse
@@ -87,7 +93,7 @@ def parse_parts(data: bytes, begin: int, end: int, edn: bool) -> Parsed | None:
 def _joined(
     data: bytes, found: list[_Piece], first: Ints, mops: tuple[Any, ...], elements: Ints
 ) -> tuple[tuple[Any, ...], Ints, tuple[Ints, Ints], tuple[Ints, Ints]]:
-    """One numbering for the keys, strings and micro-ops of all pieces: (micro-ops, elements, key texts, string texts)."""
+    """Renumber keys and strings globally and close the gaps between micro-ops. Return (mops, elements, key texts, string texts)."""
     import numpy as np
 
     from splitbrain.harness.history.scan import join_texts
@@ -100,7 +106,7 @@ def _joined(
         keys, strings = (joined[0], joined[1]), (spelled[0], spelled[1])
         _, key, value, _, _ = (column[piece.mops] for column in mops)
         key[:] = renamed.astype(np.int32)[key]
-        first[piece.lines] += taken
+        first[piece.lines] += taken  # these were relative to the piece
         for values in (value, elements[piece.elements]) if len(respelled) else ():
             at = np.flatnonzero(values >= STRING)
             values[at] = respelled[values[at] - STRING] + STRING

@@ -1,8 +1,7 @@
 """Writes a history to a file: our JSON lines, EDN for Jepsen, Elle and Knossos, or elle-cli's JSON array.
 
-Why it exists  users want to pass a history to another checker, attach it to an issue, or convert an unusual format.
-Relies on      reading the file back giving the same ops (tested for every format with random values). EDN and arrays cannot express that
-               only the order within sessions is known: such a history is refused, since it would get a real-time order it never had.
+Reading the file back gives the same ops; this is tested for every format with random values. EDN and arrays cannot express that only the
+order within sessions is known. Such a history is rejected, since it would gain a real-time order that it never had.
 """
 
 from __future__ import annotations
@@ -25,9 +24,9 @@ OF_HEADERS = frozenset({"order", "first_txn", "model"})  # headers that affect t
 
 
 def write_history(history: History, path: Path, format: str = "") -> str:
-    """Write a history as jsonl, edn or json; by default the file's extension decides. Returns the format.
+    """Write a history as jsonl, edn or json, by default according to the file's extension. Return the format.
 
-    Raises: HistoryError if the format cannot express the history or is unknown; SetupError if the file cannot be written.
+    Raise HistoryError if the format is unknown or cannot express the history, and SetupError if the file cannot be written.
     """
     chosen = format or ENDINGS.get(path.suffix, "")
     if chosen == "json" and not format and OF_HEADERS & history.header.keys():
@@ -35,9 +34,9 @@ def write_history(history: History, path: Path, format: str = "") -> str:
     if chosen not in WRITERS:
         seen = f"{chosen!r} is not an output format" if chosen else f"the extension of {path} does not select a format"
         raise HistoryError(seen, way_out="use .jsonl, .edn or .json, or --to jsonl | edn | json")
-    part = path.with_name(path.name + ".part")  # OUT is written atomically, and may be the input file
+    part = path.with_name(path.name + ".part")  # written atomically, since `path` may be the input file
     try:
-        part.unlink(missing_ok=True)  # never write through a link that lies there
+        part.unlink(missing_ok=True)  # never write through an existing symlink
         with part.open("xb") as file:
             file.writelines(WRITERS[chosen](history, path))
         part.replace(path)
@@ -50,7 +49,7 @@ def write_history(history: History, path: Path, format: str = "") -> str:
 
 
 def jsonl(history: History, path: Path) -> Iterable[bytes]:
-    """Our own JSON lines, after a header."""
+    """Yield our own JSON lines, after a header."""
     encoder = msgspec.json.Encoder(enc_hook=str)
     yield encoder.encode({"splitbrain": 1, **history.header}) + b"\n"
     ops = iter(history.ops)
@@ -59,7 +58,7 @@ def jsonl(history: History, path: Path) -> Iterable[bytes]:
 
 
 def edn(history: History, path: Path) -> Iterable[bytes]:
-    """One map per line (write_edn.py)."""
+    """Yield one EDN map per line."""
     if history.by_sessions:
         raise HistoryError(
             f"{path}: EDN implies real-time order, but this history has only the order within each session",
@@ -71,7 +70,7 @@ def edn(history: History, path: Path) -> Iterable[bytes]:
 
 
 def json(history: History, path: Path) -> Iterable[bytes]:
-    """One array for elle-cli, without unknown fields."""
+    """Yield one JSON array for elle-cli, omitting empty fields."""
     if history.by_sessions:
         raise HistoryError(
             f"{path}: an array implies real-time order, but this history has only the order within each session",

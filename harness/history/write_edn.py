@@ -1,9 +1,10 @@
-"""EDN for Jepsen, Elle and Knossos: one map per line, with keywords for all names.
+"""Writes EDN for Jepsen, Elle and Knossos: one map per line, with keywords for all names.
 
-Why it exists  those tools compare keywords: they do not recognise {:f "txn", :value [["append" 1 1]]} as a transaction.
-Relies on      our own reader converting keywords to strings, so that reading the file back gives the same operations.
-Source         jepsen.history (a client's process is a number, all others are keywords), elle.txn (:append, :r, :w), elle-cli's README
-               (transactions may leave out :f), Porcupine's parser of key-value logs (its fields in this order, and no others).
+Those tools compare keywords: they do not recognise {:f "txn", :value [["append" 1 1]]} as a transaction. Our own reader converts keywords
+to strings, so reading the file back gives the same operations.
+
+Sources: jepsen.history (a client's process is a number, all others are keywords), elle.txn (:append, :r, :w), elle-cli's README
+(transactions may leave out :f), and Porcupine's parser of key-value logs (its fields in this order, and no others).
 """
 
 from __future__ import annotations
@@ -24,13 +25,13 @@ _PROCESS = re.compile(r"[A-Za-z][\w-]*(?::[\w-]+)*\Z", re.ASCII)
 MICRO = frozenset({"append", "r", "w", "send", "poll"})
 REGISTER, KV = frozenset({"read", "write", "cas"}), frozenset({"get", "put", "append"})
 _ESCAPES = {"\n": "\\n", "\t": "\\t", "\r": "\\r", '"': '\\"', "\\": "\\\\"}
-LARGE = 20_000  # operations; for fewer, writing them in Python is faster than loading the kernel
-BLOCK = 50_000  # number of operations converted at a time
+LARGE = 20_000  # for fewer, writing in Python is faster than loading the kernel
+BLOCK = 50_000  # converted at a time
 _SPECIAL = re.compile(r'[\n\t\r"\\]')
 
 
 def lines(ops: Sequence[Op]) -> Iterable[bytes]:
-    """The operations, one per line."""
+    """Return the operations as EDN, one per line."""
     clients = [op for op in ops if op.is_client]
     keyed = bool(clients) and all(has_named_key(op.value) and len(op.value) == 2 for op in clients)
     fs = {op.f for op in clients} if keyed else set()
@@ -42,7 +43,7 @@ def lines(ops: Sequence[Op]) -> Iterable[bytes]:
 
 
 def _rewritten(ops: Sequence[Op], tuples: bool) -> Iterable[bytes]:
-    """The same lines, converted from JSON by compiled code; unusual lines are written in Python."""
+    """Yield the lines by translating JSON with a kernel. Those that it skips are formatted in Python."""
     import numpy as np
 
     try:
@@ -56,7 +57,7 @@ def _rewritten(ops: Sequence[Op], tuples: bool) -> Iterable[bytes]:
     for begin in range(0, len(ops), BLOCK):
         block = ops[begin : begin + BLOCK]
         lines = np.frombuffer(encode(block), np.uint8)
-        # EDN adds at most a blank after a comma and a colon before a name, so it is never more than twice as long as the JSON.
+        # EDN adds at most a space after a comma and a colon before a name, so it is never more than twice as long as the JSON.
         out, ends = np.empty(2 * len(lines), np.uint8), np.empty(len(block), np.int64)
         rewrite(lines, tuples, out, ends)
         written, at = out.tobytes(), 0
@@ -68,7 +69,7 @@ def _rewritten(ops: Sequence[Op], tuples: bool) -> Iterable[bytes]:
 
 
 def compile_kernels() -> None:
-    """Compile the kernel for writing large histories, with a small one."""
+    """Compile the kernel for writing large histories, by writing a small one."""
     ops = [Op(0, 0, 0, "invoke", "txn", [["r", 1, None]]), Op(1, 0, 0, "ok", "txn", [["r", 1, [2]]])]
     assert b"".join(_rewritten(ops, False)) == b"".join(_line(op, False) for op in ops)
 
@@ -80,7 +81,7 @@ def _line(op: Op, tuples: bool) -> bytes:
 
 
 def _kv(op: Op, bare: bool) -> bytes:
-    """For Porcupine, which parses lines with a regular expression, so they contain only the fields that it expects."""
+    """Format a line for Porcupine, whose regular expression allows only the fields that it expects."""
     if not has_named_key(op.value):
         return _line(op, False)
     key, value = op.value["key"], op.value["value"]
@@ -119,7 +120,7 @@ def _key(key: Any) -> str:
 
 
 def edn(value: Any) -> str:
-    """A JSON value as EDN."""
+    """Format a JSON value as EDN."""
     if value is None:
         return "nil"
     if isinstance(value, bool):

@@ -1,1 +1,1 @@
-"""Judges a stored run or a file: reads the case, runs the checkers under their budget, composes the verdict, shrinks the history."""
+"""Checks a stored run or a file: loads the case, runs the checkers within their budget, combines their verdicts, shrinks the history."""

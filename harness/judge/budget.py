@@ -1,7 +1,7 @@
-"""Runs each checker in a forked child with a time and memory limit, so that a checker that fails does not affect the others.
+"""Runs each checker in a forked child with a time and memory limit, so that one that fails does not affect the others.
 
-Why it exists  a checker may raise, run for hours inside C code, or eat all memory. Each of these gives `unknown` with the reason.
-Relies on      fork: the child shares the history and its columns without copying; the verdict comes back on a pipe.
+A checker may raise, run for hours inside C code, or use all memory. Each of these gives `unknown` with the reason. The child shares the
+history and its columns without copying, and sends its verdict back through a pipe.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from splitbrain.harness.history import memory
 from splitbrain.harness.verdict import Verdict
 
 LOOK_S = 0.2  # interval between checks of free memory
-QUICK_S = 2.0  # for a job in an expendable process
-expendable = False  # whether this process may end instead of giving a verdict, since another one then begins anew (several.py)
+QUICK_S = 2.0  # for a job that runs without a child, in an expendable process
+expendable = False  # whether this process may die instead of giving a verdict, because another then retries (several.py)
 
 
 class Job(NamedTuple):
-    """A checker to run: its name in results.json and the call that judges. pure: it changes nothing that a later job could see."""
+    """A checker to run: its name in results.json, and the call (`judge`). If `pure`, it changes nothing that a later job could see."""
 
     name: str
     judge: Callable[[], Verdict]
@@ -45,10 +45,9 @@ class _Child(NamedTuple):
 
 
 def run_jobs(jobs: Sequence[Job], timeout_s: float, memory_mb: int, at_once: int = 2) -> dict[str, Verdict]:
-    """Judge each job in a separate child.
+    """Run each job in its own child, `at_once` at a time, and return the verdicts by name in the order given.
 
-    Args:    timeout_s: wall time of each child; memory_mb: what each may use besides the shared memory; at_once: children at a time.
-    Returns: name -> verdict, in the order given. A job that raised or was stopped has `unknown` with the reason.
+    Each child gets `timeout_s` of wall time and `memory_mb` beyond the shared memory. A job that raises or is stopped gets `unknown`.
     """
     if expendable and all(job.pure for job in jobs):
         return {job.name: _here(job, min(timeout_s, QUICK_S), memory_mb) for job in jobs}
@@ -60,7 +59,7 @@ def run_jobs(jobs: Sequence[Job], timeout_s: float, memory_mb: int, at_once: int
                     _start(waiting.pop(), timeout_s, memory_mb, selector)
                 for name, verdict in _collect(selector, timeout_s, memory_mb):
                     verdicts[name] = verdict
-        finally:  # after Ctrl-C the caller may live on, as pytest does
+        finally:  # the caller may survive Ctrl-C, as pytest does, so no child may be left
             for key in list(selector.get_map().values()):
                 os.kill(key.data.pid, signal.SIGKILL)
                 _end(selector, key.fd, key.data, Verdict("unknown"), memory_mb)
@@ -68,7 +67,7 @@ def run_jobs(jobs: Sequence[Job], timeout_s: float, memory_mb: int, at_once: int
 
 
 def _here(job: Job, timeout_s: float, memory_mb: int) -> Verdict:
-    """Judge without a child, which takes longer to start than a small history to judge; whatever goes wrong ends the process."""
+    """Run a job without forking, which would take longer than checking a small history. Any unexpected failure ends the process."""
     limits = resource.getrlimit(resource.RLIMIT_DATA)
     try:
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
@@ -96,7 +95,7 @@ def _start(job: Job, timeout_s: float, memory_mb: int, selector: selectors.BaseS
 
 
 def _judge(job: Job, writing: int, memory_mb: int, parent: int) -> NoReturn:
-    """In the child: judge, send the verdict, exit without the parent's clean-up."""
+    """In the child: run the job, send its verdict, and exit without running the parent's clean-up."""
     code = 1
     try:
         try:
@@ -121,7 +120,7 @@ def _prepare_child(memory_mb: int, parent: int) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent gets Ctrl-C too, and ends its children
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     end_with_parent(parent)
-    with contextlib.suppress(OSError):  # if memory runs out, the kernel's OOM killer should take this process, not the parent
+    with contextlib.suppress(OSError):  # if memory runs out, the OOM killer should pick this process, not the parent
         Path("/proc/self/oom_score_adj").write_text("1000")
     _limit_memory(memory_mb)
     gc.set_threshold(100_000, 50, 1000)  # millions of new objects, hardly any of them garbage
@@ -132,13 +131,13 @@ def _unknown(reason: str) -> bytes:
 
 
 def _limit_memory(memory_mb: int) -> None:
-    """No limit where the system does not tell what the process uses (no /proc), or refuses to set one."""
+    """Limit this process's further memory. Do nothing if there is no /proc or the limit cannot be set."""
     with contextlib.suppress(OSError, ValueError, OverflowError):
         resource.setrlimit(resource.RLIMIT_DATA, (_data_limit(memory_mb), resource.getrlimit(resource.RLIMIT_DATA)[1]))
 
 
 def _refused(error: SplitbrainError) -> Verdict:
-    """A reason is one line."""
+    """Return an `unknown` verdict with the error's message, on one line, as its reason."""
     return Verdict("unknown", reason=str(error).replace("\nWay out: ", " Way out: ").removesuffix("."))
 
 
@@ -153,7 +152,7 @@ def _at(error: BaseException) -> str:
 
 
 def _data_limit(memory_mb: int) -> int:
-    """Bytes: what the process has and its budget, within what `ulimit -d` allows."""
+    """Return the process's current data size plus the budget, in bytes, capped by what `ulimit -d` allows."""
     used_kb = 0
     with open("/proc/self/status") as status:
         for line in status:
@@ -164,7 +163,7 @@ def _data_limit(memory_mb: int) -> int:
 
 
 def _collect(selector: selectors.BaseSelector, timeout_s: float, memory_mb: int) -> list[tuple[str, Verdict]]:
-    """Wait until a child answers, ends, or exceeds its time; return the verdicts of those that ended."""
+    """Wait until a child sends data, exits, or exceeds its time. Return the verdicts of those that ended."""
     children = {key.fd: key.data for key in selector.get_map().values()}
     wait_s = max(0.0, min(child.deadline for child in children.values()) - time.monotonic())
     ended: list[tuple[str, Verdict]] = []
@@ -176,7 +175,7 @@ def _collect(selector: selectors.BaseSelector, timeout_s: float, memory_mb: int)
         else:
             ended.append(_end(selector, key.fd, key.data, None, memory_mb))
             children.pop(key.fd)
-    if children and not answered and memory.low():  # while children end one after the other, nothing grows
+    if children and not answered and memory.low():  # kill the largest child, but only if none is about to finish
         fd, child = max(children.items(), key=lambda pair: _taken(pair[1].pid))
         os.kill(child.pid, signal.SIGKILL)
         there = memory.free().bound
@@ -191,7 +190,7 @@ def _collect(selector: selectors.BaseSelector, timeout_s: float, memory_mb: int)
 
 
 def _taken(pid: int) -> int:
-    """A process's private memory in bytes."""
+    """Return a process's private resident memory, in pages."""
     try:
         resident, shared = Path(f"/proc/{pid}/statm").read_text().split()[1:3]
     except (OSError, ValueError):

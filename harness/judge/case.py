@@ -1,7 +1,7 @@
-"""The case to judge: the history of a run or file, the checkers of its workload or `--as`, and the context that they get.
+"""Loads the case to check: the history of a run or file, the checkers of its workload or of `--as`, and their context.
 
-Why it exists  `check`, `run`, `explain` and `--minimize` share this.
-Relies on      the store alone (plan.toml, history.jsonl, events.jsonl): no cluster is needed.
+`check`, `run`, `explain` and `--minimize` share this. It reads only the run's folder (plan.toml, history.jsonl, events.jsonl), so no
+cluster is needed.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Budget(NamedTuple):
 
 
 class Question(NamedTuple):
-    """How to judge a path; empty fields are derived from the path."""
+    """The user's options for checking a path. Empty fields are derived from the path."""
 
     as_model: str = ""
     format: str = "auto"
@@ -41,12 +41,12 @@ class Question(NamedTuple):
     budget: Budget = Budget()
     failed_cas: str = "nothing"
     require_faults: bool = False
-    options: Mapping[str, Any] = MappingProxyType({})  # of checkers, by `-o`
-    allow_code: bool = False  # import the code that a foreign run names
+    options: Mapping[str, Any] = MappingProxyType({})  # the checkers' options, from `-o`
+    allow_code: bool = False  # allow importing code that is named by a run recorded elsewhere
 
 
 class Case(NamedTuple):
-    """A history with everything needed to judge it; `path` as given."""
+    """A history with everything needed to check it. `path` is as the user gave it."""
 
     path: str
     history: History
@@ -56,19 +56,19 @@ class Case(NamedTuple):
     complete: bool = True  # False: some of a run's checkers are unknown
 
     def clients_only(self) -> Case:
-        """The same without the checkers that every run has: only what clients saw is judged."""
+        """Return a copy without the checkers that every run has, so that only what clients observed is checked."""
         of_runs = declared("checkers", "RUNS")
         return self._replace(specs=[spec for spec in self.specs if spec.name not in of_runs and not spec.informs])
 
 
 def is_ours(checker: object, spec: CheckerSpec, question: Question) -> bool:
-    """Whether no code of a user or of another package takes part in a check."""
+    """Return whether a check involves no code of a user or of another package."""
     own_model = "model" in question.options or ".py" in str(spec.options)
     return type(checker).__module__.startswith("splitbrain.checkers.") and not own_model
 
 
 def read_case(path: Path, question: Question) -> Case:
-    """A run's folder is judged by its plan, any other path as a history file. Raises SplitbrainError, OSError."""
+    """Load a run's folder according to its plan, or any other path as a history file. Raise SplitbrainError or OSError."""
     if (path / "plan.toml").is_file() and not question.as_model:
         return _of_run(path, question)
     return _of_file(path, question)
@@ -82,7 +82,7 @@ def _of_file(path: Path, question: Question) -> Case:
     if ".py" not in question.as_model:  # a user's model has its own names of operations
         spell_usually(history)
     name = question.as_model or infer_model(history)
-    if ".py" in name and not question.as_model:  # a history may come from anybody
+    if ".py" in name and not question.as_model:  # never run code named by a history, which may be untrusted
         raise UsageError(
             f"{path}: its header names code as the model, {name!r}", way_out="read that file; if you trust it, give it with --as"
         )
@@ -108,7 +108,7 @@ def _model_of(path: Path, name: str) -> Model:
         return Model(general.consistency, [CheckerSpec(spec.name, {**spec.options, "model": name}) for spec in general.checkers])
     if name not in models:
         if is_registered("checkers", name):
-            find("checkers", name)  # says why, if its module could not be read
+            find("checkers", name)  # raises the reason if its module could not be loaded
         from difflib import get_close_matches
 
         near = get_close_matches(name, sorted(models), 1)
@@ -118,12 +118,12 @@ def _model_of(path: Path, name: str) -> Model:
 
 
 def _judges(value: Any) -> bool:
-    """Whether it is a rule, a checker or a model of an object that can be used directly."""
+    """Return whether a value is an invariant, a checker or an object model that is not abstract."""
     return (hasattr(value, "check") or hasattr(value, "step")) and not getattr(value, "__abstractmethods__", None)
 
 
 def _asked(path: Path, history: History) -> NoReturn:
-    """The ops do not determine the model: the error names the models that fit."""
+    """Raise UsageError because the ops do not determine the model, naming the models that fit."""
     from splitbrain.harness.judge.infer import possible_models
 
     fs = sorted({op.f for op in history.ops[:5000] if op.is_client})
@@ -147,9 +147,10 @@ def _of_run(folder: Path, question: Question) -> Case:
     plan.promised = next((str(event.get("model", "")) for event in events if event["event"] == "promised"), plan.promised)
     history = _read_run_history(folder)
     nodes = _serving(events) or node_names(min(plan.nodes, MOST_NODES))
-    run_id = str(history.header.get("run") or folder.name).rpartition("-")[2]  # keys began with it; the folder may have been renamed
+    # the prefix of the run's keys; the folder may have been renamed
+    run_id = str(history.header.get("run") or folder.name).rpartition("-")[2]
     workload = make_workload(plan, nodes, run_id)
-    if question.consistency and (plan.expected or workload.model) != Workload.model:  # the checker of a weaker model decides no other
+    if question.consistency and (plan.expected or workload.model) != Workload.model:  # a weaker model's checker cannot decide another model
         plan.consistency = question.consistency
         workload = make_workload(plan, nodes, run_id)
     expected = question.consistency or plan.expected or workload.model
@@ -168,14 +169,14 @@ def _of_run(folder: Path, question: Question) -> Case:
 
 
 def _without_target(target: str) -> str:
-    """Why a run of an earlier release, without a stored verdict, cannot be valid without its target."""
+    """Explain why a run of an earlier release, without a stored verdict, cannot be valid unless its target is loaded."""
     file = split_file(target)
     first = "copy that file into the current folder" if file and not Path(file[0]).is_file() else "read it"
     return f"its target may add checkers, and {describe_code(target)} was not executed; {first}, and if you trust it add {ALLOW_CODE}"
 
 
 def read_record(folder: Path) -> Case:
-    """What a run recorded, without checkers: enough to show a stored verdict. Raises SplitbrainError, OSError."""
+    """Load what a run recorded, without checkers: enough to show a stored verdict. Raise SplitbrainError or OSError."""
     events = read_events(folder / "events.jsonl")
     return Case(str(folder), _read_run_history(folder), [], run_context(False, events, _serving(events), [], ""), complete=False)
 
@@ -190,14 +191,14 @@ def _read_run_history(folder: Path) -> History:
 
 
 def _serving(events: Sequence[dict[str, Any]]) -> list[str]:
-    """The nodes that clients talked to."""
+    """Return the nodes that clients talked to."""
     return next((list(event.get("serving", event["nodes"])) for event in events if event["event"] == "nodes"), [])
 
 
 def run_context(
     require_faults: bool, events: Sequence[dict[str, Any]], nodes: Sequence[str], requires: Sequence[Require], expected: str
 ) -> CheckContext:
-    """The context that checkers get, from a run's events."""
+    """Build the checkers' context from a run's events."""
     faults: dict[str, dict[str, Any]] = next((event["faults"] for event in events if event["event"] == "faults"), {})
     return CheckContext(
         expected=expected,
@@ -212,7 +213,7 @@ def run_context(
 
 
 def phases_of(events: Sequence[dict[str, Any]]) -> list[Phase]:
-    """Phases with their times; the last one ends with the last event."""
+    """Return a run's phases with their times. The last one ends with the last event."""
     starts = [(event["phase"], event["time"]) for event in events if event["event"] == "phase"]
     last = max((event["time"] for event in events), default=0)
     ends = [*(start for _, start in starts[1:]), last][: len(starts)]  # a run may have been killed before its first event

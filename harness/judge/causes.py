@@ -1,8 +1,7 @@
-"""Ranks the faults that may have caused an anomaly: those active at the time, and whether all nodes were down at once.
+"""Ranks the faults that may have caused an anomaly, and finds the times when all nodes were down at once.
 
-Why it exists  dozens of faults may overlap the minute between a write and the read that misses it; users need the few likely causes first,
-               and the number of the others.
-Relies on      the fault ops of the history alone (harness.judge.intervals). It returns data; reports turn it into text.
+Dozens of faults may overlap the minute between a write and the read that misses it. Users need the few likely causes first, and only the
+number of the others. This uses only the history's fault ops (intervals.py) and returns data; reports format it.
 """
 
 from __future__ import annotations
@@ -21,7 +20,10 @@ LOSES_DATA = ENDS_PROCESSES | {"disk:damage", "disk:full", "disk:eio", "command"
 
 
 class Around(NamedTuple):
-    """The faults active in a span of a history: the relevant ones, the likeliest cause first; the others; and when all nodes were down."""
+    """The faults active in a span of a history.
+
+    `matter` has the relevant ones, likeliest cause first, and `others` the rest. `all_down` lists when all nodes were down.
+    """
 
     matter: list[FaultInterval]
     others: list[FaultInterval]
@@ -29,17 +31,17 @@ class Around(NamedTuple):
 
 
 class Faults:
-    """The faults of a run. roles: node -> role, of all its nodes; serving: those that clients talk to."""
+    """The faults of a run. `roles` maps each node to its role, and `serving` lists the nodes that clients talk to."""
 
     def __init__(self, history: History, roles: Mapping[str, str], serving: Collection[str] = ()) -> None:
         self.history, self.intervals = history, fault_intervals(history)
         self.all_down = downtimes(self.intervals, roles, serving)
 
     def around(self, first: int, last: int, nodes: Collection[str] = ()) -> Around:
-        """Between two op indices, for an anomaly on these nodes (none: all of them).
+        """Rank the faults active between two op indices, for an anomaly on `nodes` (empty: on all).
 
-        Order: faults that took all nodes down at once; that can lose data of these nodes; that otherwise touched them; that can lose data
-        elsewhere. The rest are `others`. Within a rank the earlier one comes first.
+        The ranks are: faults that took all nodes down at once; that can lose data on these nodes; that otherwise affected them; that can
+        lose data elsewhere. The rest are `others`. Within a rank the earlier one comes first.
         """
         begin, end = self.history.ops[first].time, self.history.ops[last].time
         down = [each for each in self.all_down if each.from_s * 1e9 <= end and (each.to_s is None or each.to_s * 1e9 >= begin)]
@@ -56,7 +58,10 @@ class Faults:
 
 
 def downtimes(intervals: Sequence[FaultInterval], roles: Mapping[str, str], serving: Collection[str] = ()) -> list[Downtime]:
-    """When all nodes were certainly down at once, by time; for groups (see Downtime.of) only what the cluster's downtimes do not cover."""
+    """Return the times when all nodes were certainly down at once, in order.
+
+    Downtimes of a group (see `Downtime.of`) are included only if those of the whole cluster do not cover them.
+    """
     groups = {"": set(roles)}
     if serving:
         groups.setdefault(SERVING, set(serving))
@@ -77,12 +82,14 @@ def _within(down: Downtime, other: Downtime) -> bool:
 
 
 def _all_down(intervals: Sequence[FaultInterval], of: str, group: Collection[str]) -> Iterable[Downtime]:
-    """For one group: intervals in which all nodes were kept down, and moments at which one op restarted all the others."""
+    """Yield a group's downtimes: intervals in which faults kept all its nodes down, and restarts of all that were still up."""
     held: dict[str, set[int]] = {node: set() for node in group}  # node -> faults that keep it down
     since: tuple[int, set[int]] | None = None  # all have been down since then, by these faults
     before: dict[int, dict[str, set[int]]] = {}  # for a running restart: `held` at its beginning
     for time, begins, fault in _edges(intervals):
         touched = nodes_of(fault.value) & held.keys()
+        # A restart (`over`) kills and starts its nodes within one op. The whole group was down at some moment of it if it
+        # took down together all nodes that other faults did not keep down throughout.
         if fault.over and begins:
             before[fault.invoked] = {node: set(by) for node, by in held.items()}
         elif fault.over:
@@ -105,7 +112,7 @@ def _all_down(intervals: Sequence[FaultInterval], of: str, group: Collection[str
 
 
 def _edges(intervals: Sequence[FaultInterval]) -> list[tuple[int, bool, FaultInterval]]:
-    """Beginnings and ends of faults that end processes, by time; at the same time, ends come first."""
+    """Return (time, whether it is a beginning, fault) for the faults that kill processes, in order. At equal times ends come first."""
     edges = []
     for fault in intervals:
         begin, end = fault.certain
@@ -116,7 +123,7 @@ def _edges(intervals: Sequence[FaultInterval]) -> list[tuple[int, bool, FaultInt
 
 
 def _at_once(fault: FaultInterval, touched: Collection[str]) -> list[frozenset[str]]:
-    """The nodes that a restart had down at the same time: all, or one after the other."""
+    """Return the sets of nodes that a restart had down together: one set of all, or single nodes if it was rolling."""
     asked = fault.value.get("params") if isinstance(fault.value, dict) else None
     in_turn = getattr(_class(fault.kind), "in_turn", None)
     return [frozenset({node}) for node in touched] if in_turn is not None and in_turn(asked or {}) else [frozenset(touched)]
@@ -128,5 +135,5 @@ def _effect(fault: FaultInterval) -> str:
 
 @cache
 def _class(kind: str) -> Any:
-    """The registered fault; None for one from a user's file."""
+    """Return the registered fault class, or None for one from a user's file."""
     return find("faults", kind) if is_registered("faults", kind) else None

@@ -1,7 +1,7 @@
-"""The operator's commands of a run: what was run where, and how it ended.
+"""Lists the operator commands of a run: what was run where, and how it ended.
 
-Why it exists  each command is a step of its own: "promote the standby" has not been tested because another command succeeded.
-Relies on      the completions of nemesis ops of the fault `command`, with each node's exit code and output as evidence.
+Each command counts separately: "promote the standby" has not been tested just because another command succeeded. The data comes from the
+nemesis ops of the fault `command`, whose evidence has each node's exit code and output.
 """
 
 from __future__ import annotations
@@ -15,7 +15,10 @@ COMMAND = "command"
 
 
 def commands_in(intervals: Sequence[FaultInterval]) -> list[dict[str, Any]]:
-    """Each command: {"line" (of the schedule, from 1), "name", "at_s", "run", "where", "leaves", "ok", "why", "nodes": {n: its end}}."""
+    """Return a dict for each command.
+
+    Its keys are line (of the schedule, from 1), name, at_s, run, where, leaves, ok, why, and nodes (node -> exit code and output).
+    """
     found = []
     for interval in intervals:
         if interval.kind == COMMAND and isinstance(interval.value, Mapping):
@@ -35,7 +38,7 @@ def commands_in(intervals: Sequence[FaultInterval]) -> list[dict[str, Any]]:
 
 
 def without_success(commands: Sequence[Mapping[str, Any]], idle: Sequence[Mapping[str, Any]]) -> Iterator[str]:
-    """Why the run did not test some commands: lines that never succeeded, or never began (`idle`: events of such lines)."""
+    """Yield a reason for each command that was not tested: it never succeeded, or never began (`idle` has those events)."""
     done = {command["line"] for command in commands if command["ok"]}
     for command in {command["line"]: command for command in commands if command["line"] not in done}.values():
         yield f"{called(command)} did not succeed ({command['why'] or 'for an unknown reason'}): the run did not test it"
@@ -43,5 +46,5 @@ def without_success(commands: Sequence[Mapping[str, Any]], idle: Sequence[Mappin
 
 
 def called(command: Mapping[str, Any]) -> str:
-    """The command by its name, else by its line."""
+    """Name a command by its name, or else by its schedule line."""
     return f"the command {command['name']}" if command["name"] else f"the command of line {command['line']}"

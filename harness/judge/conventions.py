@@ -1,9 +1,8 @@
-"""Finds the assumptions that a finding depends on, by judging the same history again with other options.
+"""Finds the assumptions that a finding depends on, by checking the same history again with other options.
 
-Why it exists  a file does not say what a register starts as, or whether an account may be overdrawn; the verdict must name such an
-               assumption and the option that changes it.
-Relies on      checkers naming the assumptions that their findings suggest (`otherwise`). Each is tried, and only those without which the
-               finding disappears are reported.
+A file does not say what a register's initial value is, or whether an account may be overdrawn. The verdict must name such an assumption and
+the option that changes it. Checkers suggest alternatives from their findings (`otherwise`). Each is tried, and only those under which the
+finding disappears are reported.
 """
 
 from __future__ import annotations
@@ -24,12 +23,12 @@ from splitbrain.harness.judge.intervals import fault_intervals
 from splitbrain.harness.verdict import Anomaly, Verdict
 
 LIMIT_S = 30.0  # time limit for these extra checks
-MOST = 3  # assumptions changed together
+MOST = 3  # in one trial
 Make = Callable[[CheckerSpec, Question], Checker]
 
 
 class Trial(NamedTuple):
-    """The verdict of a checker with other options."""
+    """A checker's verdict with some assumptions changed."""
 
     changed: tuple[Otherwise, ...]
     verdict: Verdict
@@ -55,7 +54,7 @@ def name_conventions(case: Case, question: Question, verdicts: dict[str, Verdict
 
 
 def as_option(name: str, value: Any) -> str:
-    """-o name=value, quoted for a shell; a string that looks like another JSON value keeps its quotes."""
+    """Format `-o name=value`, quoted for a shell. A string that looks like another JSON value keeps its quotes."""
     text = msgspec.json.encode(value).decode()
     if isinstance(value, str):
         try:
@@ -66,7 +65,10 @@ def as_option(name: str, value: Any) -> str:
 
 
 def _tried(case: Case, spec: CheckerSpec, question: Question, make: Make, verdict: Verdict) -> Verdict:
-    """For each anomaly the assumptions without which it disappears: those that leave the fewest findings, then the fewest assumptions."""
+    """Find, for each anomaly, the changes under which it disappears. Prefer the fewest remaining findings, then the fewest changes.
+
+    The result is wrapped in a verdict, as the fact `rests_on`, because it comes from a child process.
+    """
     trials = [trial for trial in _trials(case, spec, question, make, Trial((), verdict)) if _first(trial.verdict) >= _first(verdict)]
     rests_on = []
     for anomaly in verdict.anomalies:
@@ -77,13 +79,13 @@ def _tried(case: Case, spec: CheckerSpec, question: Question, make: Make, verdic
 
 
 def _suggested(case: Case, checker: Checker, question: Question, verdict: Verdict) -> Verdict:
-    """If trying takes too long: the assumptions that each shown finding suggests."""
+    """Return the suggested alternatives without trying them, for when that takes too long."""
     says = [f"{one.says} (not tried: the check took too long)" for one in _otherwise(case, checker, question, verdict)]
     return Verdict(True, facts={"rests_on": [says for _ in verdict.anomalies]})
 
 
 def _trials(case: Case, spec: CheckerSpec, question: Question, make: Make, before: Trial) -> Iterator[Trial]:
-    """The verdicts with one assumption changed, and with another one that the new findings suggest."""
+    """Yield the trials with one more assumption changed and, recursively, with further ones that their findings suggest."""
     changed = {name for one in before.changed for name in one.options}
     checker = make(spec, _asked_otherwise(question, before.changed))
     for one in _otherwise(case, checker, question, before.verdict):
@@ -100,7 +102,7 @@ def _trials(case: Case, spec: CheckerSpec, question: Question, make: Make, befor
 
 
 def _otherwise(case: Case, checker: Checker, question: Question, verdict: Verdict) -> Iterator[Otherwise]:
-    """Options that the user set, without which there may be no finding; then the checker's assumptions."""
+    """Yield the alternatives to try: dropping each stricter option that the user set, then the checker's own suggestions."""
     demands: Sequence[str] = getattr(checker, "demands", ())
     if question.failed_cas != "nothing" and "failed_cas" in demands:
         yield Otherwise({"failed_cas": "nothing"}, "--failed-cas observes was given; without it, this is not a finding")
@@ -116,14 +118,17 @@ def _otherwise(case: Case, checker: Checker, question: Question, verdict: Verdic
 
 
 def _came_after_a_fault(case: Case, verdict: Verdict) -> bool:
-    """Whether a run showed nothing wrong before its first fault. A wrong assumption would have, so another one would only hide a bug."""
+    """Return whether a run showed no violation before its first fault.
+
+    A wrong assumption would have shown by then, so changing one now would only hide a bug.
+    """
     if not case.context.is_run:
         return False
     return any(fault.first < _first(verdict) for fault in fault_intervals(case.history) if not fault.skipped)
 
 
 def _first(verdict: Verdict) -> float:
-    """The position at which the earliest reported violation shows. An assumption that makes earlier ops wrong contradicts the history."""
+    """Return the position at which the earliest violation shows. An assumption that makes earlier ops wrong is not plausible."""
     violations = [anomaly for anomaly in verdict.anomalies if anomaly.ops and not anomaly.allowed] if verdict.valid is False else []
     return min((max(anomaly.ops) for anomaly in violations), default=inf)
 
@@ -144,6 +149,6 @@ def _left(verdict: Verdict) -> int:
 
 
 def _is_gone(anomaly: Anomaly, verdict: Verdict) -> bool:
-    """Whether no finding names its ops any more: another one may have replaced it, since only one is reported for each object."""
+    """Return whether no finding covers the anomaly's ops any more. Another may have replaced it, as only one is reported per object."""
     same = [other for other in verdict.anomalies if other.type == anomaly.type]
     return verdict.valid is not False or not any(set(anomaly.ops) <= set(other.ops) for other in same)

@@ -1,8 +1,8 @@
 """Finds the failed operation that wrote the value of an anomaly.
 
-Why it exists  checkers drop failed operations, so such a value looks as if nobody had written it. Usually the client recorded `fail` for
-               an outcome that it could not know, such as a timeout, and only the failed operation shows that.
-Relies on      the usual shapes of values: plain, keyed, compare-and-set, micro-operations. It changes no verdict and no witness.
+Checkers drop failed operations, so such a value looks as if nobody had written it. Usually the client recorded `fail` for an outcome that
+it could not know, such as a timeout, and only the failed operation reveals that. This understands the usual shapes of values: plain, keyed,
+compare-and-set and micro-operations. It changes no verdict and no witness.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ SAYS_UNWRITTEN = re.compile(r"never written|certainly failed")
 MAY_HAVE_HAPPENED = re.compile(r"time.?out|timed.?out|deadline|reset|broken pipe|closed|\beof\b|unknown|indeterminate|indefinite", re.I)
 NEVER_SENT = re.compile(r"connect(?!ion)|refused|not sent|^Definite", re.I)
 WORDS = re.compile(r"(?<![#\w.-])-?\w+(?:[.-]\w+)*")
-BEFORE, AFTER = 50_000, 5_000  # lines searched around the first such anomaly, so that a large history stays fast
-NEAR = 2_000  # lines searched before any other anomaly
+BEFORE, AFTER = 50_000, 5_000  # searched around the first unwritten value, so that a large history stays fast
+NEAR = 2_000  # searched before any other anomaly
 Written = tuple[str, str]  # key and value as JSON
 
 
 def name_failed_writes(history: History, anomalies: Sequence[Anomaly]) -> None:
-    """Fill `failed` of anomalies whose value only a failed operation wrote, and name that operation in the message."""
+    """Set `failed` on anomalies whose value only a failed operation wrote, and name that operation in their message."""
     wanted = [one for one in anomalies if one.ops and ({one.type, one.kind} & UNWRITTEN or SAYS_UNWRITTEN.search(one.message))]
     if wanted:
         _name_only_writers(history, wanted)
@@ -41,7 +41,7 @@ def name_failed_writes(history: History, anomalies: Sequence[Anomaly]) -> None:
 
 
 def _name_doubtful_writer(history: History, anomaly: Anomaly) -> None:
-    """A value with several writers, or a sum: name a write that would explain it, if its error does not prove that it failed."""
+    """For a value with several writers, or a sum: name a failed write that would explain it and may have taken effect."""
     last, is_sum = max(anomaly.ops), anomaly.kind == "too-high"
     seen = {found for index in anomaly.ops for found in _read_by(history.ops[index : index + 1][0])}
     words, keys = set(WORDS.findall(anomaly.message)), {key for key, _ in seen}
@@ -82,7 +82,10 @@ def _name_only_writers(history: History, wanted: Sequence[Anomaly]) -> None:
 
 
 def _may_have_failed_writer(history: History, window: slice, wanted: Sequence[Anomaly]) -> bool:
-    """False if no failure in the window wrote a value that these anomalies read. Of a history in arrays, only failures are decoded."""
+    """Return False if no failed op in the window wrote a value that these anomalies read.
+
+    This is a cheap test for histories in arrays: it decodes only the failed ops.
+    """
     ops = history.ops
     if not isinstance(ops, LazyOps) or ops.all is not None:
         return True
@@ -94,7 +97,7 @@ def _may_have_failed_writer(history: History, window: slice, wanted: Sequence[An
 
 
 def _index_writes(ops: Sequence[Op]) -> tuple[dict[Written, tuple[Op, Op]], dict[Written, int]]:
-    """The first failed writer of each value, and where the first writer that did not fail began."""
+    """Return the first failed writer of each value, and the position of its first writer that did not fail."""
     pending: dict[int | str, Op] = {}
     failed: dict[Written, tuple[Op, Op]] = {}
     others: list[Op] = []
@@ -136,7 +139,7 @@ def _written_by(op: Op) -> Iterator[Written]:
 
 
 def _read_by(op: Op) -> Iterator[Written]:
-    """The values that a completion shows, and the elements of those that are lists."""
+    """Yield the (key, value) pairs that a completion observed, including the elements of lists."""
     if op.type != OK or op.f in WRITES:
         return
     found = [(_json(key), value) for f, key, value in op.value if f not in WRITES] if _is_txn(op.value) else _readings(op.value)
@@ -148,7 +151,7 @@ def _read_by(op: Op) -> Iterator[Written]:
 
 
 def _readings(value: Any) -> list[tuple[str, Any]]:
-    """(key, value) for each way to read an op's value: a pair may be a value, or a key with its value."""
+    """Return (key, value) for each way to interpret an op's value: a pair may be a value, or a key with its value."""
     if has_named_key(value):
         return [(_json(value["key"]), value.get("value"))]
     return [("", value), *([(_json(value[0]), value[1])] if is_pair(value) else [])]

@@ -1,8 +1,7 @@
-"""Finds the failovers of a run in the sightings of its primaries.
+"""Finds the failovers of a run in the observations of its primaries.
 
-Why it exists  most events `primary-changed` are no failover: the first sighting, an old primary that steps down late or wakes up after a
-               pause, the primary of one shard that is down for a while.
-Relies on      each event listing all nodes that claimed to be primary at that time.
+Each event `primary-changed` lists all nodes that claimed to be primary at that time. Most of them are not failovers: the first observation,
+an old primary that steps down late or wakes up after a pause, or the primary of one shard that is down for a while.
 """
 
 from __future__ import annotations
@@ -14,13 +13,14 @@ from splitbrain.harness.judge.intervals import FaultInterval, nodes_of
 
 
 def find_failovers(events: Sequence[Mapping[str, Any]], intervals: Sequence[FaultInterval]) -> list[int]:
-    """For each failover, when the new primary was first seen (ns since the run's start)."""
+    """Return, for each failover, when the new primary was first seen (ns since the start of the run)."""
     sightings = [(event.get("time", 0), set(event["primaries"])) for event in events if event.get("event") == "primary-changed"]
     if not sightings:
         return []
     # A sharded system has several primaries: as many as were last seen before the first fault.
     first_fault = min((interval.start for interval in intervals), default=sightings[-1][0] + 1)
     usual = len(next((seen for time, seen in reversed(sightings) if time < first_fault), sightings[0][1]))
+    # `settled` is the accepted set of primaries. `contested_since` is when an additional node began to claim the role.
     settled, challenged, found = sightings[0][1], None, []
     for time, seen in sightings[1:]:
         if seen <= settled:
@@ -30,9 +30,9 @@ def find_failovers(events: Sequence[Mapping[str, Any]], intervals: Sequence[Faul
             settled, challenged = seen, None
         elif len(seen) <= usual:  # one more shard has its primary
             settled, challenged = seen, None
-        elif challenged is None:  # one primary too many: it is open which one stays
+        elif challenged is None:  # one primary too many: it is not yet clear which stays
             challenged = time
-    # Both still claim it at the end. That was a failover if a fault had hit the old one.
+    # The old and the new primary both still claim the role at the end. That is a failover if a fault had hit the old one.
     if challenged is not None and any(each.in_place and each.start <= challenged and nodes_of(each.value) & settled for each in intervals):
         found.append(challenged)
     return found

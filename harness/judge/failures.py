@@ -1,7 +1,7 @@
-"""Adds to a run's results what failed in the process that conducted it: a crash, an internal error, or a hook of the target.
+"""Adds the failures of the run's own process to its results: a crash, an internal error, or a failed hook of the target.
 
-Why it exists  `run`, and `check` of the same folder later, must both say what failed, and neither may call a run valid that was cut short.
-Relies on      the events `crashed` (harness.run.life) and `hook-failed` (harness.run.drive).
+`run`, and a later `check` of the same folder, must both report what failed, and neither may call a run valid that was cut short. The source
+is the events `crashed` and `hook-failed`.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ CRASHED, HOOK_FAILED = "crashed", "hook-failed"
 
 
 def note_failures(results: Results, events: Sequence[Mapping[str, Any]]) -> None:
-    """A violation stays one. Otherwise a run that crashed before its final reads were over is unknown."""
+    """Add the failures as notes. A run that crashed before its final reads ended becomes unknown, unless it is invalid."""
     for event in events:
         if event["event"] not in (CRASHED, HOOK_FAILED):
             continue

@@ -1,8 +1,8 @@
-"""The state of acknowledged data when every node was read at the end: lost, missing on some nodes, or only seen late.
+"""Describes the state of acknowledged data at the end of a run: lost, missing on some nodes, or only seen late.
 
-Why it exists  "lost-write ×6128" could mean lost data, a replica that is still catching up, or a slightly stale read. Checkers count them
-               separately; headlines and reports use these counts.
-Relies on      final reads that name their node, the last one of each. Nodes without one are named, since they may have the missing data.
+"lost-write ×6128" could mean lost data, a replica that is still catching up, or a slightly stale read. Checkers count these separately
+(`AtEnd`), from the last final read of each node, and headlines and reports use the sentences made here. Nodes without a final read are
+pointed out, since they may have the missing data.
 """
 
 from __future__ import annotations
@@ -16,26 +16,26 @@ from splitbrain.harness.words import share
 NOWHERE, PARTLY = "on-no-node", "on-some-nodes"  # kinds of `lost-write`
 
 
-# Names of the counted things: (singular, plural); overwritten things have a third text, for the latest version. More in checkers' modules.
+# Nouns for counted things: (singular, plural), and for overwritten things a phrase for the latest version. Checkers may declare more.
 THINGS: dict[str, tuple[str, ...]] = {
     "adds": ("acknowledged add", "acknowledged adds"),
     "appends": ("acknowledged append", "acknowledged appends"),
     "enqueues": ("acknowledged element", "acknowledged elements"),
     "keys": ("key", "keys", "the latest acknowledged write"),
 }
-COUNTED, OUT = "amount", "enqueues"  # a counter's sum; elements that a queue never returned
+COUNTED, OUT = "amount", "enqueues"  # values of `AtEnd.of`: a counter's sum; the elements put into a queue
 
 
 def _called(of: str) -> tuple[str, ...]:
-    """(thing, things), or with the latest version."""
+    """Return (singular, plural) for a counted thing, followed by the phrase for its latest version if it has one."""
     more = (things[of] for things in declared("checkers", "THINGS").values() if of in things)
     return THINGS.get(of) or next(more, (of, of))
 
 
 def losses(found: Sequence[AtEnd], limit_s: float | None = None, *, late: bool = True) -> list[str]:
-    """The problems as short sentences, the worst first: lost data, data missing on some nodes, data that appeared late.
+    """Describe the problems in short sentences, worst first: lost data, data missing on some nodes, data that appeared late.
 
-    limit_s: how long the final reads waited in vain for nodes that were behind; None: they did not. late: False if stale reads are allowed.
+    `limit_s` is how long the final reads waited in vain for lagging nodes, if they did. `late` is False if stale reads are allowed.
     """
     gone = [_gone(one) for one in found if one.on_no_node]
     partly = [_partly(one, limit_s) for one in found if one.on_some_nodes]
@@ -43,7 +43,7 @@ def losses(found: Sequence[AtEnd], limit_s: float | None = None, *, late: bool =
 
 
 def whole(found: Sequence[AtEnd]) -> list[str]:
-    """The data that was complete at the end, as short sentences."""
+    """Describe, in short sentences, the data that was complete at the end."""
     said = []
     for one in found:
         if one.acknowledged and one.nodes and not one.on_no_node + one.on_some_nodes:
@@ -62,7 +62,10 @@ def _all(one: AtEnd) -> str:
 
 
 def _subject(one: AtEnd, number: int, *, more: bool) -> str:
-    """`12 of 481 acknowledged adds are`, `the latest acknowledged write of 3 of 64 keys is`; `12 more are`, `that of 3 more is`."""
+    """Format a sentence's subject: `12 of 481 acknowledged adds are`, or with `more`, `12 more are`.
+
+    For overwritten things: `the latest acknowledged write of 3 of 64 keys is`, or `that of 3 more is`.
+    """
     thing, things, *latest = _called(one.of)
     what = f"{number:,} more" if more else f"{number:,} of {one.acknowledged:,} {thing if one.acknowledged == 1 else things}"
     if latest:
@@ -104,5 +107,5 @@ def _late(one: AtEnd) -> str:
 
 
 def age(seconds: float) -> str:
-    """`0.1 s`, `3 ms`."""
+    """Format a duration: `0.1 s`, `3 ms`."""
     return f"{seconds:.1f} s" if seconds >= 0.1 else f"{max(1, round(seconds * 1000))} ms"

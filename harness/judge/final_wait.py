@@ -1,7 +1,6 @@
-"""How long the final reads waited for replicas that were behind, and how that ended, as data and as text.
+"""Records and describes how long the final reads waited for lagging replicas, and how the wait ended.
 
-Why it exists  "not on n3" is more serious after half a minute than after a second, so the verdict must say how long.
-Relies on      harness.run.final_wait, which waits.
+"not on n3" is more serious after half a minute than after a second, so the verdict must say how long it waited.
 """
 
 from __future__ import annotations
@@ -18,8 +17,8 @@ SAY_AFTER_S = 1.0  # shorter waits are not mentioned
 class Waited(msgspec.Struct):
     """The event `final-reads`, and the block `final_reads` of results.json.
 
-    how     the source: "in_sync" (the target said so), "replicas" (their dumps were compared), "reads" (they were repeated)
-    ended   "in-sync", "standstill" (nodes still differed, and nothing changed any more), "limit"
+    how     how lag was detected: "in_sync" (the target reported it), "replicas" (their dumps were compared), "reads" (they were repeated)
+    ended   "in-sync", "standstill" (nodes still differed, and nothing changed any more), or "limit"
     behind  node -> what it still lacked when last asked; if the wait ended in sync, the nodes that it waited for
     """
 
@@ -31,12 +30,12 @@ class Waited(msgspec.Struct):
 
 
 def in_vain_s(told: Mapping[str, Any]) -> float | None:
-    """The limit, if the final reads waited to its end."""
+    """Return the time limit if the wait ran into it, else None."""
     return float(told["limit_s"]) if told and told["ended"] == LIMIT else None
 
 
 def waited_text(told: Mapping[str, Any]) -> list[str]:
-    """As text for the report; empty if there was no wait."""
+    """Describe the wait for the report. Return [] if there was none, or only a short one."""
     if not told or (told["ended"] != LIMIT and told["waited_s"] < SAY_AFTER_S):
         return []
     waited, behind = f"{told['waited_s']:.1f} s", "; ".join(f"{node}: {why}" for node, why in told["behind"].items())

@@ -1,7 +1,7 @@
-"""Adds to a run's findings what happened when they arose: faults in place, all nodes down at once, changes of the primary.
+"""Adds to a run's findings what was happening when they arose: active faults, all nodes down at once, changes of the primary.
 
-Why it exists  "2,042 writes are lost" is only half an answer: users ask what did it.
-Relies on      what the run recorded. It names what happened at that time; a reader decides whether that was the cause.
+"2,042 writes are lost" is only half an answer: users ask what caused it. This reports what the run recorded for that time, and leaves it to
+the reader to decide whether that was the cause.
 """
 
 from __future__ import annotations
@@ -22,13 +22,17 @@ from splitbrain.harness.store.logs import Line, ServiceLines
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.verdict import Anomaly, Example, Happened, Loss, Shrank, Wrote
 
-SHOWN = 4  # faults that are named for a moment, and lines of logs
-FEW = 3  # moments at which nodes lost data that are seen as one time
-MANY, JUST_NS = 20, 1_000_000_000  # losses that begin together with a fault
+SHOWN = 4  # faults, and log lines, named for one moment
+FEW = 3  # up to this many times at which nodes lost entries are treated as one span
+MANY, JUST_NS = 20, 1_000_000_000  # for saying that losses began with a fault
 
 
 class Run(NamedTuple):
-    """What is known of a run beside its operations. lines: of the nodes' logs, between two times. held: node -> [second, entries]."""
+    """What is known about a run besides its operations.
+
+    lines  returns the nodes' log lines between two times
+    held   node -> samples of (second, the number of entries that it held)
+    """
 
     faults: Faults
     events: Sequence[Mapping[str, Any]]
@@ -37,7 +41,12 @@ class Run(NamedTuple):
 
 
 class Span(NamedTuple):
-    """When an anomaly arose. right: the last op that shows nothing wrong; first: the position from which on faults are its candidates."""
+    """When an anomaly arose.
+
+    right  the last op that shows nothing wrong, if there is one
+    wrong  the op that shows the anomaly
+    first  the position from which on faults count as possible causes
+    """
 
     right: Op | None
     wrong: Op
@@ -47,7 +56,7 @@ class Span(NamedTuple):
 def name_causes(
     history: History, events: Sequence[Mapping[str, Any]], nodes: Sequence[str], results: Results, logs: Path | None = None
 ) -> None:
-    """Fill in `faults`, `all_down` and `wrote` of anomalies, `happened` and `during` of losses, and the results' `example`."""
+    """Fill in `faults`, `all_down` and `wrote` of anomalies, the circumstances of losses, and the results' `example`."""
     cluster = next((event for event in events if event["event"] == "nodes"), {})
     roles = cluster.get("roles") or dict.fromkeys(cluster.get("nodes", nodes), "")
     faults = Faults(history, roles, cluster.get("serving", ()))
@@ -77,7 +86,7 @@ def _nodes(anomaly: Anomaly, history: History) -> set[str]:
 
 
 def _between(first: int, last: int, nodes: Collection[str], run: Run) -> Happened:
-    """What happened between two ops, by their positions."""
+    """Summarize what happened between the ops at two positions."""
     begin, end = run.faults.history.ops[first].time, run.faults.history.ops[last].time
     around = run.faults.around(first, last, nodes)
     moved, since = [], 0.0
@@ -96,19 +105,19 @@ def _between(first: int, last: int, nodes: Collection[str], run: Run) -> Happene
 
 
 def _last_fault(position: int, run: Run) -> str:
-    """Of the faults begun before a position, the one that ended last. One that was not verified may have had an effect too."""
+    """Describe the fault that ended last among those begun before a position. An unverified one may have had an effect too."""
     begun = [fault for fault in run.faults.intervals if fault.first <= position and not fault.skipped]
     fault = max(begun, key=lambda each: (each.in_place, each.last or each.first), default=None)
     return "" if fault is None else _told(fault, run.events) if fault.in_place else f"unverified {told(fault)}"
 
 
 def _wrote(begin: int, end: int, nodes: Collection[str], faults: Sequence[FaultInterval], run: Run) -> list[Wrote]:
-    """What the nodes' logs say of a time, and of the faults that were in place then, from their beginning on."""
+    """Select relevant log lines between two times, starting earlier if one of these faults began earlier."""
     return telling(run.lines(min([begin, *(fault.start for fault in faults)]), end), nodes, SHOWN)
 
 
 def _told(fault: FaultInterval, events: Sequence[Mapping[str, Any]]) -> str:
-    """A fault as a phrase, and whether it struck the primary: `restart of n1 (10.6 to 11.1 s; n1 was the primary)`."""
+    """Format a fault, noting if it hit the primary: `restart of n1 (10.6 to 11.1 s; n1 was the primary)`."""
     seen = [event["primaries"] for event in events if event["event"] == "primary-changed" and event["time"] <= fault.start]
     struck = sorted(nodes_of(fault.value).intersection(seen[-1])) if seen else []
     text = told(fault)
@@ -116,14 +125,17 @@ def _told(fault: FaultInterval, events: Sequence[Mapping[str, Any]]) -> str:
 
 
 def _held(held: Mapping[str, Sequence[tuple[float, int]]], nodes: Collection[str], at_s: float) -> dict[str, int]:
-    """How many entries these nodes held when they were last looked at together before this time."""
+    """Return how many entries these nodes held at their last joint sample before this time."""
     seen = {node: [point for point in held.get(node, ()) if point[0] <= at_s][-1:] for node in sorted(nodes)}
     latest = max((points[0][0] for points in seen.values() if points), default=0.0)
     return {node: points[0][1] for node, points in seen.items() if points and points[0][0] == latest}
 
 
 def _shrank(loss: Loss, convergence: Mapping[str, Any]) -> list[Shrank]:
-    """When nodes came to hold fewer entries, between the first acknowledgement and the read that misses them; overlapping times are one."""
+    """Return when nodes' entry counts dropped, between the first acknowledgement and the read that misses the items.
+
+    Overlapping times are merged, and the largest drop comes first.
+    """
     since, until = loss.acknowledged_s[0], loss.between_s[1]
     found: list[Shrank] = []
     for one in sorted(convergence.get("shrank") or (), key=lambda one: one["between_s"][0]):
@@ -140,7 +152,7 @@ def _shrank(loss: Loss, convergence: Mapping[str, Any]) -> list[Shrank]:
 
 
 def _when_lost(loss: Loss, history: History) -> tuple[int, int]:
-    """The positions between which the largest part disappeared, as far as that is known."""
+    """Return the positions between which the largest part of a loss disappeared, as far as that is known."""
     first, _, there, missing = loss.ops
     if loss.shrank:
         times = [each.between_s for each in loss.shrank[: 1 if len(loss.shrank) > FEW else FEW]]
@@ -151,7 +163,7 @@ def _when_lost(loss: Loss, history: History) -> tuple[int, int]:
 
 
 def _throughout(first: int, last: int, loss: Loss, run: Run) -> list[str]:
-    """Faults that were in place at every acknowledgement, if these took a while: at a single moment that says little."""
+    """Describe the faults that were in effect at every acknowledgement. For a single item that would mean little."""
     if loss.count < 2:
         return []
     begin, end = run.faults.history.ops[first].time, run.faults.history.ops[last].time
@@ -162,14 +174,14 @@ def _throughout(first: int, last: int, loss: Loss, run: Run) -> list[str]:
 
 
 def _just_begun(first: int, loss: Loss, run: Run) -> list[str]:
-    """Faults with whose beginning the losses began; of a few items this may be chance."""
+    """Describe the faults that began just before the first lost write. For only a few items that may be chance."""
     at = run.faults.history.ops[first].time
     begun = [fault for fault in run.faults.intervals if loss.count >= MANY and fault.in_place and 0 <= at - fault.start <= JUST_NS]
     return [_told(fault, run.events) for fault in begun]
 
 
 def _earliest(history: History, run: Run, results: Results) -> Example | None:
-    """The example: of the reported violations, the one that showed first."""
+    """Return the reported violation that showed first, with its circumstances."""
     broken = [anomaly for anomaly in results.anomalies if anomaly.ops and (not results.broken or anomaly.type in results.broken)]
     spans = [(_span(anomaly, history, results, run.faults), anomaly) for anomaly in broken if not anomaly.allowed]
     if not spans:
@@ -192,7 +204,7 @@ def _earliest(history: History, run: Run, results: Results) -> Example | None:
 
 
 def _span(anomaly: Anomaly, history: History, results: Results, faults: Faults) -> Span:
-    """The time in which an anomaly arose. If no fault was in place then, those during its earlier ops are the candidates."""
+    """Return the span in which an anomaly arose. If no fault was active then, widen it to the anomaly's earlier ops."""
     span = _span_of_loss(anomaly, history, results) or _span_of_ops(anomaly, history)
     if active(faults.intervals, span.first, span.wrong.index):
         return span
@@ -201,7 +213,7 @@ def _span(anomaly: Anomaly, history: History, results: Results, faults: Faults) 
 
 
 def _span_of_loss(anomaly: Anomaly, history: History, results: Results) -> Span | None:
-    """The moment at which a lost element disappeared, if only one is possible."""
+    """Return the span in which a lost element disappeared, if only one is possible."""
     if anomaly.kind != NOWHERE:
         return None
     acknowledged = [index for index in anomaly.ops if history.ops[index].type == OK]
@@ -214,7 +226,7 @@ def _span_of_loss(anomaly: Anomaly, history: History, results: Results) -> Span 
 
 
 def _span_of_ops(anomaly: Anomaly, history: History) -> Span:
-    """From the last completion of another operation to the op that proves the anomaly."""
+    """Return the span from the last completion of another operation to the op that shows the anomaly."""
     last = _last(anomaly, history)
     ops = [history.ops[index] for index in sorted(anomaly.ops) if index <= last]
     wrong = ops[-1]
@@ -225,17 +237,17 @@ def _span_of_ops(anomaly: Anomaly, history: History) -> Span:
         return Span(None, wrong, began)
     if before[-1].index < began:
         return Span(before[-1], wrong, before[-1].index)
-    # Operations that overlap may have taken effect in either order, at any time since they began: neither shows a right state.
+    # Operations that overlap may have taken effect in either order, at any time since they began: neither shows a correct state.
     return Span(None, wrong, min(began, _invocation(before[-1], ops)))
 
 
 def _invocation(done: Op, ops: Sequence[Op]) -> int:
-    """The position at which an operation began, if that is among these ops; else its own."""
+    """Return the position of a completion's invocation if it is among these ops, else the completion's own."""
     return max((op.index for op in ops if (op.type, op.process) == (INVOKE, done.process) and op.index <= done.index), default=done.index)
 
 
 def _last(anomaly: Anomaly, history: History) -> int:
-    """The position at which an anomaly is proved. A search also quotes later ops, of operations that were still open then."""
+    """Return the position at which an anomaly is established. A search also quotes later ops, which were still pending then."""
     stuck = anomaly.witness.get("stuck")
     if isinstance(stuck, int) and stuck in anomaly.ops:
         process = history.ops[stuck].process

@@ -1,8 +1,7 @@
-"""Infers the model from the ops of a file: the value for `--as`.
+"""Infers a file's model, the value for `--as`, from its operations.
 
-Why it exists  for most histories the operation names show the model, so users need not give it.
-Relies on      each checker declaring how its histories are recognised (harness.checker.Model). Where two models share their f's and no look
-               at the values tells them apart, nothing is guessed: the name is "".
+For most histories the operation names identify the model, so users need not give it. Each checker declares how its histories are recognised
+(`Model`). If two models share their names and the values do not tell them apart, nothing is guessed.
 """
 
 from __future__ import annotations
@@ -19,16 +18,16 @@ from splitbrain.harness.history.session_columns import session_columns
 from splitbrain.harness.op import Op
 
 ASKS = frozenset({"read", "get"})
-USUAL = frozenset({"read", "write", "cas", "get", "put", "append", "txn", "remove"})  # of objects and databases of every kind
+USUAL = frozenset({"read", "write", "cas", "get", "put", "append", "txn", "remove"})  # shared by objects and databases of every kind
 
 
 def spell_usually(history: History) -> None:
-    """Normalise READ, Read and :read to read, if only the latter is an operation name of a model; translate Maelstrom's operations."""
+    """Normalize READ, Read and :read to read, for operation names that some model has. Translate Maelstrom's operations."""
     if not isinstance(history.ops, list):
-        if history.columns is not None and "broadcast" in history.columns.fs:  # every read was nil
+        if history.columns is not None and "broadcast" in history.columns.fs:  # it has columns only if every read was nil
             history.ops, history.columns = list(history.ops), None
             translate_ops(history)
-        return  # columns have only lower case
+        return  # names in columns are already lower-case
     known = USUAL.union(*(model.own | model.words for model in known_models().values()))
     fs = {op.f for op in history.ops if op.f not in known}
     usual = {f: word for f in fs if (word := f.strip().lstrip(":").lower()) in known}
@@ -39,10 +38,10 @@ def spell_usually(history: History) -> None:
 
 
 def infer_model(history: History) -> str:
-    """The model, as a value for `--as`, or "" if it is not certain."""
+    """Return the model as a value for `--as`, or "" if it is not certain."""
     if isinstance(named := history.header.get("model"), str):
         return named
-    if history.txns is not None and (name := _recognised(Seen(history, 100))):  # to decode more of them takes long
+    if history.txns is not None and (name := _recognised(Seen(history, 100))):  # decoding more transactions would be slow
         return name
     if session_columns(history) is not None:  # its first transaction may write a million initial values
         seen = Seen(History(history.ops[2:102], history.header))
@@ -52,7 +51,7 @@ def infer_model(history: History) -> str:
 
 
 def _recognised(seen: Seen) -> str:
-    """A word that only one model has; what the values look like; then all words together."""
+    """Return the model identified by a unique operation name, else by the values, else by all names together; or ""."""
     models = known_models()
     told = [name for name, model in models.items() if seen.fs & model.own]
     if sure := next((name for name in told if not models[name].words), ""):
@@ -64,20 +63,20 @@ def _recognised(seen: Seen) -> str:
         return sure
     if len(possible) == 1:
         return "" if models[possible[0]].never_guessed else possible[0]
-    if possible or "txn" in seen.fs:  # transactions are told by what they are made of
+    if possible or "txn" in seen.fs:  # transactions are recognised only by their micro-ops
         return ""
-    return next(iter(told), "")  # its checker says which operation it does not know
+    return next(iter(told), "")  # its checker will report the operation that it does not know
 
 
 def possible_models(fs: Collection[str]) -> list[str]:
-    """The models whose ops these f's could be, of those that say all that theirs may be called."""
+    """Return the models whose declared operation names (`words`) include all of these."""
     return [name for name, model in known_models().items() if fs and model.words.issuperset(fs)]
 
 
 def why_nothing_is_proved(history: History, model: str) -> str:
-    """For a history with only reads, why it proves nothing; "" if `model` can be judged by reads alone.
+    """Return why a history of only reads cannot be checked, or "" if it can or has other operations.
 
-    Without a write nothing says what an object held at first, unless reads are compared with each other (a bank's).
+    Without a write, nothing says what an object held at first, unless reads are compared with each other (as a bank's are).
     """
     compared = model in (models := known_models()) and models[model].reads_alone
     if compared or history.by_sessions or "model" in history.header or not all(map(_only_reads, history.ops[:100])):
@@ -103,7 +102,7 @@ def _only_reads(op: Op) -> bool:
 
 
 def _found(value: Any) -> bool:
-    """Whether a read's answer has anything other than nulls."""
+    """Return whether a read's result has anything other than nulls."""
     if is_read_txn(value):
         return any(mop[2] not in (None, []) for mop in value)
     return without_key(value, False) not in (None, [], {})

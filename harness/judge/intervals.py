@@ -1,8 +1,8 @@
-"""Faults as time intervals: which was active from when to when, on which nodes, and whether it was exercised.
+"""Faults as time intervals: which was active when, on which nodes, and whether it affected the system's traffic (was *exercised*).
 
-Why it exists  coverage, explanations and the report all need to know which faults were active at a given time.
-Relies on      nemesis ops: an injection `f: <kind>` completes ok if it was verified in place; its end is `f: "heal"` with value {"of":
-               index of the injection's invoke}, or {"of": "all"}; *exercised* is in the heal's completion.
+Coverage, explanations and the report all use these. They are derived from the nemesis's ops. An injection has `f: <kind>` and completes ok
+if it was verified. It ends with an op `f: "heal"` whose value is {"of": the index of the injection's invocation} or {"of": "all"}. The
+heal's completion says whether it was exercised.
 """
 
 from __future__ import annotations
@@ -14,14 +14,16 @@ from typing import Any, NamedTuple
 from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.op import INFO, OK
 
-CALLED = {"clients": "broken connection"}  # in a phrase, if the fault's name does not fit there
+CALLED = {"clients": "broken connection"}  # for faults whose name does not fit into a phrase
 
 
 class FaultInterval(NamedTuple):
-    """One injection. Times in ns since the run's start, positions are op indices; `end`s are None if nothing ended it.
+    """One injection. Times are in ns since the start of the run. `end` and `last` are None if nothing ended it.
 
-    certain  when it was certainly in effect: from its completion until its heal began; for one that was `over` within its own op: the op's
-    times, between which it was in effect at some moment
+    in_place  the fault was verified to be in effect
+    over      it began and ended within its own op, as a restart does
+    certain   when it was certainly in effect: from its completion until its heal began. If it is `over`: the times of its op, between
+              which it was in effect at some moment
     """
 
     kind: str
@@ -40,17 +42,17 @@ class FaultInterval(NamedTuple):
 
     @property
     def evidence(self) -> dict[str, Any]:
-        """The proof that the injection recorded."""
+        """The evidence that the injection recorded."""
         return _evidence(self.value)
 
     def text(self) -> str:
-        """As text: kind, nodes, times, proof."""
+        """Format the kind, the affected nodes and the times."""
         until = f"to {self.end / 1e9:.1f} s" if self.end is not None else "to the end"
         return f"{self.kind} {describe_value(self.value)} from {self.start / 1e9:.1f} s {until}".replace("  ", " ")
 
 
 def told(fault: FaultInterval) -> str:
-    """As a phrase: `partition between n1 and n2, n3 (4.1 to 6.8 s)`, `kill of n2 (from 3.0 s on)`."""
+    """Format a fault as a phrase: `partition between n1 and n2, n3 (4.1 to 6.8 s)`, `kill of n2 (from 3.0 s on)`."""
     start, until = f"{fault.start / 1e9:.1f}", f"{fault.end / 1e9:.1f} s" if fault.end is not None else ""
     when = f"{start} to {until}" if until else f"from {start} s on"
     where = _between(fault.value) or describe_value(fault.value)
@@ -58,7 +60,7 @@ def told(fault: FaultInterval) -> str:
 
 
 def _between(value: Any) -> str:
-    """`between n1 and n2, n3`, or for one direction `from n1 to n2, n3`; "" if the pairs have no such form."""
+    """Format blocked links as `between n1 and n2, n3` or, if one-way, `from n1 to n2, n3`. Return "" if they form no two sides."""
     pairs = value.get("pairs") if isinstance(value, dict) else None
     cut = {(pair["src"], pair["dst"]) if isinstance(pair, dict) else (pair[0], pair[1]) for pair in pairs or ()}
     if not cut:
@@ -76,11 +78,11 @@ def _between(value: Any) -> str:
 
 
 def describe_value(value: Any) -> str:
-    """The nodes or pairs that a fault hit, as short text, from its completion's value."""
+    """Format the nodes or links that a fault affected, given its completion's value."""
     if not isinstance(value, dict):
         return ""
     params = value.get("params") or {}
-    parts = [str(value["name"])] if params.get("run") and value.get("name") else []  # of a command: it says more than "command"
+    parts = [str(value["name"])] if params.get("run") and value.get("name") else []  # a command's name says more than "command"
     if shape := params.get("shape"):
         parts.append(f"({shape})")
     if pairs := value.get("pairs"):
@@ -92,7 +94,7 @@ def describe_value(value: Any) -> str:
 
 
 def nodes_of(value: Any) -> frozenset[str]:
-    """The nodes that a fault affected, from its completion's value: those it hit, or both sides of each pair."""
+    """Return the nodes that a fault affected, given its completion's value. For links, these are the nodes at both ends."""
     if not isinstance(value, dict):
         return frozenset()
     pairs = [(pair["src"], pair["dst"]) if isinstance(pair, dict) else pair for pair in value.get("pairs") or ()]
@@ -101,7 +103,7 @@ def nodes_of(value: Any) -> frozenset[str]:
 
 
 def fault_intervals(history: History) -> list[FaultInterval]:
-    """All injections of a run, in order of invocation."""
+    """Return all injections of a run, in order of invocation."""
     injections: list[Call] = []
     heals: dict[Any, list[Call]] = {"all": []}  # by the injection that they end, in order
     for call in history.calls(nemesis=True):
@@ -113,7 +115,7 @@ def fault_intervals(history: History) -> list[FaultInterval]:
 
 
 def _ending(injection: Call, heals: Mapping[Any, Sequence[Call]]) -> Call | None:
-    """Its first heal that completed with a known outcome; one with unknown outcome only if there is no other."""
+    """Return the injection's first heal with a known outcome, or else its first heal, or None."""
     at = injection.invoke.index
     later = heals["all"][bisect_right(heals["all"], at, key=_invoked) :]
     own = [heal for heal in heals.get(at, ()) if heal.invoke.index > at]
@@ -131,7 +133,7 @@ def _interval(injection: Call, heal: Call | None) -> FaultInterval:
     healed = heal.completion if heal is not None else None
     evidence = _evidence(healed.value) if healed is not None else {}
     exercised = bool(evidence.get("exercised"))
-    of_all = evidence.get("tokens")  # a heal of everything has figures for each token
+    of_all = evidence.get("tokens")  # a heal of everything has evidence for each fault id
     if isinstance(of_all, dict):
         exercised = bool((of_all.get(str(injection.invoke.index)) or {}).get("exercised"))
     in_place = done is not None and done.type == OK
@@ -163,5 +165,5 @@ def _evidence(value: Any) -> dict[str, Any]:
 
 
 def active(intervals: Iterable[FaultInterval], first: int, last: int) -> list[FaultInterval]:
-    """Those that were active at some moment between two op indices."""
+    """Return the verified faults that were active at some moment between two op indices."""
     return [i for i in intervals if i.in_place and i.first <= last and (i.last is None or i.last >= first)]

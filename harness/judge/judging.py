@@ -1,7 +1,6 @@
-"""Judges a case with its checkers, each under the budget, and returns Results.
+"""Runs a case's checkers, each within the budget, and combines their verdicts into `Results`.
 
-Why it exists  `run` and `check` use the same code; an interrupted run can be judged too.
-Relies on      case.py for the case, budget.py for child processes that may fail independently.
+`run` and `check` both use this, so an interrupted run can be checked too.
 """
 
 from __future__ import annotations
@@ -32,13 +31,13 @@ from splitbrain.harness.store.plan import read_plan
 from splitbrain.harness.store.results import INCOMPLETE, Results, cannot_judge, compose
 from splitbrain.harness.verdict import Verdict, worst
 
-FEW = 10_000  # lines of a history
-INFORM_LIMIT_S = 20.0  # additional figures must not delay the verdict
-_kept: list[History | None] = [None]  # the last history; keeping it saves the time to free it at exit
+FEW = 10_000
+INFORM_LIMIT_S = 20.0  # checkers that only add statistics must not delay the verdict
+_kept: list[History | None] = [None]  # keeping a reference saves the time to free it before exit
 
 
 def judge_path(path: Path, question: Question) -> Results:
-    """Judge a run's folder or a history file; a path that cannot be judged gives Results with `error`, never an exception."""
+    """Check a run's folder or a history file. If the path cannot be checked, the results have an `error`."""
     _kept[0] = None  # two large histories may not fit into memory
     try:
         case = read_case(path, question)
@@ -51,7 +50,7 @@ def judge_path(path: Path, question: Question) -> Results:
 
 
 def judge_case(case: Case, question: Question) -> Results:
-    """Run the checkers, each under the budget, and compose their verdicts; add the faults that were active to each anomaly."""
+    """Run the checkers and combine their verdicts. For a run, add to each anomaly the faults that were active."""
     history, context = case.history, case.context
     if context.is_run or len(history) > FEW:
         _warm(history, case.specs)
@@ -108,14 +107,14 @@ def _describe_run(case: Case, results: Results) -> None:
         if len(context.nodes) < results.tested["nodes"]:
             results.tested["serving"] = len(context.nodes)
         lasted_s = sum(phase.end - phase.start for phase in context.phases if phase.name == "fault") / 1e9
-        if 0 < lasted_s < plan.time_limit - 1:  # it was interrupted, or had its proof
+        if 0 < lasted_s < plan.time_limit - 1:  # it was interrupted, or stopped at its first anomaly
             results.tested["seconds"] = round(lasted_s, 1)
         results.known = known_of(plan, results) if results.valid is False else None
 
 
 @contextmanager
 def _explaining(what: str, notes: list[str]) -> Iterator[None]:
-    """A step that only explains the verdict: its failure becomes a note."""
+    """Guard a step that only explains the verdict: if it fails, add a note instead of raising."""
     try:
         yield
     except Exception as error:
@@ -123,7 +122,7 @@ def _explaining(what: str, notes: list[str]) -> Iterator[None]:
 
 
 def _doubt_emptiness(case: Case, question: Question, verdicts: dict[str, Verdict]) -> None:
-    """`unknown` instead of valid if no write is known to have happened and no read found anything: then nothing was tested."""
+    """Change a valid verdict to `unknown` if no write succeeded and no read found anything, since nothing was tested."""
     first = next((spec for spec in case.specs if spec.name in verdicts), None)
     if first is None or worst(verdict.valid for verdict in verdicts.values()) is not True:
         return
@@ -135,7 +134,7 @@ def _doubt_emptiness(case: Case, question: Question, verdicts: dict[str, Verdict
 
 
 def options_of(name: str) -> Mapping[str, str]:
-    """The options of a checker that users may set: name -> one line of help."""
+    """Return the options of a checker that users may set: name -> one line of help."""
     from splitbrain.harness.registry import find
 
     declared: Mapping[str, str] = getattr(find("checkers", name), "options", {})
@@ -143,7 +142,7 @@ def options_of(name: str) -> Mapping[str, str]:
 
 
 def refuse_unknown_options(specs: Sequence[CheckerSpec], question: Question) -> None:
-    """UsageError for an option that none of the checkers has."""
+    """Raise UsageError for an option that none of the checkers has."""
     known = {option: told for spec in specs for option, told in options_of(spec.name).items()}
     unknown = sorted(question.options.keys() - known.keys())
     if unknown:
@@ -152,7 +151,7 @@ def refuse_unknown_options(specs: Sequence[CheckerSpec], question: Question) -> 
 
 
 def make_checker(spec: CheckerSpec, question: Question) -> Checker:
-    """The checker with its default options and those that the user set."""
+    """Construct the checker with the spec's options, overridden by those that the user set."""
     from splitbrain.harness.registry import find
 
     taken = options_of(spec.name)
@@ -173,6 +172,6 @@ def _warm(history: History, specs: Sequence[CheckerSpec]) -> None:
 
 
 def _fields(context: CheckContext, name: str) -> dict[str, Any]:
-    """The fields of the run's first event with this name."""
+    """Return the fields of the run's first event with this name."""
     found = next((event for event in context.events if event["event"] == name), {})
     return {field: value for field, value in found.items() if field not in ("event", "time")}

@@ -1,7 +1,7 @@
-"""The known finding that fits a run: the same system and settings, a fault of the same kinds, the same anomalies.
+"""Matches a run to a known finding: the same system and settings, faults of the same kinds, and the same anomalies.
 
-Why it exists  whoever reads that data is lost asks next what to change. For many settings of real systems that is known, and was tried.
-Relies on      the track record (harness/experiments/track.py): each finding has a control with another setting, which stays valid.
+Whoever reads that data was lost asks next what to change. For many settings of real systems that is known and was tried: each finding in
+the track record (track.py) has a control, the same test with a safer setting, which stays valid.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ from splitbrain.harness.verdict import Known
 if TYPE_CHECKING:
     from splitbrain.harness.experiments.track import Finding
 
-SPAN_THEIR_CAUSE = ("lost-write", "nonlinearizable")  # types whose ops begin before what caused them and end after it
+SPAN_THEIR_CAUSE = ("lost-write", "nonlinearizable")  # anomalies whose ops begin before their cause and end after it
 AMONG_SEVERAL = ("some", "replica")  # key facts that a single node cannot show
 
 
 def known_of(plan: Plan, results: Results) -> Known | None:
-    """The finding with the most settings of this run."""
-    if plan.attach:  # its settings are its owner's, and the plan does not have them
+    """Return the known finding that matches the most settings of this run, or None."""
+    if plan.attach:  # the plan does not have the settings of an attached system
         return None
-    from splitbrain.harness.experiments.track import findings_of  # most verdicts are valid
+    from splitbrain.harness.experiments.track import findings_of  # lazy, since most verdicts are valid
 
     exercised: set[str] = {kind for kind, facts in (results.coverage.get("faults") or {}).items() if facts["exercised"]}
     best: tuple[int, Known] | None = None
@@ -51,7 +51,7 @@ def known_of(plan: Plan, results: Results) -> Known | None:
 
 
 def _has_settings(plan: Plan, finding: Finding) -> bool:
-    """Whether the run has the finding's system, workload and settings, and enough nodes for it."""
+    """Return whether the run has the finding's system, workload and settings, and enough nodes for it."""
     risky, safe = Asked(finding.risky), Asked(finding.safe)
     if (risky.target, risky.workload or plan.workload) != (plan.target, plan.workload):
         return False
@@ -65,7 +65,7 @@ def _has_settings(plan: Plan, finding: Finding) -> bool:
 
 
 def _needs_faults(results: Results, types: Collection[str], kinds: Collection[str]) -> bool:
-    """Whether the data allows blaming faults of these kinds: at least half of the violations arose with one of them."""
+    """Return whether at least half of the violations arose during faults of these kinds, so that those can be blamed."""
     staleness = (results.checkers.get("staleness") or {}).get("facts") or {}
     if "nonlinearizable" in types and (behind := staleness.get("behind")):  # it counts all stale reads, not only the reported ones
         during = [each["behind"] for name, each in (staleness.get("faults") or {}).items() if name in kinds]
@@ -73,13 +73,14 @@ def _needs_faults(results: Results, types: Collection[str], kinds: Collection[st
     found = [anomaly for anomaly in results.anomalies if anomaly.type in types and anomaly.type in SPAN_THEIR_CAUSE]
     if found:
         return 2 * sum(any(fault.partition(" ")[0] in kinds for fault in anomaly.faults) for anomaly in found) >= len(found)
-    return results.example is None or 2 * results.example.before <= results.example.of  # the others may show long after their fault
+    return results.example is None or 2 * results.example.before <= results.example.of  # other anomalies may show long after their fault
 
 
 def _is_same_test(plan: Plan, results: Results, finding: Finding) -> bool:
-    """Whether the run is the finding's own test, apart from its seed, length and rate. Only then does the control speak for its replay.
+    """Return whether the run is the finding's own test, apart from its seed, length and rate.
 
-    A setting that helps on three nodes or under one schedule may not on five, under another one, or for a stronger model.
+    Only then does the control predict the result of a replay. A setting that helps on three nodes or under one schedule may not help on
+    five, under another schedule, or for a stronger model.
     """
     risky, steady = Asked(finding.risky), Asked(f"run {finding.system} {finding.steady}")
     others = settings_of(plan)["options"].keys() - {*risky.options, *steady.options, "T"}
@@ -94,7 +95,7 @@ def _is_same_test(plan: Plan, results: Results, finding: Finding) -> bool:
 
 
 def _replay(finding: Finding, change: Mapping[str, str]) -> list[str]:
-    """All arguments in which the control differs from the finding's test."""
+    """Return the arguments in which the control differs from the finding's test."""
     risky, safe = Asked(finding.risky), Asked(finding.safe)
     words = [word for name, value in change.items() for word in ("-o", f"{name}={value}")] + shlex.split(finding.steady)
     for option, value in (("--nodes", safe.value("--nodes")), ("--consistency", safe.value("--consistency") or finding.held_to)):
@@ -103,7 +104,7 @@ def _replay(finding: Finding, change: Mapping[str, str]) -> list[str]:
 
 
 def _control(plan: Plan, finding: Finding) -> list[str]:
-    """The control's command line; on the local cluster if the run was, since its user may have no Docker."""
+    """Return the control's command line. It uses the local cluster if the run did, since its user may have no Docker."""
     words = ["run", *finding.words("safe")]
     if plan.cluster == "local" and "--cluster" in words:
         at = words.index("--cluster")
@@ -112,12 +113,12 @@ def _control(plan: Plan, finding: Finding) -> list[str]:
 
 
 def _is_off(value: Any) -> bool:
-    """Whether a workload's option leaves its operations out."""
+    """Return whether the value of a workload option turns its operations off."""
     return str(value).lower() in ("0", "0.0", "false")
 
 
 def _default(target: str, option: str) -> str:
-    """The value of a target's option that is not given."""
+    """Return the default of a target's option as text, or "" if it is unknown."""
     from splitbrain.harness.setup import target_class
     from splitbrain.harness.target import declared_options
 
@@ -129,7 +130,7 @@ def _default(target: str, option: str) -> str:
 
 
 def settings_of(plan: Plan) -> dict[str, Any]:
-    """What a run tested, for its verdict. Options with their defaults say nothing, and variables with secrets are nobody's business."""
+    """Summarize what a run tested, for its verdict. Options that have their default or come from `env:` are left out."""
     given = {
         name: value
         for name, value in plan.target_options.items()
@@ -140,7 +141,7 @@ def settings_of(plan: Plan) -> dict[str, Any]:
 
 
 class Asked:
-    """A command line `run TARGET ...`, as far as it counts here."""
+    """The parts of a command line `run TARGET ...` that matter here. `options` holds those of `-o`, and `load` those of `-w`."""
 
     def __init__(self, line: str) -> None:
         words = shlex.split(line)
@@ -152,11 +153,11 @@ class Asked:
         self.workload, self.nodes = self._last.get("--workload", ""), int(self._last.get("--nodes", 1))
 
     def value(self, option: str) -> str:
-        """The value of an option; "" if it is not given."""
+        """Return the value of an option, or "" if it is not given."""
         return self._last.get(option, "")
 
     def faults(self) -> set[str]:
-        """The kinds of its faults."""
+        """Return the kinds of fault that the command injects."""
         kinds = set(filter(None, self._last.get("--nemesis", "").split(",")))
         if name := self._last.get("--schedule", ""):
             kinds |= {str(line.get("fault")) for line in _lines(name)}
@@ -172,6 +173,6 @@ def _lines(schedule: str) -> Sequence[Mapping[str, Any]]:
     try:
         read = tomllib.loads(Path(find("schedules", "named")(schedule)).read_text())
     except (SplitbrainError, OSError, tomllib.TOMLDecodeError):
-        return [{"fault": schedule}]  # which no run has exercised
+        return [{"fault": schedule}]  # a kind that no run has exercised, so nothing matches
     lines: Sequence[Mapping[str, Any]] = read.get("line") or ()
     return lines

@@ -1,7 +1,7 @@
-"""Which of the nodes' own log lines say something about a finding: discarded data, a new primary, a crash, a member that was lost.
+"""Selects the nodes' log lines that bear on a finding: discarded data, a new primary, a crash, or a lost member.
 
-Why it exists  "MASTER <-> REPLICA sync: Flushing old data" explains a loss better than a fault's name, but stands among thousands of lines.
-Relies on      words that databases use for these events. A line that is not recognised is left out, so silence means nothing.
+"MASTER <-> REPLICA sync: Flushing old data" explains a loss better than a fault's name, but stands among thousands of lines. Lines are
+recognised by the words that databases use for these events. Others are left out, so the absence of a line means nothing.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ import msgspec
 from splitbrain.harness.store.logs import Line
 from splitbrain.harness.verdict import Wrote
 
-ROOM = 85  # characters of a line that are quoted
+ROOM = 85
 _DATA = r"(?:data|entries|messages|transactions|records|writes|changes|commits|oplog|wal|log|journal)"
 _PRIMARY = r"(?:leader|primary|master)"
-TELLS = tuple(  # kinds of events, the most telling first, and so are the words of each
+TELLS = tuple(  # by kind of event; both the kinds and their patterns are ordered by relevance
     tuple(re.compile(words, re.IGNORECASE) for words in kind)
     for kind in (
         (  # data was discarded
@@ -56,7 +56,7 @@ WORDS = (  # each of the patterns needs one of these; most lines have none, and 
 
 
 class Found(NamedTuple):
-    """Where in a line its telling words begin, and their place in TELLS."""
+    """A match of the pattern EVENT_PATTERNS[kind][words] at position `at` of a line."""
 
     kind: int
     words: int
@@ -64,7 +64,7 @@ class Found(NamedTuple):
 
 
 def telling(lines: Iterable[Line], nodes: Collection[str], most: int) -> list[Wrote]:
-    """The lines that say something, the most telling first: of each kind of event one, of these nodes if there is a choice."""
+    """Return the best line for each of at most `most` kinds of event, most relevant first. Lines of `nodes` win ties."""
     best: dict[int, tuple[int, bool, int, str, str]] = {}
     for line in lines:
         lower = line.text.lower()
@@ -85,7 +85,7 @@ def _found(text: str) -> Found | None:
 
 
 def _quoted(text: str, at: int) -> str:
-    """Shortened around the telling words."""
+    """Shorten a line to the part around position `at`."""
     if len(text) <= ROOM:
         return text
     begin = max(0, min(at, len(text) - ROOM))
@@ -93,7 +93,7 @@ def _quoted(text: str, at: int) -> str:
 
 
 def _message(text: str) -> str:
-    """Of a line that is a JSON object, its message."""
+    """Return the message of a JSON log line, or any other line unchanged."""
     if not text.startswith("{"):
         return text
     try:

@@ -1,8 +1,8 @@
-"""When lost data disappeared: the fewest moments that explain all losses.
+"""Finds when lost data disappeared: the fewest moments that explain all losses.
 
-Why it exists  "2,042 adds are gone" leaves open what did it. Each lost item was there at one time and missing at another; usually many
-               items share such a gap, and the likely cause lies in it.
-Relies on      positions of ops, which are in real-time order. An item was there at some moment of a read that has it, and of its own write.
+"2,042 adds are gone" leaves the cause open. Each lost item was present at one time (during its write, or a read that shows it) and missing
+at a later one. Usually many items share such a gap, and the likely cause lies in it. Times are positions of ops, which are in real-time
+order.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from splitbrain.harness.verdict import Loss
 
 
 class Shown(NamedTuple):
-    """A read that succeeded, by the positions of its ops, and the items that it shows."""
+    """A successful read: the positions of its invocation and completion, and the items that it returned."""
 
     call: int
     ret: int
@@ -25,7 +25,7 @@ class Shown(NamedTuple):
 
 
 class Gap(NamedTuple):
-    """A lost item: the position of its acknowledgement, and the positions between which it disappeared."""
+    """A lost item: the position of its acknowledgement, and the positions between which it disappeared (`there`, `missing`)."""
 
     acknowledged: int
     there: int
@@ -33,7 +33,10 @@ class Gap(NamedTuple):
 
 
 def gaps(lost: Mapping[Hashable, tuple[int, int]], reads: Iterable[Shown]) -> list[Gap]:
-    """One for each lost item that a later read misses. lost: item -> positions of its write's invocation and acknowledgement."""
+    """Return a gap for each lost item that a later read misses.
+
+    `lost` maps each item to the positions of its write's invocation and acknowledgement.
+    """
     ordered = sorted(reads, key=lambda read: read.call)
     last: dict[Hashable, Shown] = {}
     wanted = frozenset(lost)
@@ -50,8 +53,9 @@ def gaps(lost: Mapping[Hashable, tuple[int, int]], reads: Iterable[Shown]) -> li
 
 
 def moments(found: Iterable[Gap], history: History) -> list[Loss]:
-    """Gaps that share a moment are one loss; the largest first. Of all ways to group them this one has the fewest groups."""
+    """Group gaps that share a moment into losses, using as few groups as possible. The largest loss comes first."""
     groups: list[list[Gap]] = []
+    # Greedy interval stabbing: the earliest end is the best moment for all gaps that begin before it.
     for gap in sorted(found, key=lambda gap: gap.missing):
         if groups and gap.there < groups[-1][0].missing:
             groups[-1].append(gap)

@@ -1,7 +1,6 @@
-"""The note for a valid history file in which nothing happened concurrently.
+"""Adds a note to a valid history file in which no operations were concurrent.
 
-Why it exists  such a history cannot show a race. A file declares no conditions, so this changes no verdict.
-Relies on      the order of its lines being real time; only the beginning of a long file is read.
+Such a history cannot show a race. A file declares no conditions, so this changes no verdict. Only the beginning of a long file is read.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ SAMPLE_LINES = 2000
 
 
 def note_file_gaps(history: History) -> list[str]:
-    """A note for a history file in which no two operations overlapped at all. Its keys are not considered, as formats differ in them."""
+    """Return a note if no two operations overlapped at all. Keys are ignored, since formats represent them differently."""
     if history.by_sessions:
         return []
     pending = 0

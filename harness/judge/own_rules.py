@@ -1,9 +1,8 @@
-"""Keeps the words of a user's checker in the verdict, and keeps our words and our consistency models out of it.
+"""Describes the findings of a user's checker in its own words, not in Splitbrain's anomaly names and consistency models.
 
-Why it exists  a user's anomaly may share its name with one of ours and mean something else; a rule that names no consistency model says
-               nothing about any.
-Relies on      `MEANS` and `REPORT` in the checker's module, and on `anomalies` of a rule. Results keep their words, so showing them
-               needs no user's code.
+A user's anomaly may share its name with a built-in one and mean something else, and a rule that names no consistency model says nothing
+about any. The texts come from `MEANS` and `REPORT` in the checker's module. They are stored in the results, so showing them needs none of
+the user's code.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from splitbrain.harness.workload import Workload
 
 
 def add_own_rules(results: Results, checkers: Mapping[str, Checker], verdicts: Mapping[str, Verdict], *, asked: bool) -> None:
-    """Fill `rules` and `meanings`; clear `expected` if no checker tested a model. asked: the user named the model."""
+    """Fill `rules` and `meanings`, and clear `expected` if no checker tested a model. `asked`: the user named the model."""
     own = {name: checker for name, checker in checkers.items() if not type(checker).__module__.startswith("splitbrain.")}
     for name, checker in own.items():
         results.rules.append(str(getattr(checker, "name", type(checker).__name__)))
@@ -34,7 +33,7 @@ def add_own_rules(results: Results, checkers: Mapping[str, Checker], verdicts: M
 
 
 def add_own_reports(results: Results, checkers: Mapping[str, Checker]) -> None:
-    """Store the lines of `REPORT` in a user's file, which reports cannot find by a registered name."""
+    """Store the output of `REPORT` in a user's file, since reports cannot find that file by a registered name."""
     for name, checker in checkers.items():
         report = getattr(sys.modules.get(type(checker).__module__), "REPORT", None)
         if report is not None and not is_registered("checkers", name) and (facts := results.checkers[name].get("facts")):
@@ -42,7 +41,7 @@ def add_own_reports(results: Results, checkers: Mapping[str, Checker]) -> None:
 
 
 def _tests_model(checker: Checker, verdict: Verdict, default: bool) -> bool:
-    """default: nobody chose the expected model."""
+    """Return whether a user's checker tests a consistency model. `default` means that nobody chose the expected one."""
     if verdict.holds or verdict.not_models:
         return True
     anomalies = getattr(checker, "anomalies", None)

@@ -1,8 +1,7 @@
-"""Lets a verifier reuse the operations that a checker has parsed from a history.
+"""Lets a witness verifier reuse the operations that a checker has parsed from a history.
 
-Why it exists  a checker and its verifier share the reader of the format, and nothing else. Parsing a large history again for each of
-               eight witnesses would take longer than the check.
-Relies on      callers not changing what a reader returns. Outside `recording` nothing is kept.
+A checker and its verifier share the parser and nothing else. Parsing a large history again for each of eight witnesses would take longer
+than the check. Callers must not modify what a parser returns. Nothing is cached outside `use_parse_cache`.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ _current: ContextVar[tuple[Readings, bool] | None] = ContextVar("readings, and w
 
 
 def remembered(reader: Callable[P, T]) -> Callable[P, T]:
-    """Decorate a pure function of a history and options. Histories are compared by identity, options by value."""
+    """Cache a pure function of a history and options. Histories are compared by identity, and options by value."""
 
     @functools.wraps(reader)
     def read(*arguments: P.args, **named: P.kwargs) -> T:
@@ -43,7 +42,7 @@ def remembered(reader: Callable[P, T]) -> Callable[P, T]:
 
 @contextmanager
 def recording(readings: Readings, *, reuse: bool = False) -> Iterator[None]:
-    """Keep the results of readers in `readings`. A checker's own calls always parse; with `reuse`, a kept result is returned."""
+    """Store the results of cached parsers in `readings`. They are returned again only with `reuse`, so a checker always parses."""
     token = _current.set((readings, reuse))
     try:
         yield

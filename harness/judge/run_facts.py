@@ -1,7 +1,7 @@
-"""Facts from a run's events that belong in its verdict: an early end, several primaries at once, warnings, leftovers.
+"""Adds facts from a run's events to its results: an early end, several primaries at once, warnings, and leftovers.
 
-Why it exists  `run`, `check` and `show` must report the same facts, also for a run whose results.json is older than these fields.
-Relies on      the run's events alone. Nothing here changes a verdict.
+`run`, `check` and `show` must report the same facts, even for a run whose results.json is older than these fields. So they are derived from
+the events alone. Nothing here changes a verdict.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from splitbrain.harness.store.results import Results
 from splitbrain.harness.verdict import Primaries
 
 Events = Sequence[Mapping[str, Any]]
-ERROR, ERROR_BYTES = "error.txt", 400  # the error that ended a run (harness.run.life), and how much of it is quoted
-POLL_S = 2.0  # a longer gap between two sightings of a primary is not a polling interval
+ERROR, ERROR_BYTES = "error.txt", 400  # holds the error that ended a run; how much of it is quoted
+POLL_S = 2.0  # a longer gap between two observations of a primary is more than a polling interval
 
 
 def add_run_facts(results: Results, events: Events, folder: Path) -> None:
@@ -36,7 +36,7 @@ def _said(events: Events, *kinds: str) -> list[str]:
 
 
 def _describe_early_end(events: Events, folder: Path) -> str:
-    """Why and when the run ended before its plan did; "" if it ran to its end."""
+    """Return why and when the run ended early, or "" if it ran to its end."""
     phases = [event["phase"] for event in events if event["event"] == "phase"]
     said = []
     for event in events:
@@ -57,7 +57,7 @@ def _describe_early_end(events: Events, folder: Path) -> str:
 
 
 def _read_error(folder: Path) -> str:
-    """The first line of the error that ended the run, if there was room to store it."""
+    """Return the first line of the error that ended the run, if it could be stored."""
     path = folder / ERROR
     if path.is_symlink() or not path.is_file():
         return ""
@@ -69,7 +69,7 @@ def _read_error(folder: Path) -> str:
 
 
 def find_several_primaries(events: Events) -> list[Primaries]:
-    """The periods in which more nodes claimed to be primary than usual.
+    """Return the periods in which more nodes than usual claimed to be primary.
 
     A sharded system has several primaries by design, so the usual number is the one that the run began with.
     """
@@ -89,7 +89,7 @@ def find_several_primaries(events: Events) -> list[Primaries]:
 
 
 def _end_s(following: Mapping[str, Any] | None) -> float | None:
-    """When the next state was first seen; after a time without any primary, when the former one was last seen."""
+    """Return when the next state was first seen or, after a time without any primary, when the previous one was last seen."""
     if following is None:
         return None
     unseen_s = following.get("unseen_s", 0)

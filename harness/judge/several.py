@@ -1,8 +1,8 @@
-"""Judges many small files side by side, in a forked process for each core.
+"""Checks many small files in parallel, with one forked worker per core.
 
-Why it exists  a process for each checker of each file, as a budget needs, takes five times as long as judging a small log.
-Relies on      a path's results not depending on other paths. A worker first judges without such processes, and ends if a checker fails or
-               is slow (budget.py); a second one then goes on with them. If that ends too, its files are judged here.
+Forking for each checker of each file, as budgets require, takes five times as long as checking a small history. So a worker first runs
+checkers in its own process, and dies if one fails or is slow (budget.py). A second worker then continues with a process per checker. If
+that dies too, the remaining files are checked here. A file's results never depend on other files.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from splitbrain.harness.judge.case import Question
 from splitbrain.harness.judge.judging import judge_path
 from splitbrain.harness.store.results import Results
 
-MANY, SMALL = 8, 4_000_000  # paths; bytes of each: a large file uses both cores by itself
-MOST = 8  # workers
+MANY, SMALL = 8, 4_000_000  # a large file uses several cores by itself
+MOST = 8
 
 
 def judge_all(paths: Sequence[Path], question: Question) -> Iterator[tuple[Results, float]]:
-    """The results of each path in order, and the seconds that it took."""
+    """Yield the results of each path in order, with the seconds that it took."""
     if len(paths) < MANY or not all(path.is_file() and path.stat().st_size < SMALL for path in paths):
         yield from (_timed(path, question) for path in paths)
         return
@@ -43,7 +43,7 @@ def judge_all(paths: Sequence[Path], question: Question) -> Iterator[tuple[Resul
 
 
 class _Worker:
-    """Judges paths in turn."""
+    """A child process that checks its paths in turn, and is replaced once if it dies."""
 
     def __init__(self, paths: Sequence[Path], question: Question) -> None:
         self.paths, self.question = deque(paths), question
@@ -60,7 +60,7 @@ class _Worker:
         self.process, self.expendable = (pid, os.fdopen(reading, "rb")), expendable
 
     def answer(self) -> tuple[Results, float]:
-        """Of the next path."""
+        """Return the results of the next path, and the seconds that it took."""
         while self.process is not None:
             line = self.process[1].readline()
             if line.endswith(b"\n"):
@@ -73,7 +73,7 @@ class _Worker:
         return _timed(self.paths.popleft(), self.question)
 
     def close(self) -> None:
-        """End the process."""
+        """Kill the process."""
         if self.process is not None:
             (pid, told), self.process = self.process, None
             os.kill(pid, signal.SIGKILL)
@@ -87,7 +87,7 @@ def _timed(path: Path, question: Question) -> tuple[Results, float]:
 
 
 def _judge(paths: Sequence[Path], question: Question, writing: int, expendable: bool, parent: int) -> NoReturn:
-    """In the child."""
+    """In the child: check the paths, and write one line of results for each."""
     try:
         end_with_parent(parent)
         budget.expendable = expendable

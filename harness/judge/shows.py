@@ -1,7 +1,7 @@
-"""Whether a history proves anything: it needs a successful operation that is not a read, or a read that found something.
+"""Decides whether a history observed anything: a successful operation that is not a read, or a read that found something.
 
-Why it exists  if no write succeeded and every read was empty, no checker could find an error, so a valid verdict would be meaningless.
-Relies on      the usual names of reads. Any other f counts as a change, so that user-defined models are accepted.
+If no write succeeded and every read was empty, no checker could find an error, so a valid verdict would be meaningless. Any operation that
+is not a known read counts as a change, so that users' models are accepted.
 """
 
 from __future__ import annotations
@@ -17,13 +17,15 @@ from splitbrain.harness.history.session_columns import session_columns
 from splitbrain.harness.op import FAIL, OK, Op
 
 READS = frozenset({"read", "r", "get"})  # other names of reads: Model.reads
-FIRST = 1024  # ops that are checked first; for most histories they are enough
+FIRST = 1024  # usually enough; later batches double in size
 
 
 def shows_anything(history: History, start: Any = None, *, telling: Set[str] = frozenset(), refusals: bool = False) -> bool:
-    """Whether any successful client op changed or found something; with `refusals` a refused cas counts as a finding, too.
+    """Return whether any successful client op changed or found something.
 
-    start: an object's initial value. telling: at least one op with such an f must have succeeded, or a cas been refused; empty: any f.
+    start     an object's initial value, which does not count as found
+    telling   if not empty, an op with one of these names must also have succeeded, or a cas have failed
+    refusals  a failed cas counts as an observation
     """
     told = not telling
     sessions = session_columns(history)
@@ -61,7 +63,7 @@ def _shows(op: Op, start: Any) -> bool:
 
 
 def _found(value: Any, start: Any) -> bool:
-    """Whether a read's answer is not empty."""
+    """Return whether a read's result is neither empty nor the initial value."""
     if isinstance(value, dict):
         return any(_found(item, start) for item in value.values())
     return value not in (None, False, "", []) and not (type(value) is type(start) and value == start)

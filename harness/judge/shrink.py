@@ -1,10 +1,11 @@
-"""Shrinks an invalid history until no further part can be left out (delta debugging); the checker decides at every step.
+"""Shrinks an invalid history by delta debugging, until no further part can be removed.
 
-Why it exists  a person can follow four operations, not four thousand.
-Relies on      two operations after which a history could still have been recorded: cutting it off at any point (ops without completion stay
-               open), and leaving out parts as the checker's family of histories allows (entry point splitbrain.parts, by the checker's name
-               or its `shrinks_like`). The result has the same anomaly as the whole.
-Source         Zeller & Hildebrandt, Simplifying and isolating failure-inducing input, IEEE TSE 2002 (ddmin).
+A person can follow four operations, not four thousand. Only two changes are made, after both of which the history could still have been
+recorded: truncating it (ops without a completion stay pending), and removing parts as the checker's kind of history allows. The parts come
+from the entry point `splitbrain.parts`, by the checker's name or its `shrinks_like`. After every step the checker must still find an
+anomaly of the same type.
+
+Source: Zeller & Hildebrandt, Simplifying and isolating failure-inducing input, IEEE TSE 2002 (ddmin).
 """
 
 from __future__ import annotations
@@ -29,24 +30,24 @@ Still = Callable[[History], bool]
 
 
 class Divided(Protocol):
-    """A history in parts (checkers/shrink/parts.py)."""
+    """A history divided into removable parts (parts.py)."""
 
     def __len__(self) -> int: ...
 
     def holding(self, ops: Collection[int]) -> set[int]:
-        """The parts that contain ops with these indices."""
+        """Return the parts that contain the ops with these indices."""
         ...
 
     def with_needed(self, parts: Iterable[int]) -> set[int]:
-        """These and all that they need."""
+        """Return these parts and all that they depend on."""
         ...
 
     def with_needing(self, parts: Iterable[int]) -> set[int]:
-        """These and all that need them."""
+        """Return these parts and all that depend on them."""
         ...
 
     def of(self, kept: Collection[int]) -> History:
-        """The remaining history, with its ops renumbered."""
+        """Return the history of only these parts, with its ops renumbered."""
         ...
 
 
@@ -54,7 +55,7 @@ Divide = Callable[[History, bool], Divided]
 
 
 class Shrunk(NamedTuple):
-    """The shrunk history, its verdict, the number of checks; whether nothing more can be left out, or time ran out."""
+    """The shrunk history, its verdict, the number of checks (`asked`), and whether shrinking finished in time (`smallest`)."""
 
     history: History
     verdict: Verdict
@@ -65,9 +66,9 @@ class Shrunk(NamedTuple):
 def shrink(
     case: Case, anomaly: Anomaly, question: Question, tell: Callable[[str], None] = lambda line: None, patience_s: float = PATIENCE_S
 ) -> Shrunk:
-    """Shrink to a history with an anomaly of this type from which nothing can be left out, or as far as possible within patience_s.
+    """Return a minimal history with an anomaly of this type, or the smallest one found within `patience_s`.
 
-    Raises: UsageError if no checker of the case finds the anomaly again, or if none that does supports shrinking.
+    Raise UsageError if no checker of the case finds the anomaly again, or if none that does supports shrinking.
     """
     deadline = time.monotonic() + patience_s
     for spec in case.specs:
@@ -80,7 +81,7 @@ def shrink(
         history = _cut(case.history, anomaly, judged)
         tell(f"cut after what shows it: {history.operations} of {case.history.operations} operations")
         at = _last(judged, anomaly)
-        for fine in (False, True):
+        for fine in (False, True):  # coarse parts first, then fine ones
             parts = divide(history, fine)
             kept = _smallest(parts, history, at if not fine else None, judged, deadline)
             history = parts.of(kept)
@@ -96,7 +97,7 @@ def shrink(
 
 
 class _Asked:
-    """Runs the checker to see whether a history shows the anomaly, each time in a child under the budget."""
+    """Tests whether a history shows the anomaly, by running the checker in a child within the budget."""
 
     def __init__(self, case: Case, spec: CheckerSpec, question: Question, type_: str) -> None:
         self.case, self.spec, self.question, self.type = case, spec, question, type_
@@ -119,7 +120,7 @@ class _Asked:
 
 
 def _identify_read(history: History, anomaly: Anomaly) -> object:
-    """The last op that an anomaly quotes, by what stays the same when ops are renumbered."""
+    """Identify the last op that an anomaly quotes, by fields that survive renumbering."""
     op = history.ops[max(anomaly.ops)]
     return op.process, op.time, op.value
 
@@ -132,13 +133,13 @@ def _divide(spec: CheckerSpec) -> Divide | None:
 
 
 def _last(judged: _Asked, anomaly: Anomaly) -> list[int]:
-    """Ops that the latest verdict quotes for an anomaly of the type."""
+    """Return the ops that the latest verdict quotes for an anomaly of this type."""
     assert judged.verdict is not None
     return next((found.ops for found in judged.verdict.anomalies if found.type == anomaly.type), [])
 
 
 def _cut(history: History, anomaly: Anomaly, still: Still) -> History:
-    """The shortest prefix that shows it, if bisection finds one; else the whole."""
+    """Return the shortest prefix that shows the anomaly, as far as bisection finds it, or else the whole history."""
     ops = history.ops
     low, high = 0, len(ops)  # the first `low` ops do not show it, the first `high` ops do
     first = max(anomaly.ops, default=high - 1) + 1
@@ -158,12 +159,13 @@ def _beginning(history: History, count: int) -> History:
 
 
 def _smallest(parts: Divided, history: History, quoted: Collection[int] | None, still: Still, deadline: float) -> set[int]:
-    """Parts that show it and are all needed, or what remained when time ran out."""
+    """Return a set of parts that shows the anomaly and has none to spare, or what remained when time ran out."""
     kept = set(range(len(parts)))
-    if quoted:
+    if quoted:  # shortcut: the witness's own parts are often enough
         few = parts.with_needed(parts.holding(quoted))
         if len(few) < len(kept) and still(parts.of(few)):
             kept = few
+    # ddmin: try to remove one of several chunks. If none can go, halve the chunks, down to single parts.
     pieces = 2
     while len(kept) > 1 and time.monotonic() < deadline:
         pieces = min(pieces, len(kept))
@@ -178,7 +180,7 @@ def _smallest(parts: Divided, history: History, quoted: Collection[int] | None, 
 
 
 def _without_one_of(pieces: int, parts: Divided, kept: set[int], still: Still, deadline: float) -> set[int] | None:
-    """The rest after removing one of `pieces`, the latest tried first; None if all are needed."""
+    """Split `kept` into chunks and return it without one, trying the last first. Return None if all are needed."""
     ordered = sorted(kept)
     for piece in reversed(range(pieces)):
         if time.monotonic() >= deadline:

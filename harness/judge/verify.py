@@ -1,8 +1,9 @@
 """Re-checks every witness with its independent verifier before it is shown.
 
-Why it exists  INVALID blames the system, so a bug in a checker must not be able to cause it. A rejected witness makes the verdict unknown.
-Relies on      `verify_witness(history, anomaly) -> bool` beside each checker. For the shipped ones, the entry point `splitbrain.verifiers`
-               offers the parts of the history that a witness concerns, smallest first, so that a large history is not read again.
+An invalid verdict blames the system, so a bug in a checker must not be able to cause one. A rejected witness makes the verdict unknown. The
+verifier is `verify_witness(history, anomaly) -> bool` in the checker's module. For built-in checkers, the entry point
+`splitbrain.verifiers` tries it on the parts of the history that a witness concerns, smallest first, so that a large history is not read
+again.
 """
 
 from __future__ import annotations
@@ -21,19 +22,19 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.readings import Readings, recording
 from splitbrain.harness.verdict import Anomaly, Verdict
 
-Attempts = Iterable[Callable[[], bool]]  # verifications of one witness on ever larger parts of the history; none: it has no verifier
+Attempts = Iterable[Callable[[], bool]]  # verifications of one witness on ever larger parts of the history; empty if it has no verifier
 SHIPPED = "splitbrain.checkers."
 LIMIT_S = 2.0  # processor time for one witness: some verifiers try every order
-DISPUTED_LIMIT_S = 20.0  # once a part of the history has not confirmed it
+DISPUTED_LIMIT_S = 20.0  # after a smaller part of the history has rejected the witness
 UNVERIFIED = " (This witness has too many possible orders for the independent verifier, so it was not re-checked.)"
 
 
 class OutOfTime(BaseException):
-    """Not an Exception, so that it passes through a verifier or a user's model."""
+    """A verifier ran out of time. This is not an Exception, so that neither a verifier nor a user's model catches it."""
 
 
 def check_and_verify(checker: Checker, history: History, context: CheckContext) -> Verdict:
-    """The checker's verdict; `unknown`, without anomalies, if a verifier rejects one of its witnesses."""
+    """Return the checker's verdict, or `unknown` without anomalies if a verifier rejects one of its witnesses."""
     readings: Readings = []
     with recording(readings):
         verdict = checker.check(history, context)
@@ -44,7 +45,7 @@ def check_and_verify(checker: Checker, history: History, context: CheckContext) 
 
 
 def verify_verdict(checker: Checker, history: History, verdict: Verdict) -> Verdict:
-    """The same for a verdict that the checker has given on this history."""
+    """Return the verdict if no witness is rejected, else `unknown`. Witnesses that take too long are marked as unverified."""
     owner = next((cls for cls in type(checker).__mro__ if "check" in vars(cls)), type(checker))
     own = getattr(sys.modules.get(type(checker).__module__), "verify_witness", None)
     if type(checker).__module__.startswith(SHIPPED) or (own is None and owner.__module__.startswith(SHIPPED)):
@@ -70,7 +71,10 @@ def verify_verdict(checker: Checker, history: History, verdict: Verdict) -> Verd
 
 
 def _verify(attempts: Attempts, limit_s: float) -> tuple[bool, str]:
-    """(nothing is left to do for this witness, why it is rejected); neither if the verifier gave up without an objection."""
+    """Try the attempts in turn. Return (True, "") if one confirms the witness or there are none, and (False, reason) if it is rejected.
+
+    Return (False, "") if the verifier gave up without having rejected it.
+    """
     objection = ""
     for attempt in attempts:
         try:
@@ -84,14 +88,14 @@ def _verify(attempts: Attempts, limit_s: float) -> tuple[bool, str]:
             if not objection:
                 raise
             break
-        except Exception as error:  # it quotes an op that the history does not have, say
+        except Exception as error:  # for example, the witness quotes an op that the history does not have
             objection = f"rejected its witness ({short(error)})"
     return not objection, objection
 
 
 @contextmanager
 def _limited(limit_s: float) -> Iterator[None]:
-    """Raise OutOfTime after so much processor time, which a busy machine does not shorten. Only the main thread gets signals."""
+    """Raise OutOfTime after this much CPU time, which is fair on a busy machine. Outside the main thread there is no limit."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return

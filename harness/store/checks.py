@@ -1,7 +1,7 @@
-"""The checkers that a run's target adds: stored with the run in checks.json, so that judging it needs no target file.
+"""Stores the checkers that a run's target adds in checks.json, so that the run can be checked without the target's file.
 
-Why it exists  the target file of a CI artifact is elsewhere, and that of a foreign run must not be imported.
-Relies on      `read_plan` marking the names that may not be imported. What checks.json names is data, like everything in the folder.
+The target file of a CI artifact is elsewhere, and that of a foreign run must not be imported (`read_plan` marks such names). Like
+everything in a run's folder, the content of checks.json is untrusted.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Checks(msgspec.Struct):
 
 
 def store_checkers(folder: Path, plan: Plan) -> None:
-    """Write checks.json, unless the target comes with Splitbrain. Raises OSError."""
+    """Write checks.json, unless the target is built in. Raise OSError if that fails."""
     with contextlib.suppress(SplitbrainError, TypeError):  # options that are not JSON: such a run needs its target
         cls = target_class(plan.target)
         if not is_registered("targets", plan.target) or not cls.__module__.startswith("splitbrain.targets."):
@@ -42,9 +42,9 @@ def store_checkers(folder: Path, plan: Plan) -> None:
 
 
 def target_checkers(folder: Path, plan: Plan, others: Sequence[CheckerSpec], allow_code: bool) -> list[CheckerSpec] | None:
-    """From the target if it may be imported, else from the folder; None if nothing says which they are. Raises NeedsCode.
+    """Return the target's checkers: from the target if it may be imported, else from the folder; None if they are unknown.
 
-    others: the run's other checkers.
+    `others` are the run's other checkers. Raise `NeedsCode` if untrusted code would be needed.
     """
     try:
         return target_class(plan.target).judges(plan.target_options)
@@ -87,7 +87,7 @@ def _checkers_of_verdict(folder: Path) -> set[str] | None:
 
 
 def refuse_code_in_options(specs: Iterable[CheckerSpec], plan: Plan) -> None:
-    """NeedsCode if a workload or target has passed a foreign plan's option on as the name of a checker or model."""
+    """Raise `NeedsCode` if a workload or target passes a foreign plan's option on as the name of a checker or model."""
     given = [text for text in _strings([plan.target_options, plan.workload_options, plan.expected]) if ".py" in text or ":" in text]
     named = (name for spec in specs for name in _code_of(spec))
     if code := [Untrusted(name) for name in named if any(Path(text).name in name for text in given)]:
@@ -95,7 +95,7 @@ def refuse_code_in_options(specs: Iterable[CheckerSpec], plan: Plan) -> None:
 
 
 def _code_of(spec: CheckerSpec) -> Iterator[str]:
-    """The files and modules that making this checker could import."""
+    """Yield the files and modules that constructing this checker could import."""
     if not is_registered("checkers", spec.name) and (split_file(spec.name) or ":" in spec.name):
         yield spec.name
     for option, value in spec.options.items():
@@ -113,6 +113,6 @@ def _strings(value: Any) -> Iterator[str]:
 
 
 def _rename(spec: CheckerSpec, change: Any) -> CheckerSpec:
-    """The same checker with other paths of its Python files."""
+    """Return the spec with `change` applied to the paths of its Python files."""
     options = {name: change(value) if isinstance(value, str) and split_file(value) else value for name, value in spec.options.items()}
     return CheckerSpec(change(spec.name) if split_file(spec.name) else spec.name, options, spec.informs)

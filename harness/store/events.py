@@ -1,7 +1,7 @@
-"""Events of a run: phases, faults, endpoints, exits, lag; one JSON object per line, written as they happen.
+"""The events of a run (phases, faults, endpoints, exits, lag), stored as one JSON object per line.
 
-Why it exists  the history has only ops; everything else needed for the report is written here at once, so that it survives a killed run.
-Relies on      the same clock as the history: `time` is ns since the run's start. The first line has the wall clock's origin.
+The history has only ops. Everything else that the report needs is written here immediately, so that it survives a killed run. `time` is in
+ns since the start of the run, on the same clock as the history. The first line relates that to the wall clock.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class _Faults(msgspec.Struct):
     faults: dict[str, dict[str, Any]]
 
 
-OUR_WORDS = ("event", "phase", "model")  # fields that the verdict depends on, and that quote nobody
+OUR_WORDS = ("event", "phase", "model")  # the verdict depends on them, and they hold only Splitbrain's own words
 SHAPES: dict[str, type] = {"nodes": _Nodes, "phase": _Phase, "faults": _Faults}  # the events that every reader relies on
 
 
@@ -50,7 +50,7 @@ class EventLog:
         self.emit("start", {"wall_ns": time.time_ns(), "pid": os.getpid()})
 
     def now(self) -> int:
-        """ns since the run's start."""
+        """Return the ns since the start of the run."""
         return time.monotonic_ns() - self.origin_ns
 
     def emit(self, kind: str, fields: Mapping[str, Any]) -> None:
@@ -71,7 +71,7 @@ class EventLog:
             listener(event)
 
     def phase(self, name: str) -> None:
-        """A phase of the run begins."""
+        """Record that a phase of the run begins."""
         self.emit("phase", {"phase": name})
 
     def close(self) -> None:
@@ -79,9 +79,9 @@ class EventLog:
 
 
 def read_events(path: Path) -> list[dict[str, Any]]:
-    """Events of a stored run; an incomplete last line is dropped. A run without the file has none.
+    """Return the events of a stored run, or [] if it has no such file. An incomplete last line is dropped.
 
-    Events after a damaged line are kept, and an event `damaged` says that one is missing: it may have been a finding.
+    Any other damaged line is replaced by an event `damaged`, since it may have been a finding.
     """
     if not path.is_file():
         return []

@@ -1,7 +1,7 @@
-"""Reads and writes the files of a run folder without following links, and removes secrets from those that others wrote.
+"""Reads and writes the files of a run folder without following links, and masks secrets in those that other programs wrote.
 
-Why it exists  a run folder may come from anybody, and a link in it may point to any file of the user.
-Relies on      rename(2) replacing a symbolic or hard link instead of the file behind it.
+A run folder may come from anybody, and a link in it may point to any file of the user. Files are written by rename(2), which replaces a
+symbolic or hard link instead of the file behind it.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ MASKED_WHEN_WRITTEN = ("plan.toml", "checks.json", "history.jsonl", "events.json
 
 
 def replace_file(path: Path, content: str | bytes | Iterable[bytes]) -> None:
-    """Write a file atomically; a link in its place is replaced. Raises OSError."""
+    """Write a file atomically, replacing a link in its place. Raise OSError if that fails."""
     data = content.encode(errors="backslashreplace") if isinstance(content, str) else content
     part = path.with_name(f".{path.name}.{os.urandom(4).hex()}")
     try:
@@ -31,12 +31,12 @@ def replace_file(path: Path, content: str | bytes | Iterable[bytes]) -> None:
 
 
 def is_plain_file(path: Path) -> bool:
-    """True for a regular file; False for a symbolic link, a pipe or a device."""
+    """Return whether the path is a regular file, not a symbolic link, a pipe or a device."""
     return not path.is_symlink() and path.is_file()
 
 
 def read_plain(path: Path) -> bytes:
-    """A regular file's content; empty if there is none, or it cannot be read."""
+    """Return a regular file's content, or b"" if there is none or it cannot be read."""
     try:
         return path.read_bytes() if is_plain_file(path) else b""
     except OSError:
@@ -44,13 +44,13 @@ def read_plain(path: Path) -> bytes:
 
 
 def plain_files(folder: Path) -> list[Path]:
-    """The regular files below a folder, sorted. No link is followed."""
+    """Return the regular files below a folder, sorted, without following links."""
     found = (Path(parent, name) for parent, _, names in os.walk(folder) for name in names)
     return sorted(filter(is_plain_file, found))
 
 
 def masked_blocks(path: Path) -> Iterator[bytes]:
-    """A file's content without secrets, in blocks of whole lines."""
+    """Yield a file's content with secrets masked, in blocks of whole lines."""
     with path.open("rb") as file:
         while block := file.read(BLOCK):
             yield mask_bytes(block + file.readline())
@@ -69,7 +69,7 @@ def mask_files(folder: Path) -> None:
 
 
 def write_schedule(path: Path, text: str) -> None:
-    """Store a schedule without the secrets in its commands. Raises OSError."""
+    """Write a schedule with the secrets in its commands masked. Raise OSError if that fails."""
     if "command" in text:
         import tomllib
 

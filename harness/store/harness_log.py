@@ -1,7 +1,6 @@
 """harness.log: what Splitbrain and the client libraries log during a run.
 
-Why it exists  libraries log their connection strings, so each record is masked before it is written.
-Relies on      the root logger.
+Libraries log their connection strings, so each record of the root logger is masked before it is written.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
-"""Writes the history: one op per line, stored before the op has any consequence.
+"""Writes the history, one op per line, so that a killed harness loses no op that had any consequence.
 
-Why it exists  a killed harness loses no recorded op.
-Relies on      one write(2) for each flush: invocations are flushed before their op is dispatched, completions at the latest with the next
-               flush. The kernel keeps written data when the process dies, so no fsync is needed.
+An invocation is flushed before its op is dispatched, and a completion with the next flush at the latest. The operating system keeps written
+data when the process dies, so no fsync is needed.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ class Journal:
         self.index = 0
         self._encode = msgspec.json.Encoder().encode
         self._waiting: list[bytes] = []
-        self._whole: int | None = None  # size at which the file was cut off after a write error
+        self._whole: int | None = None  # set after a write error, from when on nothing more is written
         self._full = 0
         try:
             self._fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
@@ -42,7 +41,7 @@ class Journal:
             self.flush()
 
     def record(self, op: Op) -> None:
-        """Set the index and queue the line; `flush` writes it. Raises NotJson without recording anything."""
+        """Give the op its index and queue its line for `flush`. Raise NotJsonError, recording nothing, if it is not JSON."""
         op.index = self.index
         try:
             line = self._encode(op)
@@ -54,7 +53,7 @@ class Journal:
         self._waiting.append(line + b"\n")
 
     def flush(self) -> None:
-        """Write the queued lines. SetupError on a full disk: earlier lines stay intact, and nothing is written after a gap."""
+        """Write the queued lines. Raise SetupError on a full disk; earlier lines stay intact, and no line is written after a gap."""
         if not self._waiting:
             return
         data = b"".join(self._waiting)
@@ -79,7 +78,7 @@ class Journal:
                 os.ftruncate(self._fd, self._whole)
 
     def _lines(self) -> int:
-        """The file's size up to its last complete line."""
+        """Return the file's size up to the end of its last complete line."""
         data = self.path.read_bytes()
         return data.rfind(b"\n") + 1
 
@@ -91,7 +90,7 @@ class Journal:
 
 
 def _mask_op(op: Op, line: bytes) -> Op:
-    """The op as it is stored. The generator and the client keep its real value; its error is masked for the live view too."""
+    """Return a masked copy of the op. The original keeps its value for the generator and the client, but its error is masked too."""
     stored = msgspec.json.decode(line)
     op.error = mask_data(stored["error"])
     mask = mask_value if op.is_client else mask_data

@@ -1,8 +1,7 @@
-"""The nodes' log files of a stored run, read on demand.
+"""The nodes' log files of a stored run, in logs/<node>/, read on demand.
 
-Why it exists  checkers do no I/O; one that searches logs gets this mapping in its context. Reports ask what a node wrote at some time.
-Relies on      logs/<node>/ in the run's folder. A file is read at its first use; invalid bytes are replaced. Each line of a node's
-               service.log begins with the time of day (UTC) at which it reached the controller: `12:03:04.567 `.
+Checkers do no I/O, so one that searches logs gets a mapping in its context. Reports ask what a node logged at some time. Each line of a
+node's service.log begins with the time of day (UTC) at which it reached the controller: `12:03:04.567 `. Invalid bytes are replaced.
 """
 
 from __future__ import annotations
@@ -14,14 +13,14 @@ from typing import Any, BinaryIO, NamedTuple
 from splitbrain.harness.store.files import is_plain_file, plain_files
 
 SERVICE = "service.log"
-STAMP = 13  # characters of a line's time
+STAMP = 13
 DAY_NS = 24 * 3600 * 1_000_000_000
 EARLY_NS = 60_000_000_000  # lines may seem a little older than the run
-BLOCK, MOST_BYTES = 1 << 16, 1 << 23  # of a file: what is not searched further; what is read at once
+BLOCK, MOST_BYTES = 1 << 16, 1 << 23  # where the binary search stops; how much of each file is read in total
 
 
 def _node_folders(logs: Path) -> list[Path]:
-    """Without links: they may lead to any file of the user, which a report would then quote."""
+    """Return the nodes' folders. Links are skipped: they may lead to any file of the user, which a report would then quote."""
     if logs.is_symlink() or not logs.is_dir():
         return []
     return [path for path in sorted(logs.iterdir()) if path.is_dir() and not path.is_symlink()]
@@ -60,7 +59,7 @@ class RunLogs(Mapping[str, NodeLogs]):
 
 
 class Line(NamedTuple):
-    """A line that a node wrote; time: when it reached the controller, in ns since the run's start."""
+    """A line that a node logged. `time` is when it reached the controller, in ns since the start of the run."""
 
     time: int
     node: str
@@ -68,7 +67,7 @@ class Line(NamedTuple):
 
 
 class ServiceLines:
-    """What the nodes' services wrote at some time of a run. Cost: only that part of the files is read, and MOST_BYTES of each in all."""
+    """Finds what the nodes' services logged at some time of a run, reading at most MAX_READ_BYTES of each file in total."""
 
     def __init__(self, folder: Path, events: Sequence[Mapping[str, Any]]) -> None:
         start = next((event for event in events if event["event"] == "start" and isinstance(event.get("wall_ns"), int)), None)
@@ -78,7 +77,7 @@ class ServiceLines:
         self._left = dict.fromkeys(filter(is_plain_file, files), MOST_BYTES) if known else {}
 
     def between(self, begin: int, end: int) -> Iterator[Line]:
-        """Each node's lines between two times (ns since the run's start)."""
+        """Yield each node's lines between two times (ns since the start of the run)."""
         for path, left in self._left.items():
             with path.open("rb") as file:
                 start = self._seek(file, path.stat().st_size, begin)
@@ -91,7 +90,7 @@ class ServiceLines:
                 self._left[path] = left - (file.tell() - start)
 
     def _seek(self, file: BinaryIO, size: int, begin: int) -> int:
-        """Go to the beginning of a line before the first one that is not before `begin`; returns where that is."""
+        """Seek, by binary search, to the start of a line shortly before the time `begin`, and return that offset."""
         low, high = 0, size
         while high - low > BLOCK:
             middle = (low + high) // 2
@@ -105,7 +104,7 @@ class ServiceLines:
         return file.tell()
 
     def _time(self, line: bytes) -> int | None:
-        """When a line arrived; None if it does not begin with a time."""
+        """Return a line's time in ns since the start of the run, or None if it does not begin with one."""
         try:
             hours, minutes, seconds, thousandths = int(line[:2]), int(line[3:5]), int(line[6:8]), int(line[9:12])
         except ValueError:

@@ -1,8 +1,9 @@
 """A plan: everything that describes a run, from a TOML file or from command line options.
 
-Why it exists  a run is stored with its plan, and can be replayed and judged again from it; all random choices derive from its seed.
-Relies on      option names being the keys: `--time-limit 30` is `time_limit = 30`. Secrets stay `env:NAME` and are resolved when used.
-               A run's plan may come from anybody, so `read_plan` marks the code that it names, unless it is the user's own.
+A run is stored with its plan, and can be replayed and checked again from it. All random choices derive from its seed. The keys are the
+option names: `--time-limit 30` is `time_limit = 30`. Secrets stay `env:NAME` and are resolved when used.
+
+A run's plan may come from anybody, so `read_plan` marks the code that it names as `Untrusted`, unless it is the user's own (trust.py).
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     healthy: float = 5.0
     seed: int = 0
     consistency: str = ""
-    promised: str = ""  # by the target for this run (harness.setup.promised); `consistency` goes first
+    promised: str = ""  # the model that the target promises for this run; `consistency` overrides it
     op_timeout: float = 2.0
     final_wait: float = 30.0  # how long final reads wait for replicas
     steps: list[dict[str, Any]] = []  # for a directed run: replaces load and faults (harness/run/steps.py)
@@ -80,11 +81,11 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
 
     @property
     def expected(self) -> str:
-        """The consistency model that was chosen, else the one that the target promises; "": the workload's own."""
+        """The consistency model that the user chose, else the one that the target promises. "" means the workload's own."""
         return self.consistency or self.promised
 
     def threads(self, nodes: int) -> int:
-        """Client threads: a number, or `2n` for twice the nodes."""
+        """Return the number of client threads: `concurrency` is a number, or a multiple of the nodes such as `2n`."""
         text = self.concurrency.strip()
         try:
             count = int(text[:-1] or 1) * nodes if text.endswith("n") else int(text)
@@ -96,7 +97,7 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
 
 
 def check_attach(plan: Plan) -> None:
-    """UsageError for conflicting or missing options for attaching: one of them would be ignored."""
+    """Raise UsageError if the options for attaching conflict or are incomplete, so that one would be ignored."""
     every = {"--compose": plan.compose, "--label": plan.label, "--containers": plan.containers}
     given = [option for option, value in every.items() if value]
     if len(given) > 1:
@@ -106,7 +107,7 @@ def check_attach(plan: Plan) -> None:
 
 
 def resolve_secrets(options: dict[str, Any]) -> dict[str, Any]:
-    """Options with `env:NAME` replaced by the environment's value; UsageError if it is not set."""
+    """Return the options with each `env:NAME` replaced by that variable's value. Raise UsageError if it is not set."""
     resolved = {}
     for key, value in options.items():
         if isinstance(value, str) and value.startswith("env:"):
@@ -119,7 +120,7 @@ def resolve_secrets(options: dict[str, Any]) -> dict[str, Any]:
 
 
 def plan_from_mapping(mapping: dict[str, Any], source: str) -> Plan:
-    """A plan from TOML data; UsageError names the invalid key."""
+    """Convert TOML data to a plan. Raise UsageError, naming the key, if it is invalid."""
     given = dict(mapping)
     for name in ("nemesis", "own_faults", "service", "containers", "ssh_hosts"):  # as on the command line: "partition,kill"
         if isinstance(given.get(name), str):
@@ -133,9 +134,10 @@ def plan_from_mapping(mapping: dict[str, Any], source: str) -> Plan:
 
 
 def read_plan(path: Path, allow_code: bool = False, *, of_run: bool = False, locate: bool = True) -> Plan:
-    """A plan from a TOML file. In the plan of a run, names of code that is not the user's own are `Untrusted`, unless it is allowed.
+    """Read a plan from a TOML file. In a run's plan, names of foreign code become `Untrusted`, unless `allow_code` is set.
 
-    of_run: it is a run's plan, whatever else its folder has. locate: False gives the names as they are written.
+    of_run  treat it as a run's plan, whatever else its folder contains
+    locate  if False, return the names as they are written
     """
     tables, paths = _load(path)
     plan, run = plan_from_mapping(tables, str(path)), path.parent if of_run else run_of_plan(path)
@@ -149,7 +151,7 @@ def read_plan(path: Path, allow_code: bool = False, *, of_run: bool = False, loc
 
 
 def _load(path: Path) -> tuple[dict[str, Any], dict[str, str] | None]:
-    """The file's tables, and the paths that the user's record has for it."""
+    """Return the file's tables, and the absolute paths that the user's trust record has for it (None if it has no entry)."""
     try:
         tables = load_toml(path)
         with path.open("rb") as file:
@@ -162,7 +164,7 @@ def _load(path: Path) -> tuple[dict[str, Any], dict[str, str] | None]:
 
 
 def is_recorded(path: Path) -> bool:
-    """Whether the user's record has this plan."""
+    """Return whether the user's trust record has this plan."""
     try:
         return _load(path)[1] is not None
     except UsageError:
@@ -170,18 +172,18 @@ def is_recorded(path: Path) -> bool:
 
 
 def run_of_plan(path: Path) -> Path | None:
-    """The run folder that a plan lies in, as its own or as the result of `shrink`; None for a plan file by itself."""
+    """Return the run folder that a plan is in, as the run's own or as the result of `shrink`; None for a standalone plan."""
     folder = path.absolute().parent
     return next((each for each in (folder, *([folder.parent] if folder.name == "shrunk" else [])) if is_run_folder(each)), None)
 
 
 def is_code(name: str) -> bool:
-    """Whether a name means a Python file or module, as opposed to something registered."""
+    """Return whether a name means a Python file or module, as opposed to something registered."""
     return split_file(name) is not None or ":" in name
 
 
 def names_of_code(plan: Plan) -> list[str]:
-    """The Python files and modules that a run of this plan imports."""
+    """Return the Python files and modules that a run of this plan imports."""
     return [name for name in (plan.target, plan.workload, plan.cluster, *plan.nemesis, *plan.own_faults) if is_code(name)]
 
 
@@ -192,7 +194,7 @@ def rename_files(plan: Plan, change: Callable[[str], str]) -> None:
 
 
 def _restore_paths(plan: Plan, paths: dict[str, str], run: Path, allow_code: bool) -> None:
-    """Give the user's own run its absolute paths back."""
+    """Replace the relative names in the user's own plan by the absolute paths that were recorded."""
 
     def restore(name: str) -> str:
         if name not in paths or os.path.exists(_file_of(paths[name])):
@@ -209,7 +211,7 @@ def _restore_paths(plan: Plan, paths: dict[str, str], run: Path, allow_code: boo
 
 
 def _mark_foreign(plan: Plan, run: Path, allow_code: bool) -> None:
-    """Find the files of a run without a record, and mark those that are not the user's own."""
+    """Locate the files of a run that is not in the trust record, and mark those that are not the user's own."""
 
     def mark(name: str) -> str:
         if not is_code(name) or (split_file(name) and is_own_file(_file_of(name), run, plan.store)):
@@ -217,7 +219,7 @@ def _mark_foreign(plan: Plan, run: Path, allow_code: bool) -> None:
         found = locate_name(_relocated(name), run)
         return found if allow_code else Untrusted(found)
 
-    schedule, plan.schedule = plan.schedule, ""  # it is data
+    schedule, plan.schedule = plan.schedule, ""  # a schedule is data, not code
     rename_files(plan, mark)
     plan.schedule = schedule
     for name in PROGRAMS:
@@ -230,7 +232,7 @@ def _file_of(name: str) -> str:
 
 
 def _relocated(name: str) -> str:
-    """An absolute name from another machine as the longest end of it that exists below the current folder."""
+    """Map an absolute path from another machine to its longest suffix that exists below the current folder."""
     file = _file_of(name)
     if not os.path.isabs(file) or os.path.exists(file):
         return name
@@ -240,7 +242,7 @@ def _relocated(name: str) -> str:
 
 
 def locate_name(name: str, beside: Path) -> str:
-    """One name, as `locate_files` finds it."""
+    """Return one name as `locate_files` would resolve it."""
     return _located(name, _places(beside))
 
 
@@ -251,8 +253,8 @@ def _places(beside: Path | None) -> list[Path]:
 def locate_files(plan: Plan, beside: Path | None = None) -> None:
     """Make the plan's file names absolute, so that it works from every folder.
 
-    Relative names are searched here, then beside the plan and in its parent folders (a run's plan is in store/RUN/).
-    A link to the folder is followed, since `latest` points to the new run before store/latest/schedule.toml is read.
+    Relative names are searched in the current folder, then next to the plan and in its parent folders (a run's plan is in store/RUN/). A
+    link to the folder is resolved, since `latest` points to the new run before store/latest/schedule.toml is read.
     """
     places = _places(beside)
     plan.target, plan.workload, plan.schedule = (_located(name, places) for name in (plan.target, plan.workload, plan.schedule))
@@ -263,7 +265,7 @@ def locate_files(plan: Plan, beside: Path | None = None) -> None:
 
 
 def _located_option(value: Any, places: Sequence[Path]) -> Any:
-    """A value that begins like a path, ./node or ../node, and names a file there."""
+    """Make an option's value absolute if it begins with ./ or ../ and names a file in one of the folders."""
     if not isinstance(value, str) or not value.startswith(("./", "../")):
         return value
     found = next((place / value for place in places if os.path.isfile(place / value)), None)
@@ -281,11 +283,11 @@ def _located(name: str, places: Sequence[Path]) -> str:
 
 
 def format_plan(plan: Plan) -> str:
-    """A plan as TOML; every key is written, so that later changes of defaults do not affect it."""
+    """Format a plan as TOML. Every key is written, so that later changes of defaults do not affect it."""
     full = {name: getattr(plan, name) for name in plan.__struct_fields__}
     return tomli_w.dumps(msgspec.to_builtins(full))
 
 
 def write_plan(plan: Plan, path: Path) -> None:
-    """Write a plan as it is, to pass it to another process. In a store use `provenance.store_plan`."""
+    """Write a plan unchanged, to pass it to another process. For a run's folder, use `store_plan` instead."""
     replace_file(path, format_plan(plan))

@@ -1,7 +1,7 @@
 """Stores a run's plan so that it can be shared, and records it as the user's own.
 
-Why it exists  a stored plan must work on another machine and hold no password, while its author's commands need no flag.
-Relies on      harness.store.trust for the record; `read_plan` undoes the relative paths.
+A stored plan must work on another machine and hold no password, while its author's commands must need no `--allow-code`. So its paths are
+made relative, and the absolute ones go into the trust record (trust.py), from which `read_plan` restores them.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from splitbrain.harness.store.trust import record_run
 
 
 def store_plan(plan: Plan, path: Path) -> None:
-    """Write a plan with relative paths and without passwords, and record it. Raises OSError."""
+    """Write a plan with relative paths and without passwords, and add it to the trust record. Raise OSError if that fails."""
     paths: dict[str, str] = {}
 
     def shorten(name: str) -> str:
@@ -33,7 +33,7 @@ def store_plan(plan: Plan, path: Path) -> None:
         return relative
 
     def shorten_option(value: Any) -> Any:
-        """Only a file of the project: other absolute paths, such as /bin/sh, mean the same on every machine."""
+        """Make only the project's files relative: other absolute paths, such as /bin/sh, are the same on every machine."""
         inside = isinstance(value, str) and value.startswith(os.path.join(os.getcwd(), "")) and os.path.isfile(value)
         return shorten(value) if inside else mask_option(value)
 
@@ -46,7 +46,7 @@ def store_plan(plan: Plan, path: Path) -> None:
 
 
 def relative_name(name: str) -> str:
-    """`./db/target.py:Class` for an absolute name, seen from the current folder; any other name stays."""
+    """Make an absolute name relative to the current folder: `./db/target.py:Class`. Return any other name unchanged."""
     if not os.path.isabs(name):
         return name
     file, suffix = split_file(name) or (name, "")
@@ -55,9 +55,9 @@ def relative_name(name: str) -> str:
 
 
 def adopt_run(folder: Path, sent: Mapping[str, str]) -> None:
-    """Record a run that a worker made for the user. sent: each name on the worker -> the local one.
+    """Record a run that a remote worker made as the user's own. `sent` maps each name on the worker to the local one.
 
-    A run whose plan names other code than was sent stays foreign.
+    A run whose plan names code that was not sent stays foreign.
     """
     try:
         plan = read_plan(folder / "plan.toml", locate=False)

@@ -1,7 +1,6 @@
-"""results.json: the results of a check, also printed by `--json`. One schema for runs and files.
+"""results.json: the results of a check, also printed by `--json`. Runs and files have the same schema.
 
-Why it exists  scripts and CI read this; its fields are stable and documented in docs/results.md.
-Relies on      the checkers' verdicts; this only selects the worst of several.
+Scripts and CI read this, so its fields are stable; they are documented in docs/results.md.
 """
 
 from __future__ import annotations
@@ -12,35 +11,39 @@ import msgspec
 
 from splitbrain.harness.verdict import SCHEMA, Anomaly, AtEnd, Example, Known, Primaries, Valid, Verdict, worst
 
-INCOMPLETE = "the explanation is incomplete: "  # begins a note that every verdict shows
+INCOMPLETE = "the explanation is incomplete: "  # a note that begins like this is shown with every verdict
 
 
 class Results(msgspec.Struct):
-    """The judgement of one path.
+    """The results of checking one run or file.
 
-    valid      true | false | "unknown"; null with `error` for a path that cannot be judged
-    reason     why the verdict is unknown, or what a valid one does not cover; one sentence
-    checkers   name -> {"valid", "reason"?, "counts"?, "facts"?, "report"?}
-    anomalies  all checkers' witnesses, worst first; `ops` are indices (positions, if a file has none)
-    broken     the types in `counts` that violate the promised model
-    at_end     how much acknowledged data was lost, partly missing or late at the end
-    example    of an invalid run: when the earliest reported violation went wrong, and what happened then
-    known      of an invalid run: a known finding that has the same settings, faults and anomalies
-    tested     of a run: "target", "workload", "nodes" (how many), "options" of the target that were given, "seconds" with faults;
-               "serving": how many nodes have clients, if not all do
-    expected   the consistency model that was promised
-    not        models ruled out; holds: the strongest that still hold
-    coverage   facts of the coverage checker: faults requested, in place, exercised; power
-    convergence  of a run whose nodes can dump their data: harness.replicas.convergence.ConvergenceResult
-    final_reads  of a run whose final reads waited for replicas: harness.judge.final_wait.Waited
-    nodes      of a run on attached containers or hosts: node -> its name there
-    versions   of a run: node -> the version of the system that it reported
-    left_behind  of a run: what it changed and could not restore, such as a container that is still down; a sentence each
-    cut_short  of a run that ended early: when and why
-    several_primaries  of a run: when more nodes than usual claimed to be primary
-    warnings   of a run: what failed beside the test, and what nodes said of data that they dropped by design
-    rules      the names of the checkers that are not ours; meanings: their anomaly types -> their own words for them, or ""
-    notes      remarks from reading the history
+    valid              true, false or "unknown"; null, with `error`, if the path cannot be checked
+    reason             why the verdict is unknown, or what a valid one does not cover; one sentence
+    checkers           name -> {"valid", "reason"?, "counts"?, "facts"?, "report"?}
+    anomalies          all checkers' witnesses, worst first; `ops` are indices (positions, if a file has none)
+    broken             the types in `counts` that violate the promised model
+    at_end             how much acknowledged data was lost, partly missing or late at the end
+    expected           the consistency model that was promised
+    not, holds         the models that are ruled out, and the strongest that still hold
+    coverage           the coverage checker's facts: faults requested, verified and exercised; power
+    rules              the names of the checkers that are not built in
+    meanings           the anomaly types of those checkers -> their own descriptions, or ""
+    notes              remarks from reading the history
+
+    Only for runs:
+
+    example            if invalid: when the earliest reported violation arose, and what happened then
+    known              if invalid: a known finding with the same settings, faults and anomalies
+    tested             "target", "workload", "nodes" (how many), the target's given "options", "seconds" with faults, and
+                       "serving": how many nodes have clients, if not all do
+    convergence        if the nodes can dump their data: how the replicas converged
+    final_reads        if the final reads waited for replicas: how long, and how that ended
+    nodes              on attached containers or hosts: node -> its name there
+    versions           node -> the version of the system that it reported
+    left_behind        what the run changed and could not restore, such as a container that is still down; one sentence each
+    cut_short          if it ended early: when and why
+    several_primaries  when more nodes than usual claimed to be primary
+    warnings           what failed besides the test, and what nodes reported about data that they dropped by design
     """
 
     schema: int
@@ -74,24 +77,24 @@ class Results(msgspec.Struct):
     meanings: dict[str, str] = {}
 
     def to_json(self) -> bytes:
-        """One line of JSON; equal results give identical bytes."""
+        """Return the results as one line of JSON. Equal results give identical bytes."""
         return msgspec.json.encode(self, enc_hook=str)
 
     @property
     def exit_code(self) -> int:
-        """0 valid, 1 invalid, 2 unknown, 254 cannot be judged."""
+        """The command's exit code: 0 valid, 1 invalid, 2 unknown, 254 if the path cannot be checked."""
         return {True: 0, False: 1, None: 254}.get(self.valid, 2)  # type: ignore[arg-type]
 
 
 def schema_text() -> str:
-    """The JSON Schema of results.json."""
+    """Return the JSON Schema of results.json."""
     components = msgspec.json.schema(Results)
     described = {"$schema": "https://json-schema.org/draft/2020-12/schema", "title": "Splitbrain's results.json", **components}
     return msgspec.json.format(msgspec.json.encode(described), indent=2).decode() + "\n"
 
 
 def compose(path: str, verdicts: dict[str, Verdict], expected: str, notes: list[str]) -> Results:
-    """Combine the checkers' results: the worst verdict, all anomalies and models."""
+    """Combine the checkers' verdicts into results with the worst verdict, and all anomalies and models."""
     valid: Valid = worst(verdict.valid for verdict in verdicts.values())
     results = Results(SCHEMA, path, valid, expected=expected, notes=notes)
     reasons = []
@@ -119,5 +122,5 @@ def compose(path: str, verdicts: dict[str, Verdict], expected: str, notes: list[
 
 
 def cannot_judge(path: str, error: str) -> Results:
-    """The results for a path that cannot be judged, with the reason."""
+    """Return the results for a path that cannot be checked, with the reason."""
     return Results(SCHEMA, path, None, error=error)

@@ -1,8 +1,8 @@
-"""The store: one folder per run, written during the run.
+"""The store: one folder per run, written while the run goes on.
 
-Why it exists  a run killed at any moment can still be judged and cleaned up, because its data is on disk.
-Relies on      plain files with documented names: plan.toml, history.jsonl, events.jsonl, schedule.toml, results.json, report.md,
-               logs/<node>/, harness.log; checks.json for a user's target; error.txt if it was given up.
+A run that is killed at any moment can still be checked and cleaned up, because its data is on disk. The files are plan.toml, history.jsonl,
+events.jsonl, schedule.toml, results.json, report.md, logs/<node>/ and harness.log; checks.json for a user's target; and error.txt if the
+run was aborted.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ LATEST = "latest"
 
 
 def new_run(store: Path, plan: Plan, run_id: str) -> Path:
-    """A fresh folder `<time>-<target>-<run id>` with the plan in it; `latest` points to it."""
+    """Create the folder `<time>-<target>-<run id>` with the plan in it, point `latest` to it, and return it."""
     from splitbrain.harness.store.checks import store_checkers
 
     name = f"{time.strftime('%Y%m%dT%H%M%S', time.gmtime())}-{Path(plan.target.split(':')[0]).stem}-{run_id}"
@@ -38,7 +38,7 @@ def new_run(store: Path, plan: Plan, run_id: str) -> Path:
 
 @contextlib.contextmanager
 def written(store: Path, left: str) -> Iterator[None]:
-    """SetupError, with the remaining state `left`, if the body cannot write to the store."""
+    """Turn an OSError in the body into a SetupError about the store. `left` describes the state that things are left in."""
     try:
         yield
     except OSError as error:
@@ -47,7 +47,7 @@ def written(store: Path, left: str) -> Iterator[None]:
 
 
 def run_folder(store: Path, name: str) -> Path:
-    """A stored run by path, name or `latest`, which is followed; UsageError lists the existing ones."""
+    """Return the folder of a run, given its path, a unique part of its name, or `latest`. Raise UsageError if there is none."""
     for folder in (Path(name), store / name):
         if os.path.isfile(folder / "plan.toml"):
             return folder.parent / os.readlink(folder) if folder.is_symlink() else folder
@@ -59,7 +59,7 @@ def run_folder(store: Path, name: str) -> Path:
 
 
 def runs(store: Path) -> list[Path]:
-    """Stored runs, oldest first."""
+    """Return the folders of the stored runs, oldest first."""
     if not store.is_dir():
         return []
     return sorted(path for path in store.iterdir() if not path.is_symlink() and (path / "plan.toml").is_file())

@@ -1,7 +1,6 @@
-"""Reads a user's TOML file: a plan, a schedule, a spec's table.
+"""Reads a user's TOML file: a plan, a schedule, or a spec's table.
 
-Why it exists  Notepad saves a byte-order mark or UTF-16, which the TOML parser reports as an invalid first line.
-Relies on      harness.history.saved for encodings; the TOML parser reports errors in the TOML itself.
+Notepad saves a byte-order mark or UTF-16, which the TOML parser would report as an invalid first line, so the text is decoded first.
 """
 
 from __future__ import annotations
@@ -13,11 +12,11 @@ from typing import Any
 from splitbrain.harness.errors import UsageError
 from splitbrain.harness.history.saved import as_text, old_encoding
 
-DEEPEST = 64  # levels of tables and arrays; code that walks through data is recursive
+DEEPEST = 64  # of tables and arrays, because code that walks through data is recursive
 
 
 def is_too_deep(value: Any) -> bool:
-    """Whether lists and mappings are nested more than DEEPEST levels."""
+    """Return whether lists and mappings are nested more than MAX_NESTING levels deep."""
     level = [value]
     for _ in range(DEEPEST):
         containers = (each.values() if isinstance(each, dict) else each for each in level if isinstance(each, dict | list))
@@ -28,7 +27,7 @@ def is_too_deep(value: Any) -> bool:
 
 
 def load_toml(path: Path) -> dict[str, Any]:
-    """The file's tables. Raises: OSError, tomllib.TOMLDecodeError; UsageError for an old encoding or deep nesting."""
+    """Return the file's tables. Raise OSError, tomllib.TOMLDecodeError, or UsageError for a legacy encoding or deep nesting."""
     data = as_text(path, path.read_bytes())
     try:
         tables = tomllib.loads(data.decode())

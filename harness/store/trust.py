@@ -1,9 +1,9 @@
-"""Decides which runs, files and pages are the user's own.
+"""Decides which runs, files and report pages are the user's own, as opposed to foreign.
 
-Why it exists  a run folder names code, and may come from anybody. Nothing inside it can prove who made it.
-Relies on      a per-user record outside every store, in $XDG_STATE_HOME/splitbrain, or in a private temporary folder if that cannot be
-               written. An entry is found by a hash of the plan, and holds the absolute paths that the run used. So a copy of the plan in
-               another folder gets the user's files, never that folder's. The rule for users is in docs/run-folders.md.
+A run folder names code and may come from anybody, and nothing inside it can prove who made it. So a per-user trust record is kept outside
+every store: in $XDG_STATE_HOME/splitbrain, or in a private temporary folder if that cannot be written. An entry is found by a hash of the
+plan, and holds the absolute paths that the run used. A copy of the plan in another folder therefore gets the user's files, never that
+folder's. The rule for users is in docs/run-folders.md.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ _written: dict[str, bytes] = {}  # this process's entries, in case no folder can
 
 
 def record_run(name: str, plan: Mapping[str, Any], paths: Mapping[str, str]) -> None:
-    """Record a stored plan as the user's own. paths: each relative name in it -> the absolute one."""
+    """Record a stored plan as the user's own. `paths` maps each relative name in it to the absolute one."""
     _write(_run_key(name, plan), json.dumps(paths).encode())
 
 
 def recorded_paths(name: str, plan: Mapping[str, Any]) -> dict[str, str] | None:
-    """The paths that were recorded with this plan; None if the user did not make it."""
+    """Return the paths that were recorded with this plan, or None if the user did not make it."""
     try:
         paths = json.loads(_read(_run_key(name, plan)))
     except ValueError:
@@ -39,7 +39,7 @@ def recorded_paths(name: str, plan: Mapping[str, Any]) -> dict[str, str] | None:
 
 
 def record_page(page: bytes, lasting: bool) -> None:
-    """Record a page as rendered here; unless it is `lasting`, only for this process."""
+    """Record that a page was rendered here. Unless `lasting` is set, only this process remembers it."""
     if lasting:
         _write(_page_key(page), b"1")
     else:
@@ -47,7 +47,7 @@ def record_page(page: bytes, lasting: bool) -> None:
 
 
 def is_own_page(page: bytes) -> bool:
-    """Whether this page was rendered here; any other may contain anybody's scripts."""
+    """Return whether this page was rendered here. Any other may contain anybody's scripts."""
     return bool(_read(_page_key(page)))
 
 
@@ -56,7 +56,7 @@ def _page_key(page: bytes) -> str:
 
 
 def _run_key(name: str, plan: Mapping[str, Any]) -> str:
-    """Numbers, switches and the consistency model name no code, so the user may edit them."""
+    """Return a plan's key in the record. Numbers, switches and the consistency model name no code, so the user may edit them."""
     fixed = {key: value for key, value in plan.items() if not isinstance(value, int | float) and key != "consistency"}
     return "runs/" + hashlib.sha256(json.dumps([name, fixed], sort_keys=True, default=str).encode()).hexdigest()
 
@@ -88,7 +88,7 @@ def _roots() -> Iterator[Path]:
 
 
 def _is_private(folder: Path) -> bool:
-    """Whether nobody but the user can add an entry."""
+    """Return whether nobody but the user can add an entry to the folder."""
     try:
         return all(found.st_uid == os.geteuid() for found in (folder.lstat(), folder.stat())) and not folder.stat().st_mode & 0o022
     except OSError:
@@ -96,9 +96,9 @@ def _is_private(folder: Path) -> bool:
 
 
 def project_of(run: Path, store: str) -> Path | None:
-    """The current project: the enclosing repository or Python project, else the current folder. None if it is too wide to be one.
+    """Return the enclosing repository or Python project, else the current folder; None if that is too broad to be trusted.
 
-    store: as the run's plan names it.
+    `store` is the store as the run's plan names it.
     """
     here, run = Path.cwd(), run.resolve()
     if _is_store(run.parent, store) and here.is_relative_to(run.parent):
@@ -111,7 +111,7 @@ def project_of(run: Path, store: str) -> Path | None:
 
 
 def _is_wide(folder: Path) -> bool:
-    """Whether downloads of all kinds lie below it."""
+    """Return whether the folder may contain arbitrary downloads: it is the home folder, above it, or sticky like /tmp."""
     return Path(os.path.realpath(os.path.expanduser("~"))).is_relative_to(folder) or bool(folder.stat().st_mode & stat.S_ISVTX)
 
 
@@ -120,16 +120,16 @@ def _is_store(folder: Path, store: str) -> bool:
 
 
 def is_in_store_of(project: Path, run: Path, store: str) -> bool:
-    """Whether a run lies in the store that its plan names, seen from this project or from the current folder."""
+    """Return whether a run is in the store that its plan names, relative to this project or to the current folder."""
     stores = (Path(os.path.realpath(place / store)) for place in (project, Path.cwd()))
     return any(each == run.resolve().parent and each != project and each.is_relative_to(project) for each in stores)
 
 
 def is_own_file(path: str, run: Path, store: str) -> bool:
-    """Whether `path` is the real absolute path of a file of the user's, inside the current project and outside every store and run."""
+    """Return whether `path` is the real absolute path of a file of the user's, in the project and outside every store and run."""
     try:
         file, project = Path(path), project_of(run, store)
-        # A folder on the way may not be a link, as /proc/self/cwd is. The file itself may be, if it leads to such a file too.
+        # No parent folder may be a link (/proc/self/cwd is one). The file itself may be, if its destination also qualifies.
         real = os.path.join(os.path.realpath(file.parent), file.name)
         return project is not None and path == real and all(_lies_in(project, each, run, store) for each in (file, file.resolve()))
     except (OSError, ValueError, RuntimeError):  # a name that is too long, has a zero byte, or is a loop of links
@@ -149,5 +149,5 @@ def _lies_in(project: Path, file: Path, run: Path, store: str) -> bool:
 
 
 def is_run_folder(folder: Path) -> bool:
-    """Whether a folder has a plan and what a run records."""
+    """Return whether a folder has a plan, and a history or events."""
     return os.path.lexists(folder / "plan.toml") and any(os.path.lexists(folder / name) for name in ("history.jsonl", "events.jsonl"))

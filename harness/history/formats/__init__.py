@@ -1,9 +1,8 @@
-"""The file formats of histories, one per file; a format is recognised by its content.
+"""The file formats of histories, one per module, recognised by content.
 
-Why it exists  histories of other tools should need no manual conversion, and a new format should need only one file and an entry here.
-               Other packages register theirs in the group `splitbrain.formats`.
-Relies on      each module having `recognises(head)`, which gets the first bytes of a file (for a folder: its sorted file names, one per
-               line), and `read(path, data)` (for a folder data is empty). The first format in the list that recognises a file reads it.
+A new format needs one module and an entry here; other packages register theirs in the entry point group `splitbrain.formats`. Each module
+has `recognises(head)`, which gets the first bytes of a file (for a folder: its sorted file names, one per line), and `read(path, data)`
+(for a folder, `data` is empty). The first format that recognises a file reads it.
 """
 
 from __future__ import annotations
@@ -33,30 +32,30 @@ OF_FILES = {  # name -> module, in order of priority; the last one reports why a
     "edn": "jepsen_edn",
 }
 OF_FOLDERS = {"cobra": "cobra"}
-OF_NUMBERS = frozenset({"txt", "plume", "awdit", "dbcop", "jepsen"})  # the others have words, in some encoding
-OURS = b'{"splitbrain"'  # begins what runs write; nobody else is asked about it
+OF_NUMBERS = frozenset({"txt", "plume", "awdit", "dbcop", "jepsen"})  # binary or numeric, so their encoding is never the problem
+OURS = b'{"splitbrain"'  # how a run's history begins; other packages' formats are not asked about such a file
 
 
 class Format(Protocol):
-    """A module of this folder, or an object of a class that somebody else wrote (harness/history/format.py)."""
+    """A module of this package, or an instance of a user's format class (format.py)."""
 
     def recognises(self, head: bytes) -> bool:
-        """True if a file with this beginning has this format."""
+        """Return whether a file that begins with `head` has this format."""
         ...
 
     def read(self, path: Path, data: bytes) -> History:
-        """The history. Raises: HistoryError naming the file and the place in it."""
+        """Return the history. Raise HistoryError, naming the file and the place in it, if it is invalid."""
         ...
 
 
 def format_names() -> list[str]:
-    """What `--format` takes beside `auto` and files: those of this folder, then those of other packages."""
+    """Return the names that `--format` accepts besides `auto` and files: the built-in ones, then those of other packages."""
     own = [*OF_FILES, *OF_FOLDERS]
     return [*own, *(name for name in names("formats") if name not in own)]
 
 
 def format_named(name: str) -> Format:
-    """The format, of a name or of a user's file, `FILE.py[:Class]`. Raises: HistoryError, UsageError."""
+    """Return the format with this name, or from a user's `FILE.py[:Class]`. Raise HistoryError or UsageError if there is none."""
     if name in OF_FILES or name in OF_FOLDERS:
         return cast(Format, import_module(f"splitbrain.harness.history.formats.{(OF_FILES | OF_FOLDERS)[name]}"))
     if ".py" not in name and name not in names("formats"):
@@ -67,12 +66,13 @@ def format_named(name: str) -> Format:
 
 
 def recognise(head: bytes, folder: bool = False) -> str:
-    """The name of the format; "" if none recognises it. `head` as described above."""
+    """Return the name of the format that recognises `head`, or "" if none does."""
     if folder:
         return next((name for name in OF_FOLDERS if format_named(name).recognises(head)), "")
     head = head[:HEAD]
-    for name in names("formats") if not head.startswith(OURS) else ():  # first: some formats here take whatever looks like JSON or EDN
-        with suppress(Exception):  # one that is broken keeps nobody from reading others; who names it is told
+    # plugins go first, since some built-in formats accept any JSON or EDN
+    for name in names("formats") if not head.startswith(OURS) else ():
+        with suppress(Exception):  # a broken plugin must not block other formats; its error shows when it is named
             if name not in OF_FILES and format_named(name).recognises(head):
                 return name
     return next((name for name in OF_FILES if format_named(name).recognises(head)), "")

@@ -1,7 +1,7 @@
 """AWDIT's text: one `w key value` or `r key value` per line, a line of dashes between transactions, one of equals signs between sessions.
 
-Why it exists  AWDIT's tests use this format, and it is the shortest to write by hand.
-Relies on      keys having no initial value: 0 is a value like any other. Transactions and sessions without a micro-op are ignored.
+AWDIT's tests use this format, and it is the shortest to write by hand. Keys have no initial value: 0 is a value like any other.
+Transactions and sessions without a micro-op are ignored.
 """
 
 from __future__ import annotations
@@ -22,24 +22,24 @@ _RULE = re.compile(rb"-+|=+")
 
 
 def recognises(head: bytes) -> bool:
-    """The first line is a micro-op or a separator, and a micro-op follows."""
+    """Return whether the file begins with a micro-op, possibly after separators."""
     return re.match(rb"\s*(?:-+\s*\n\s*|=+\s*\n\s*)*[rw][ \t]+\d+[ \t]+\d+[ \t\r]*(?:\n|$)", head) is not None
 
 
 def read(path: Path, data: bytes) -> History:
-    """The history; for a large file as columns."""
+    """Return the history, as columns if the file is large."""
     return (read_large(path, data) if len(data) >= LARGE else None) or read_lines(path, data)
 
 
 def read_large(path: Path, data: bytes) -> History | None:
-    """The history as columns; None if the file is not regular. data: bytes, or the file's pages."""
+    """Return the history as columns, or None if a line is unusual. `data` is bytes or a memory map."""
     from splitbrain.harness.history.session_columns import read_awdit
 
     return read_awdit(data, lambda: read_lines(path, as_text(path, data[:])))
 
 
 def read_lines(path: Path, data: bytes) -> History:
-    """The history; sessions are numbered in order."""
+    """Return the history, parsed line by line. Sessions are numbered in order."""
     refuse_objects(path, data, SESSIONS)
     txns: list[SessionTxn] = []
     session, ended = 0, True

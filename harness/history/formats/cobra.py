@@ -1,10 +1,14 @@
 """Cobra's logs: a folder of T*.log files with the records of one session each, big-endian.
 
-Why it exists  the best known benchmarks for serializability checkers use this format.
-Relies on      unique write ids, which are used as values. A read contains the transaction and the id of the write it saw; reads of the
-               initial state contain one of two marks instead.
+The best known benchmarks for serializability checkers use this format. A record is a letter followed by fields of 8 bytes:
 
-Records        S txn (a transaction begins), C txn (it committed), W write-id key value, R writer-txn write-id key value; 8 bytes per field.
+    S txn                              a transaction begins
+    W write-id key value               it writes
+    R writer-txn write-id key value    it reads
+    C txn                              it committed
+
+Write ids are unique, so they are used as the values. A read of the initial state has one of two marker values in place of the transaction
+and the write id.
 """
 
 from __future__ import annotations
@@ -29,12 +33,12 @@ _WAY_OUT = "give the folder of logs as Cobra wrote it: records S, W, R, C with f
 
 
 def recognises(head: bytes) -> bool:
-    """The folder has a session log."""
+    """Return whether the folder has a session log."""
     return any(_NAME.fullmatch(name) for name in head.decode(errors="replace").split("\n"))
 
 
 def read(path: Path, data: bytes) -> History:
-    """The history, for large logs as columns; sessions are numbered by their file names."""
+    """Return the history, as columns if the logs are large. Sessions are numbered by their file names."""
     names = {int(match[1]): entry for entry in path.iterdir() if (match := _NAME.fullmatch(entry.name)) is not None}
     logs = [(session, names[session], _bytes(names[session])) for session in sorted(names)]
     history = None
@@ -53,7 +57,7 @@ def _bytes(log: Path) -> bytes:
 
 
 def read_logs(path: Path, logs: Sequence[tuple[int, Path, bytes]]) -> History:
-    """The history from (session, file, content), record by record."""
+    """Return the history of these (session, file, content) triples, parsed record by record."""
     txns: list[SessionTxn] = []
     writers: dict[int, int] = {}  # write id -> transaction
     claims: list[tuple[int, int, list[object]]] = []  # for each read: the transaction and write id that it names, and the micro-op

@@ -1,8 +1,8 @@
 """A table saved by a spreadsheet or data frame: one operation per row, columns named like the fields of JSON lines.
 
-Why it exists  people view, sort and cut histories in spreadsheets, and may have no other copy.
-Relies on      a header row with `type` and at least two other column names; rows above it are a title. Cells have no type, so 2.0 becomes 2
-               and 5 a number; lists are in the notation of JSON, EDN or Python.
+People view, sort and trim histories in spreadsheets, and may have no other copy. The header is the first row with `type` and at least two
+other field names; rows above it are ignored. Cells have no type, so 2.0 becomes 2 and 5 a number. Lists may be written as in JSON, EDN or
+Python.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _TEXTS = frozenset({"type", "time", "process", "index", "f", "node"})
 _NUMBERS = frozenset({"index", "process", "key", "value"})
 _WORDS: dict[str, bool] = {"true": True, "false": False}
 _ROUNDED = re.compile(r"-?\d([.,]\d+)?E\+\d+")
-# Whole numbers as a spreadsheet formats them: with separators of thousands, or with ,00 at the end. By the table's decimal separator.
+# Integers as a spreadsheet formats them, with thousands separators or a trailing ,00. Keyed by the table's decimal separator.
 _WHOLE = {
     ",": re.compile(r"(-?(?:\d+|[1-9]\d{0,2}(?:[. '\u00a0\u202f]\d{3})+))(?:,00?)?"),
     ".": re.compile(r"(-?(?:\d+|[1-9]\d{0,2}(?:[, '\u00a0\u202f]\d{3})+))(?:[.,]00?)?"),
@@ -40,12 +40,12 @@ _BLANKS = re.compile("(?<=\\d)[ '\u00a0\u202f](?=\\d{3}(?!\\d))")  # other separ
 
 
 def recognises(head: bytes) -> bool:
-    """One of the first lines is a header."""
+    """Return whether one of the first lines is a header."""
     return _header(head.decode(errors="replace").split("\n")) is not None
 
 
 def _header(lines: Sequence[str]) -> tuple[int, str] | None:
-    """(line number of the header, delimiter)."""
+    """Return (the index of the header line, its delimiter), or None if there is no header."""
     for number, line in enumerate(lines[:_ABOVE]):
         for delimiter in _DELIMITERS:
             names = set(map(_name, line.split(delimiter)))
@@ -59,7 +59,7 @@ def _name(cell: str) -> str:
 
 
 def read(path: Path, data: bytes) -> History:
-    """The history, one operation per row; an incomplete last row is dropped with a note."""
+    """Return the history, with one operation per row. An incomplete last row is dropped with a note."""
     text = data.decode()
     found = _header(text[: 1 << 16].split("\n"))
     if found is None:
@@ -97,7 +97,7 @@ def read(path: Path, data: bytes) -> History:
 
 
 def _read_times(path: Path, raws: Sequence[Raw], delimiter: str) -> None:
-    """Turn the times into numbers, with the decimal separator that fits all of them. Raises: HistoryError if both fit, and differ."""
+    """Normalize numeric times, using the decimal separator that fits all of them. Raise HistoryError if that is ambiguous."""
     timed = [(raw, _BLANKS.sub("", raw.time)) for raw in raws if isinstance(raw.time, str)]
     comma, point = (all(pattern.fullmatch(time) for _, time in timed) for pattern in (_COMMA_DECIMAL, _POINT_DECIMAL))
     if comma and point:  # no separator, or always three digits after it
@@ -115,7 +115,7 @@ def _read_times(path: Path, raws: Sequence[Raw], delimiter: str) -> None:
 
 
 def _operation(given: dict[str, Any], whole: re.Pattern[str]) -> Raw:
-    """One row. Raises: ValueError, msgspec.ValidationError."""
+    """Convert a row's cells into an operation. Raise ValueError or msgspec.ValidationError if it is invalid."""
     if not given.get("type"):
         raise ValueError("it has no type")
     for name, cell in given.items():
@@ -133,7 +133,7 @@ def _operation(given: dict[str, Any], whole: re.Pattern[str]) -> Raw:
 
 
 def _value(cell: str) -> Any:
-    """The value of a cell."""
+    """Return the value of a cell. Raise ValueError for a rounded number or a malformed list."""
     if cell.isascii() and cell.isdigit() and (cell[0] != "0" or len(cell) == 1):
         return int(cell)
     if _ROUNDED.fullmatch(cell):
@@ -161,7 +161,7 @@ def _edn(cell: str) -> Any:
 
 
 def _whole(value: Any) -> Any:
-    """The value with JSON types, and with 2.0 replaced by 2."""
+    """Convert a value to JSON types, and whole floats (2.0) to integers."""
     if isinstance(value, list | tuple):
         return list(map(_whole, value))
     if isinstance(value, set | frozenset):

@@ -1,12 +1,11 @@
 """dbcop's files: one history in Rust's bincode format, little-endian, with 8-byte lengths.
 
-Why it exists  dbcop, PolySI and AWDIT exchange histories in this format.
-Relies on      correct success flags: a transaction without success is `fail`; a write without success in a successful transaction becomes a
-               separate failed transaction, and a read without success returned nothing. Keys are initially 0, unless the history writes 0
-               to them.
+dbcop, PolySI and AWDIT exchange histories in this format. Its layout is 5 u64 (id, nodes, variables, transactions, events), 3 strings
+(info, start, end), and a list of sessions. A session is a list of transactions; a transaction is a list of events {write u8, variable u64,
+value u64, success u8} followed by its own success u8.
 
-Layout         5 u64 (id, nodes, variables, transactions, events), 3 strings (info, start, end), sessions of transactions of events
-               {write u8, variable u64, value u64, success u8}, each transaction followed by its success u8.
+The success flags are trusted. An unsuccessful transaction is `fail`. In a successful one, an unsuccessful write becomes a separate failed
+transaction, and an unsuccessful read is dropped. Keys are initially 0, unless the history writes 0 to them.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ _WAY_OUT = "give the file as dbcop wrote it (history.bincode), complete"
 
 
 def recognises(head: bytes) -> bool:
-    """A date follows the five numbers and a string."""
+    """Return whether a date follows the five numbers and the first string."""
     if len(head) < PARAMS + 16:
         return False
     date = PARAMS + 8 + _U64.unpack_from(head, PARAMS)[0]
@@ -37,7 +36,7 @@ def recognises(head: bytes) -> bool:
 
 
 def read(path: Path, data: bytes) -> History:
-    """The history; sessions are numbered in order."""
+    """Return the history. Sessions are numbered in order."""
     refuse_objects(path, data, SESSIONS)
     txns = _Cursor(path, data).history()
     initial_zero(txns)
@@ -45,7 +44,7 @@ def read(path: Path, data: bytes) -> History:
 
 
 class _Cursor:
-    """A read position in the file, with checks of the expected data."""
+    """A read position in the file. Its methods raise HistoryError if the expected data is not there."""
 
     def __init__(self, path: Path, data: bytes) -> None:
         self.path, self.data, self.at = path, data, 0

@@ -1,7 +1,7 @@
 """EDN as Jepsen, Knossos and Elle write it: one map per line, or one vector of maps.
 
-Why it exists  most published histories are EDN.
-Relies on      edn.py as the parser; simple files are first rewritten as JSON lines, which C code decodes.
+Most published histories are EDN. The fastest reader that accepts the file is used: arrays, then translation to JSON lines, which msgspec
+decodes, and last the full parser (edn.py).
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ from splitbrain.harness.op import Op
 
 HEADER = b"; splitbrain "
 NEWLINE = b"\n"
-REWRITTEN = 8_000_000  # bytes; a smaller file is rewritten as JSON by Python sooner than compiled code is loaded
+REWRITTEN = 8_000_000  # below this, rewriting as JSON in Python is faster than loading the kernel
 _TORN = "the last line ({}) is incomplete and was dropped"
-BEGINS = re.compile(rb"\n[ \t]*[{#]")  # the start of an operation, if operations go over several lines
+BEGINS = re.compile(rb"\n[ \t]*[{#]")  # for operations that span several lines
 
 
 def recognises(head: bytes) -> bool:
-    """Any file that no other format recognises; the reader reports errors."""
+    """Accept any file: this format is tried last, and its reader reports the errors."""
     return True
 
 
 def read(path: Path, data: bytes, arrays: bool = True) -> History:
-    """The history; for a large regular one, columns and ops decoded on demand."""
+    """Return the history. If it is large and has no unusual line, it has columns and its ops are decoded on demand."""
     header: dict[str, Any] = {}
     if data.startswith(HEADER):  # our own comment that names the model, if the operations do not show it
         first, _, data = data.partition(NEWLINE)
@@ -55,7 +55,7 @@ def read(path: Path, data: bytes, arrays: bool = True) -> History:
 
 
 def _read_whole(path: Path, data: bytes) -> History:
-    """The history by the general reader."""
+    """Return the history as objects, dropping a truncated last line with a note."""
     if data.startswith(RECORD):
         data = data.replace(RECORD, b"{")
     end = _before_torn_line(data)
@@ -66,12 +66,12 @@ def _read_whole(path: Path, data: bytes) -> History:
 
 
 def read_every_op(path: Path, data: bytes) -> History:
-    """The history without columns."""
+    """Return the history as objects, without columns."""
     return read(path, data, arrays=False)
 
 
 def _before_torn_line(data: bytes) -> int:
-    """Where an incomplete operation in the last line begins; the text's end if there is none."""
+    """Return the start of the last line if it is a truncated operation, else the length of the text."""
     start = data.rfind(NEWLINE) + 1
     if data[start : start + 1] not in (b"{", b"#") or not data[max(0, start - WINDOW) : start].rstrip().endswith(b"}"):
         return len(data)
@@ -82,7 +82,7 @@ def _before_torn_line(data: bytes) -> int:
 
 
 def read_large(path: Path, data: bytes) -> History | None:
-    """The history with columns and ops decoded on demand; None if the file is not regular. data: bytes, or the file's pages."""
+    """Return the history with columns, or None if it is small or a line is unusual. `data` is bytes or a memory map."""
     if len(data) < LARGE or (data[:2] != b"{:" and data[: len(RECORD)] != RECORD):
         return None
 
@@ -104,7 +104,7 @@ def read_large(path: Path, data: bytes) -> History | None:
 
 
 def _read_all(path: Path, data: bytes) -> History:
-    """The history; EdnErrors are reported with their line."""
+    """Parse all operations. Raise HistoryError, with the line or operation number, for an invalid one."""
     refuse_objects(path, data)
     rewritten = plain_to_json(data) if data[:2] == b"{:" and len(data) < REWRITTEN else None
     if rewritten is not None:
@@ -122,6 +122,7 @@ def _read_all(path: Path, data: bytes) -> History:
         return History(ops_of(path, raws, 0))
     notes: list[str] = []
     items = _items(path, data, notes)
+    # Some strings equal keywords. Parse again with those quoted, and take only the keys and values from that.
     if (apart := marked(data)) is not data:
         for item, other in zip(items, _items(path, apart, []), strict=True):
             if isinstance(item, dict):
@@ -140,7 +141,7 @@ def _read_all(path: Path, data: bytes) -> History:
 
 
 def _items(path: Path, data: bytes, notes: list[str]) -> list[Any]:
-    """The top-level values, or those of a single vector; an incomplete end is dropped with a note."""
+    """Return the top-level values, or the elements of a single vector. A truncated end is dropped with a note."""
     try:
         items = values(data)
     except EdnError as error:
@@ -154,7 +155,7 @@ def _items(path: Path, data: bytes, notes: list[str]) -> list[Any]:
 
 
 def _before_torn_end(data: bytes, torn: int) -> tuple[list[Any], int]:
-    """(the text before the operation in which the text ends, the start of that operation); nothing if there is another error."""
+    """Return (the values before the truncated operation, its start), or ([], 0) if the error is not a truncation."""
     if torn < 0:
         return [], 0
     in_vector = data[torn : torn + 1] == b"["

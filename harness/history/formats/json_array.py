@@ -1,7 +1,6 @@
 """A JSON array of ops, as elle-cli uses.
 
-Why it exists  in many languages an array is easier to write than lines.
-Relies on      raw.py, which fills missing fields.
+In many languages an array is easier to write than lines. Missing fields are filled in by raw.py.
 """
 
 from __future__ import annotations
@@ -20,16 +19,16 @@ from splitbrain.harness.history.memory import refuse_objects
 
 _ARRAY = msgspec.json.Decoder(list[Raw], strict=False)
 _LAST_COMMA = re.compile(rb",\s*\]\s*\Z")
-MOST_CUT = 30  # maximum number of positions at which the incomplete element is tried to be cut
+MOST_CUT = 30  # closing braces, from the end, after which a truncated array is tentatively closed
 
 
 def recognises(head: bytes) -> bool:
-    """An array whose first element is an object."""
+    """Return whether the file begins with an array whose first element is an object."""
     return re.match(rb"\s*\[\s*\{\s*\"", head) is not None
 
 
 def read(path: Path, data: bytes) -> History:
-    """All ops, decoded at once; for an incomplete array only the complete ones, with a note."""
+    """Return the history. Of a truncated array, return the complete operations, with a note."""
     refuse_objects(path, data)
     with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):
         return History(ops_of(path, _ARRAY.decode(data), 0))
@@ -60,7 +59,7 @@ def _items(path: Path, data: bytes, notes: list[str]) -> list[Any]:
 
 
 def _without_torn_end(data: bytes) -> bytes:
-    """The array up to its last complete element; nothing if it is not cut off, or has none."""
+    """Return the array closed after its last complete element, or b"" if it is not truncated or has no such element."""
     if data.endswith(b"\n") or not is_torn(data):
         return b""
     end = len(data)

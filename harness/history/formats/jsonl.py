@@ -1,7 +1,7 @@
 """JSON lines, one object per op: our own with a header line, and those of other tools.
 
-Why it exists  runs write this format line by line, so that a killed run loses nothing; an incomplete last line is dropped with a note.
-Relies on      columns.py for large regular files.
+Runs write this format line by line, so that a killed run loses nothing; an incomplete last line is dropped with a note. Large files are
+read as arrays if possible (columns.py, txn_columns.py, run_lines.py).
 """
 
 from __future__ import annotations
@@ -39,19 +39,19 @@ from splitbrain.harness.op import Op
 if TYPE_CHECKING:
     from splitbrain.harness.history.run_lines import RunLines
 
-LONG_RUN = 16_000_000  # bytes; a shorter run is judged in a second anyway
+LONG_RUN = 16_000_000  # a shorter run is checked in a second anyway
 _OBJECT = json.JSONDecoder()
 _BLANK = re.compile(rb"\s*")
 _BETWEEN = re.compile(r"[\s,]*")
 
 
 def recognises(head: bytes) -> bool:
-    """A file that begins with an object whose first key is a JSON string."""
+    """Return whether the file begins with an object whose first key is a quoted string."""
     return re.match(rb"\s*\{\s*(\"(?!@timestamp\")|')(?:[^\"'\\]*$|[^\"'\\]*\1\s*:|[^\"'\\]*\\)", head) is not None
 
 
 def read(path: Path, data: bytes) -> History:
-    """The history; for a large regular one, columns and ops decoded on demand."""
+    """Return the history. If it is large and has no unusual line, it has columns and its ops are decoded on demand."""
     if len(data) >= min(LARGE, LARGE_TXNS):
         history = read_large(path, data)
         if history is not None:
@@ -60,12 +60,12 @@ def read(path: Path, data: bytes) -> History:
 
 
 def read_every_op(path: Path, data: bytes) -> History:
-    """The history without columns."""
+    """Return the history as objects, without columns."""
     return _read_lines(path, data)
 
 
 def read_large(path: Path, data: bytes) -> History | None:
-    """The history with columns and ops decoded on demand; None if the file is not regular. data: bytes, or the file's pages."""
+    """Return the history with columns, or None if a line is unusual. `data` is bytes or a memory map."""
     header: dict[str, Any] = {}
     begin = 0
     if b'"splitbrain"' in data[:40]:
@@ -78,15 +78,16 @@ def read_large(path: Path, data: bytes) -> History | None:
     def whole() -> Sequence[Op]:
         return _read_lines(path, as_text(path, data[:])).ops
 
-    if header.get("workload") == "set" and (lines := _long_run(data, begin, header)) is not None:  # its checker needs no more than these
+    if header.get("workload") == "set" and (lines := _long_run(data, begin, header)) is not None:  # the set checker needs no other columns
         history = History(LazyOps(lines, whole), header)
         history.lines = lines
         return history
     last, end = last_line(data)
     torn = data.find(b"\n", end) < 0 and last > begin and data[last : last + 1] == b"{" and not _is_json(data[last:end].rstrip(b","))
-    end, ours = last if torn else end, bool(header) and not torn  # the general reader fills in what a torn file of ours leaves out
+    # in a truncated file, the general reader fills in missing values even if it is ours
+    end, ours = last if torn else end, bool(header) and not torn
     if (columns := read_columns(data, begin, end, ours=ours) if len(data) >= LARGE else None) is not None:
-        if "run" in header and columns.odd:  # the checkers of its faults need every op
+        if "run" in header and columns.odd:  # the checkers of a run's faults need every op as an object
             history = _read_lines(path, as_text(path, data[:]))
             history.columns = columns
             return history
@@ -113,7 +114,8 @@ def _read_lines(path: Path, data: bytes) -> History:
     refuse_objects(path, data)
     header: dict[str, Any] = {}
     notes: list[str] = []
-    offset = data.count(b"\n", 0, begin) if (begin := len(_BLANK.match(data)[0])) else 0  # type: ignore[index]  # it matches nothing, too
+    # it matches the empty string too
+    offset = data.count(b"\n", 0, begin) if (begin := len(_BLANK.match(data)[0])) else 0  # type: ignore[index]
     data = data[begin:] if begin else data
     line_end = data.find(b"\n")
     first = data[: line_end if line_end >= 0 else len(data)]
@@ -124,7 +126,7 @@ def _read_lines(path: Path, data: bytes) -> History:
             raise HistoryError(f"{path}, line 1: not a header: {error}", way_out="give a history file") from error
     behind = len(first) + 1 if header else 0
     try:
-        # our own files, and others with the same fields; a slice of a view copies nothing
+        # Fast path for our own files, and others with the same fields. Slicing a memoryview copies nothing.
         ops: list[Op] = STRICT.decode_lines(memoryview(data)[behind:])
         if (header or not has_beside(data)) and regular(ops, bool(header)):
             return History(ops, header, notes)
@@ -135,7 +137,7 @@ def _read_lines(path: Path, data: bytes) -> History:
 
 
 def _lines(path: Path, data: bytes, offset: int, ours: bool, notes: list[str]) -> list[Raw]:
-    """Read line by line, to report which one is invalid; only the last line may be incomplete."""
+    """Decode line by line, in order to report which line is invalid. Only the last line may be incomplete."""
     lines = data.split(b"\n")
     raws = []
     last = max((i for i, line in enumerate(lines) if line.strip()), default=-1)
@@ -175,13 +177,13 @@ def _decode_python(line: bytes) -> Raw:
 
 
 def _held(item: Any) -> list[Any]:
-    """The operations in an object such as {"history": [..]}; else the object itself."""
+    """Return the operations inside a wrapper such as {"history": [...]}, or else [item]."""
     lists = [value for value in item.values() if isinstance(value, list)] if isinstance(item, dict) and "type" not in item else []
     return lists[0] if len(lists) == 1 and lists[0] else [item]
 
 
 def _spread(path: Path, data: bytes, notes: list[str]) -> list[Raw]:
-    """Objects over several lines, as jq and editors write them; none if the first one is not an operation."""
+    """Decode objects that span several lines, as jq and editors write them. Return [] if the first is not an operation."""
     try:
         text, at, found = data.decode(), 0, list[Raw]()
     except UnicodeDecodeError:
@@ -207,7 +209,7 @@ def _spread(path: Path, data: bytes, notes: list[str]) -> list[Raw]:
 
 
 def _is_json(line: bytes) -> bool:
-    """True if a line is complete, so that its error is not a missing end."""
+    """Return whether a line is complete JSON, so that its error is not a truncation."""
     try:
         msgspec.json.decode(line)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):

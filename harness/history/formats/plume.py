@@ -1,9 +1,8 @@
 """The text format of Plume and IsoVista: one line per micro-op, `r(key,value,session,txn)` or `w(key,value,session,txn)`.
 
-Why it exists  Plume, IsoVista, PolySI and AWDIT's benchmarks use this format.
-Relies on      txn -1 marking an aborted transaction; consecutive lines with it belong together. Keys are initially 0, unless the history
-               writes 0 to them. IsoVista writes the initial values in transaction 0, alone in session 0: it precedes all others if the file
-               begins with it and it writes every key of the file.
+PolySI and AWDIT's benchmarks use it too. A txn of -1 marks an aborted transaction; a session's consecutive lines with it belong together.
+Keys are initially 0, unless the history writes 0 to them. IsoVista writes the initial values in transaction 0, alone in session 0. That
+transaction precedes all others if the file begins with it and it writes every key of the file.
 """
 
 from __future__ import annotations
@@ -24,24 +23,24 @@ ABORTED = -1
 
 
 def recognises(head: bytes) -> bool:
-    """The first line is a micro-op."""
+    """Return whether the first line is a micro-op."""
     return re.match(rb"\s*[rw]\(\s*-?\d+\s*,", head) is not None
 
 
 def read(path: Path, data: bytes) -> History:
-    """The history; for a large file as columns."""
+    """Return the history, as columns if the file is large."""
     return (read_large(path, data) if len(data) >= LARGE else None) or read_lines(path, data)
 
 
 def read_large(path: Path, data: bytes) -> History | None:
-    """The history as columns; None if the file is not regular. data: bytes, or the file's pages."""
+    """Return the history as columns, or None if a line is unusual. `data` is bytes or a memory map."""
     from splitbrain.harness.history.session_columns import read_plume
 
     return read_plume(data, lambda: read_lines(path, as_text(path, data[:])))
 
 
 def read_lines(path: Path, data: bytes) -> History:
-    """The history; transactions of a session in the order of their first lines, sessions by number."""
+    """Return the history, parsed line by line: sessions by number, and their transactions in the order of their first lines."""
     refuse_objects(path, data, SESSIONS)
     sessions: dict[int, dict[int, SessionTxn]] = {}
     aborts: dict[int, int] = {}  # session -> id of the aborted transaction that its next line may continue
@@ -55,7 +54,7 @@ def read_lines(path: Path, data: bytes) -> History:
         f, key, value, session, txn = match[1].decode(), *map(int, match.groups()[1:])
         members = sessions.setdefault(session, {})
         if txn == ABORTED:
-            txn = aborts.setdefault(session, -2 - len(members))
+            txn = aborts.setdefault(session, -2 - len(members))  # a new negative id
         else:
             aborts.pop(session, None)
         if txn not in members:

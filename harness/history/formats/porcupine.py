@@ -1,9 +1,8 @@
 """Operations as Jepsen prints them, `PROCESS :type :f value error`: history.txt and jepsen.log of all versions; Porcupine's etcd logs.
 
-Why it exists  the best known recorded histories of registers use this format, and for many old runs nothing else was kept.
-Relies on      jepsen.print (formerly jepsen.util) printing f and value as EDN, followed by the error, if any, as plain text. A value
-               `:timed-out` (in logs of 2014) means an unknown outcome: info. The lines of a log are in real-time order: an invocation is
-               logged before it begins, a completion after it ended.
+The best known recorded histories of registers use this format, and for many old runs nothing else was kept. jepsen.print (formerly
+jepsen.util) prints f and value as EDN, followed by any error as plain text. The value `:timed-out` (in logs of 2014) means an unknown
+outcome: info. The lines of a log are in real-time order: an invocation is logged before it begins, a completion after it ended.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ TIMED_OUT = "timed-out"
 
 
 class _Line(NamedTuple):
-    """A line: its number, its text without the logger's prefix, its date. must: it can only be an operation."""
+    """A line's number, its text without the logger's prefix, and its date. `must` is True if it can only be an operation."""
 
     number: int
     text: str
@@ -50,14 +49,14 @@ class _Line(NamedTuple):
 
 
 def recognises(head: bytes) -> bool:
-    """A printed operation, or a log of Jepsen."""
+    """Return whether the file begins with a printed operation or is a Jepsen log."""
     if _PRINTED.match(head) or _JSON.match(head) or _OLD.search(head):
         return True
     return _LOGGED.match(head) is not None and b"jepsen" in head
 
 
 def read(path: Path, data: bytes) -> History:
-    """The history; other lines of a log are skipped."""
+    """Return the history, skipping the other lines of a log."""
     refuse_objects(path, data)
     raws: list[Raw] = []
     notes: list[str] = []
@@ -65,7 +64,7 @@ def read(path: Path, data: bytes) -> History:
     for line in _lines(marked(data)):
         try:
             raw = _operation(line)
-        except ValueError as error:  # EdnError is one
+        except ValueError as error:  # includes EdnError
             if raws and line.number == last:
                 notes.append(f"the last line ({last}) is incomplete and was dropped")
                 break
@@ -82,7 +81,7 @@ def read(path: Path, data: bytes) -> History:
 
 
 def _lines(data: bytes) -> Iterator[_Line]:
-    """The lines that may contain an operation."""
+    """Yield the lines that may contain an operation."""
     printed, structured = _PRINTED.match(data) is not None, _JSON.match(data) is not None
     for number, text in enumerate(data.decode().split("\n"), 1):
         if structured:
@@ -101,7 +100,7 @@ def _lines(data: bytes) -> Iterator[_Line]:
 
 
 def _operation(line: _Line) -> Raw | None:
-    """The operation; None if the line is another message. Raises: ValueError if it is invalid."""
+    """Return the line's operation, or None if it is another log message. Raise ValueError if it is invalid."""
     if (plain := _PLAIN.fullmatch(line.text)) is not None:
         process, type_, f, number, old, new = plain.groups()
         return Raw(type_, f, int(number) if number else [int(old), int(new)] if old else None, int(process), time=line.date)
@@ -118,7 +117,7 @@ def _operation(line: _Line) -> Raw | None:
 
 
 def _said(text: str) -> tuple[Any, Any, str | None]:
-    """(f, value, error); the error is plain text and optional."""
+    """Split the text into (f, value, error). The error is optional plain text."""
     f, _, rest = text.partition("\t")
     value, _, error = rest.partition("\t")
     try:

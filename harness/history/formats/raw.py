@@ -1,8 +1,8 @@
-"""Converts ops of other tools: missing fields (index, process, time) are filled from the position.
+"""Converts the operations of other tools into `Op`s, filling in missing fields (index, process, time).
 
-Why it exists  the readers of JSON, EDN and Porcupine's logs all use this, so that the rules for missing fields are the same.
-Relies on      the file being in real-time order. A file whose own indices or times contradict that (for example, concatenated client logs)
-               is refused, because it would give false findings.
+The readers of JSON, EDN and Porcupine's logs all use this, so the rules for missing fields are the same. The file must be in real-time
+order. One whose own indices or times contradict its order (for example, concatenated client logs) is rejected, because it would give false
+findings.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Raw(msgspec.Struct, gc=False):
     final: Any = msgspec.field(default=None, name="final?")
 
 
-# Additional fields of Jepsen; a file with any of these names is read as Raw. All but the key go to `ext`.
+# Additional fields of Jepsen; a file with any of these names is read as RawOp. All but the key go to `ext`.
 BESIDE = (b'"key":', b'"position":', b'"link":', b'"rebalance-log":', b'"seek-to-beginning?":', b'"final?":')
 STRICT = msgspec.json.Decoder(Op)
 LOOSE = msgspec.json.Decoder(Raw, strict=False)  # numbers may be strings, or have a decimal point
@@ -54,12 +54,12 @@ _WHOLE = re.compile(r"\d+(?:\.0*)?", re.ASCII)
 
 
 def has_beside(data: bytes) -> bool:
-    """Whether a file has fields that our ops do not have."""
+    """Return whether a file has any of Jepsen's fields that `Op` lacks."""
     return any(name in data for name in BESIDE)
 
 
 def raw_of(item: Any) -> Raw:
-    """An operation from a map, whose keys may be written Type, TYPE or :type. Raises: msgspec.ValidationError."""
+    """Convert a mapping, whose keys may be spelled Type, TYPE or :type. Raise msgspec.ValidationError if it is not an operation."""
     if not isinstance(item, dict):
         raise msgspec.ValidationError(f"Expected an object, got {str(item)[:40]!r}")
     if not is_spelled_usually(item):
@@ -68,8 +68,10 @@ def raw_of(item: Any) -> Raw:
 
 
 def drop_half_number(raws: list[Raw], text: str, notes: list[str]) -> None:
-    """Drop the last operation if its value may be a truncated number, in formats without an end mark: the text ends with it, no other
-    operation has that value, and another value begins with it."""
+    """Drop the last operation if its value may be a truncated number, in formats without an end mark.
+
+    That is the case if the text ends with the number, no other operation has that value, and another value begins with its digits.
+    """
     if not raws or type(raws[-1].value) is not int or not text[-1:].isdigit():
         return
     others = set(re.findall(r"\d+", " ".join(str(raw.value) for raw in raws[:-1])))
@@ -79,7 +81,7 @@ def drop_half_number(raws: list[Raw], text: str, notes: list[str]) -> None:
 
 
 def python_value(text: str) -> Any:
-    """A value in Python notation. Raises: ValueError, SyntaxError."""
+    """Parse a Python literal. Raise ValueError or SyntaxError if it is not one."""
     import warnings
     from ast import literal_eval
 
@@ -89,7 +91,7 @@ def python_value(text: str) -> Any:
 
 
 def is_torn(data: bytes) -> bool:
-    """Whether JSON is valid but ends too early."""
+    """Return whether the data is the beginning of valid JSON that ends too early."""
     try:
         msgspec.json.decode(data.rstrip(b"+-.eE0123456789"))  # a truncated number gives a different error
     except msgspec.DecodeError as error:
@@ -98,7 +100,7 @@ def is_torn(data: bytes) -> bool:
 
 
 def is_spelled_usually(names: Iterable[str]) -> bool:
-    """Whether an operation's fields have the usual names."""
+    """Return whether no field is a known one in another spelling, such as Type or :type."""
     return all(name in NAMES or _usual(name) not in NAMES for name in names)
 
 
@@ -107,8 +109,10 @@ def _usual(name: str) -> str:
 
 
 def regular(ops: Sequence[Op], ours: bool) -> bool:
-    """Whether nothing must be filled in: indices are positions, types are valid, clients are numbers, and in files of other tools every
-    info has its value."""
+    """Return whether the ops can be used as they are.
+
+    Indices must be positions, types valid and clients numbers. Unless the file is `ours`, every `info` must have its value.
+    """
     if any(op.index != i for i, op in enumerate(ops)) or not TYPES.issuperset({op.type for op in ops}):
         return False
     if not all(isinstance(process, int) or is_nemesis(process) for process in {op.process for op in ops}):
@@ -117,7 +121,10 @@ def regular(ops: Sequence[Op], ours: bool) -> bool:
 
 
 def ops_of(path: Path, raws: Sequence[Raw], offset: int) -> list[Op]:
-    """Ops from raw lines: missing indices are positions; missing values and processes of completions come from their invocations."""
+    """Convert raw operations to ops. Indices become positions, and completions inherit missing values from their invocations.
+
+    `offset` is added to operation numbers in error messages.
+    """
     follow = all(raw.process is None for raw in raws)  # as in the example of the Elle paper: completions follow their invocations
     _spell(path, raws, offset, follow)
     times = _times(path, raws, offset)
@@ -142,7 +149,7 @@ def ops_of(path: Path, raws: Sequence[Raw], offset: int) -> list[Op]:
 
 
 def _spell(path: Path, raws: Sequence[Raw], offset: int, follow: bool) -> None:
-    """Normalise types and processes. follow: there are no processes, so a completion belongs to the preceding invocation."""
+    """Normalize types and processes. With `no_processes`, each completion belongs to the invocation before it."""
     client, open_ = 0, False
     for i, raw in enumerate(raws):
         if raw.type not in TYPES:
@@ -161,7 +168,7 @@ def _spell(path: Path, raws: Sequence[Raw], offset: int, follow: bool) -> None:
 
 
 def _process(path: Path, process: Any, number: int) -> int | str:
-    """A client's number, which may be a string or have a decimal point; or the name of a nemesis."""
+    """Return a client's number, which may be written as a string or with a decimal point, or the name of a nemesis."""
     if isinstance(process, float) and process.is_integer():
         return int(process)
     if isinstance(process, str) and _WHOLE.fullmatch(process.strip()):
@@ -176,7 +183,7 @@ def _process(path: Path, process: Any, number: int) -> int | str:
 
 
 def _times(path: Path, raws: Sequence[Raw], offset: int) -> list[int | float | None]:
-    """The times as numbers; dates become nanoseconds."""
+    """Return the times as numbers. Dates become nanoseconds."""
     times: list[Any] = [raw.time for raw in raws]
     for i, raw in enumerate(raws if str in set(map(type, times)) else ()):
         try:
@@ -188,8 +195,8 @@ def _times(path: Path, raws: Sequence[Raw], offset: int) -> list[int | float | N
 
 
 def _number(time: str) -> int | float | None:
-    """A number, or a date's nanoseconds. Raises: ValueError."""
-    for number in (int, float) if time[4:5] != "-" or not time[:4].isdigit() else ():  # a date
+    """Parse a number, or a date into nanoseconds. Raise ValueError if it is neither."""
+    for number in (int, float) if time[4:5] != "-" or not time[:4].isdigit() else ():  # skipped if it begins like a date
         with contextlib.suppress(ValueError):
             return number(time) if time else None
     date = datetime.fromisoformat(time)
@@ -197,7 +204,7 @@ def _number(time: str) -> int | float | None:
 
 
 def is_nemesis(process: Any) -> bool:
-    """Whether this is a nemesis process: nemesis or nemesis:NAME, possibly with the leading colon of a keyword."""
+    """Return whether a process is nemesis or nemesis:NAME, possibly with the leading colon of a keyword."""
     return isinstance(process, str) and process.strip().removeprefix(":").split(":")[0].lower() == NEMESIS
 
 
@@ -217,9 +224,11 @@ def _refuse_another_order(path: Path, raws: Sequence[Raw], times: Sequence[float
 
 
 def _reversed_by_time(raws: Sequence[Raw], told: Sequence[float | None]) -> tuple[int, int] | None:
-    """(invocation, completion of a later op) of two ops whose times contradict their order in the file: by file order the first ended
-    before the second began, by time the second ended before the first began, by at least a tenth of the whole history. Smaller differences
-    can come from lines written late."""
+    """Find two ops whose times contradict their order. Return (the first's invocation, the second's completion), or None.
+
+    By file order the first ended before the second began. By time the second ended before the first began, by more than a tenth of the
+    whole history. Smaller differences can come from lines that were written late.
+    """
     times = [time for time in told if time is not None]
     if len(times) < len(raws):
         return None
@@ -246,7 +255,7 @@ def _beside(raw: Raw) -> dict[str, Any]:
 
 
 def _are_seconds(times: Sequence[float]) -> bool:
-    """Whether times are in seconds: all have a decimal point and some a fraction, which nanoseconds do not need."""
+    """Return whether the times are in seconds: all have a decimal point, and some a fraction, which nanoseconds would not."""
     return all(isinstance(time, float) for time in times) and any(abs(time) < 1 << 53 and time % 1 for time in times)
 
 
@@ -255,5 +264,5 @@ def _nanoseconds(time: float | None, unit: int) -> int:
 
 
 def value_of(raw: Raw) -> Any:
-    """The value of an invocation, with its key if it has one."""
+    """Return an operation's value, wrapped together with its key if it has one."""
     return raw.value if raw.key is msgspec.UNSET else {"key": raw.key, "value": raw.value}

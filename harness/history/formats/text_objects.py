@@ -1,9 +1,8 @@
 """The text files of fastlin, PolyLin and fptlin: `# type`, then one completed operation per line.
 
-Why it exists  the fastest tools for queues, stacks, priority queues, deques, sets and semaphores use this format.
-Relies on      `method value start end`, or `pid start end METHOD value [result]`; an empty object answers -1. If an operation ends at the
-               same time at which another one starts, it precedes it: returns come before calls.
-               A set's insert and remove without a result changed the set; contains_true and contains_false have the result in the name.
+The fastest tools for queues, stacks, priority queues, deques, sets and semaphores use this format. A line is `method value start end`, or
+`pid start end METHOD value [result]`. An empty object returns -1. An operation that ends at the time at which another starts precedes it. A
+set's insert and remove without a result changed the set; contains_true and contains_false have the result in their name.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from splitbrain.harness.history.saved import as_text
 from splitbrain.harness.op import INVOKE, OK, Op
 
 LARGE = 250_000  # bytes; smaller files are read faster line by line than the kernels are loaded
-# type after `#` -> name of the model; its methods -> (f, whether the value is an argument)
+# OBJECTS maps the type after `#` to the name of its model. METHODS maps each model's methods to their f.
 OBJECTS = {
     "queue": "queue",
     "stack": "stack",
@@ -48,6 +47,8 @@ _BY_PID = re.compile(r"(\d+)\s+(-?\d+)\s+(-?\d+)\s+([A-Za-z_]+)\s+(-?\d+)(?:\s+(
 
 
 class _Line(NamedTuple):
+    """One operation. `asked` is the value of its invocation, and `answered` that of its completion."""
+
     process: int
     start: int
     end: int
@@ -57,18 +58,18 @@ class _Line(NamedTuple):
 
 
 def recognises(head: bytes) -> bool:
-    """The first line is `#` and a known type."""
+    """Return whether the first line is `#` and a known type."""
     match = _HEADER.match(head)
     return match is not None and match[1].decode().lower() in OBJECTS
 
 
 def read(path: Path, data: bytes) -> History:
-    """The history; for a large file with columns. The header names the model: {"model": name}."""
+    """Return the history, with columns if the file is large. Its header names the model: {"model": name}."""
     return (read_large(path, data) if len(data) >= LARGE else None) or read_lines(path, data)
 
 
 def read_large(path: Path, data: bytes) -> History | None:
-    """The history with columns; None if the file is not regular. data: bytes, or the file's pages."""
+    """Return the history with columns, or None if a line is unusual. `data` is bytes or a memory map."""
     from splitbrain.harness.history.text_columns import read_text
 
     match = _HEADER.match(data)
@@ -82,7 +83,7 @@ def read_large(path: Path, data: bytes) -> History | None:
 
 
 def read_lines(path: Path, data: bytes) -> History:
-    """The history, line by line."""
+    """Return the history, parsed line by line."""
     refuse_objects(path, data, SESSIONS)
     match = _HEADER.match(data)
     object_ = OBJECTS.get(match[1].decode().lower()) if match is not None else None
@@ -99,7 +100,7 @@ def read_lines(path: Path, data: bytes) -> History:
 
 
 def _line(path: Path, number: int, text: str, object_: str, process: int) -> _Line:
-    """One operation; without a pid each is a separate process."""
+    """Parse one operation. Without a pid, each operation is its own process."""
     match = _BY_METHOD.fullmatch(text)
     result = None
     if match is not None:
@@ -121,7 +122,7 @@ def _line(path: Path, number: int, text: str, object_: str, process: int) -> _Li
 
 
 def _values(object_: str, f: str, value: int, result: int | None) -> tuple[str, Any, Any]:
-    """(f, requested value, returned value)."""
+    """Return (f, the invocation's value, the completion's value)."""
     if object_ == "set-object":
         named, _, told = f.partition("_")
         known = told == "true" if told else (result != 0 if result is not None else True)
@@ -134,7 +135,7 @@ def _values(object_: str, f: str, value: int, result: int | None) -> tuple[str, 
 
 
 def _events(path: Path, lines: list[_Line]) -> Iterator[tuple[int, int, str, str, Any]]:
-    """(time, process, type, f, value) in order; at equal times first ends, then operations without duration, then starts."""
+    """Yield (time, process, type, f, value) in order. At equal times, ends come first, then instant operations, then starts."""
     events: list[tuple[int, int, int]] = []
     for number, line in enumerate(lines):
         moment = line.start == line.end
