@@ -65,7 +65,7 @@ class ClientWorker:
         if client is None or self.at != node:
             client = None
             try:
-                self._begin_open()
+                self._begin_open(generation)
                 await asyncio.sleep(max(0.0, self.not_before - time.monotonic()))
                 client = self.open_client(node)
                 opening = client.open()
@@ -100,7 +100,7 @@ class ClientWorker:
         if client is None or self.at != node:
             client = None
             try:
-                self._begin_open()
+                self._begin_open(generation)
                 time.sleep(max(0.0, self.not_before - time.monotonic()))
                 client = self.open_client(node)
                 client.open()
@@ -114,8 +114,10 @@ class ClientWorker:
             return self._failed(op, error, client, generation)
         return self._completed(op, answer)
 
-    def _begin_open(self) -> None:
+    def _begin_open(self, generation: int) -> None:
         with self.lock:
+            if self.generation != generation:  # abandoned already: the client and `opening` belong to the next call
+                return
             self.opening = True
             client, self.client = self.client, None
         self._close_soon(client)
