@@ -17,6 +17,7 @@ import msgspec
 
 from splitbrain.harness.cli.run_command import run_and_report
 from splitbrain.harness.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, SplitbrainError, short
+from splitbrain.harness.judge.verify import REJECTED
 from splitbrain.harness.messages.explore.order import Order
 from splitbrain.harness.messages.explore.record import kept
 from splitbrain.harness.messages.explore.world import Played
@@ -30,7 +31,10 @@ SAY_EVERY_S = 1.0
 
 
 class Found(msgspec.Struct):
-    """The result of an exploration: its totals and, if there was an anomaly, the shrunk order, its execution and a summary (`says`)."""
+    """The result of an exploration: its totals and, if there was an anomaly, the shrunk order, its execution and a summary (`says`).
+
+    `undecided` counts the orders whose verdict is unknown, and `reason` is the most serious of their reasons.
+    """
 
     orders: int
     messages: int
@@ -39,6 +43,8 @@ class Found(msgspec.Struct):
     order: Order | None = None
     played: Played | None = None
     says: str = ""
+    undecided: int = 0
+    reason: str = ""
 
 
 def explore_command(plan: Plan, given: Mapping[str, Any]) -> int:
@@ -65,16 +71,22 @@ def explore_command(plan: Plan, given: Mapping[str, Any]) -> int:
 
 def _told_none(found: Found, plan: Plan, as_json: bool) -> int:
     """Print the verdict of an exploration that found no anomaly, and return the exit code."""
-    valid = found.succeeded > 0
+    valid = found.succeeded > 0 and found.undecided < found.orders and REJECTED not in found.reason
     if as_json:
         print(msgspec.json.encode({"valid": valid or "unknown", **msgspec.to_builtins(found)}).decode(), flush=True)
         return 0 if valid else EXIT_UNKNOWN
     what = f"{counted(found.orders, 'order')} of {counted(found.messages, 'message')} in {found.took_s:.1f} s, seed {plan.seed}"
+    undecided = f"{counted(found.undecided, 'order')} could not be checked: {found.reason}"
+    if not valid and found.succeeded:
+        print(f"UNKNOWN  in {what}, {undecided}", flush=True)
+        return EXIT_UNKNOWN
     if not valid:
         print(f"UNKNOWN  no operation succeeded in {what}, so nothing was observed")
         print("  nodes that first need more than a few seconds, such as for an election, are tested without --explore", flush=True)
         return EXIT_UNKNOWN
     print(f"VALID    no violation was found in {what}; {counted(found.succeeded, 'operation')} succeeded", flush=True)
+    if found.undecided:
+        print(f"  {undecided}", flush=True)
     return 0
 
 
@@ -92,8 +104,10 @@ def _search(setup: Setup, orders: int, base: Order, result: Path, quiet: bool) -
             print(f"{played:,} of {orders:,} orders, {messages:,} messages, {said - begun:.0f} s", file=sys.stderr, flush=True)
 
     try:
-        played, messages, succeeded, outcome = search(setup, orders, base, setup.target.settle_s, tell)
-        found = Found(played, messages, succeeded, time.monotonic() - begun)
+        reasons: list[str] = []
+        played, messages, succeeded, outcome = search(setup, orders, base, setup.target.settle_s, tell, reasons)
+        reason = max(reasons, key=lambda each: REJECTED in each, default="")
+        found = Found(played, messages, succeeded, time.monotonic() - begun, undecided=len(reasons), reason=reason)
         if outcome is not None and outcome.error:
             print(outcome.error, file=sys.stderr, flush=True)
             return EXIT_USAGE

@@ -25,6 +25,7 @@ from splitbrain.harness.verdict import Anomaly, Verdict
 Attempts = Iterable[Callable[[], bool]]  # verifications of one witness on ever larger parts of the history; empty if it has no verifier
 SHIPPED = "splitbrain.checkers."
 LIMIT_S = 2.0  # processor time for one witness: some verifiers try every order
+REJECTED = "rejected its witness"  # in the reason of a verdict whose verifier disagreed
 DISPUTED_LIMIT_S = 20.0  # after a smaller part of the history has rejected the witness
 UNVERIFIED = " (This witness has too many possible orders for the independent verifier, so it was not re-checked.)"
 
@@ -81,7 +82,7 @@ def _verify(attempts: Attempts, limit_s: float) -> tuple[bool, str]:
             with _limited(DISPUTED_LIMIT_S if objection else limit_s):
                 if attempt():
                     return True, ""
-            objection = "rejected its witness"
+            objection = REJECTED
         except (OutOfTime, RecursionError, TooManyOrders):
             return False, objection
         except MemoryError:
@@ -89,7 +90,7 @@ def _verify(attempts: Attempts, limit_s: float) -> tuple[bool, str]:
                 raise
             break
         except Exception as error:  # for example, the witness quotes an op that the history does not have
-            objection = f"rejected its witness ({short(error)})"
+            objection = f"{REJECTED} ({short(error)})"
     return not objection, objection
 
 

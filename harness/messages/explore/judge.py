@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from splitbrain.harness.checker import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.verify import check_and_verify
+from splitbrain.harness.judge.verify import REJECTED, check_and_verify
 from splitbrain.harness.messages.explore.world import Played, World
 from splitbrain.harness.registry import find
 
@@ -26,7 +26,8 @@ class Finding(NamedTuple):
 
 
 def judge(world: World, played: Played) -> Finding | None:
-    """Return the first protocol violation or anomaly of a played order, or None."""
+    """Return the first protocol violation or anomaly of a played order, or None. Set `world.undecided` if a checker gives up."""
+    world.undecided = ""
     if played.says:
         _, kind, says = played.says[0]
         return Finding(kind, says)
@@ -36,6 +37,8 @@ def judge(world: World, played: Played) -> Finding | None:
             verdict = check_and_verify(find("checkers", spec.name)(**spec.options), History(played.ops), context)
             if verdict.valid is False:
                 return Finding(verdict.anomalies[0].type, verdict.anomalies[0].message) if verdict.anomalies else Finding("invalid", "")
+            if verdict.valid is not True and REJECTED not in world.undecided:
+                world.undecided = verdict.reason or f"{spec.name} gave no verdict"
     return None
 
 

@@ -27,7 +27,10 @@ from splitbrain.harness.run.setup import Setup
 
 
 class Outcome(NamedTuple):
-    """The result of one order. `messages` counts those between initialization and the final reads; `succeeded` counts ok operations."""
+    """The result of one order. `messages` counts those between initialization and the final reads; `succeeded` counts ok operations.
+
+    `undecided` is the reason why the order could not be checked, if so.
+    """
 
     order: Order
     found: Finding | None
@@ -35,6 +38,7 @@ class Outcome(NamedTuple):
     messages: int = 0
     succeeded: int = 0
     error: str = ""
+    undecided: str = ""
 
 
 class Player:
@@ -54,7 +58,7 @@ class Player:
                 world.close()
         succeeded = sum(op.type == OK for op in played.ops)
         messages = sum(sent < played.phases[0].end for _, sent, *_ in played.messages) - world.greeted
-        return Outcome(order, found, played, messages, succeeded)
+        return Outcome(order, found, played, messages, succeeded, undecided=world.undecided)
 
 
 @contextmanager
@@ -95,9 +99,9 @@ def _play(order: Order) -> Outcome:
 
 
 def search(
-    setup: Setup, orders: int, base: Order, settle_s: float, tell: Callable[[int, int], None]
+    setup: Setup, orders: int, base: Order, settle_s: float, tell: Callable[[int, int], None], undecided: list[str] | None = None
 ) -> tuple[int, int, int, Outcome | None]:
-    """Play up to `orders` orders, reporting progress to `tell`.
+    """Play up to `orders` orders, reporting progress to `tell`, and appending the reason for each unknown verdict to `undecided`.
 
     Return the numbers of orders, messages and successful operations, and the first outcome with an anomaly or error, if any.
     """
@@ -112,6 +116,8 @@ def search(
         for outcome in pool.imap(_play, all_):
             played, messages, succeeded = played + 1, messages + outcome.messages, succeeded + outcome.succeeded
             tell(played, messages)
+            if outcome.undecided and undecided is not None:
+                undecided.append(outcome.undecided)
             if outcome.found is not None or outcome.error:
                 return played, messages, succeeded, outcome
     return played, messages, succeeded, None

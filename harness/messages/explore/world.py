@@ -124,6 +124,7 @@ class World:
         self.clients: dict[str, Callable[[bytes], None]] = {}
         self.played = Played([], [], [], [], [], [], {})
         self.now = self._number = self._client = self.greeted = 0
+        self.undecided = ""  # why the last check of this order was unknown
         self._events: list[_Event] = []
         self._waited_s, self._unready = 0.0, False
         self._timeout_ns = int(setup.plan.op_timeout * 1e9)
