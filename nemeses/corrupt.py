@@ -22,7 +22,7 @@ from splitbrain.nemeses.shared.outcomes import undone
 
 
 class Corrupt:
-    """Corrupted packets."""
+    """Corrupt packets."""
 
     name: ClassVar[str] = "corrupt"
     effect: ClassVar[str] = "shape:corrupt"

@@ -22,7 +22,7 @@ from splitbrain.nemeses.shared.outcomes import undone
 
 
 class Delay:
-    """Late packets."""
+    """Delay packets."""
 
     name: ClassVar[str] = "delay"
     effect: ClassVar[str] = "shape:delay"

@@ -24,7 +24,7 @@ from splitbrain.nemeses.shared.outcomes import struck, undone
 
 
 class DiskEio:
-    """The disk fails while the node runs."""
+    """Make the disk fail while the node runs."""
 
     name: ClassVar[str] = "disk_eio"
     effect: ClassVar[str] = "disk:eio"

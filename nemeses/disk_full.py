@@ -24,7 +24,7 @@ from splitbrain.nemeses.shared.outcomes import struck, undone
 
 
 class DiskFull:
-    """No space left on device."""
+    """Fill the disk."""
 
     name: ClassVar[str] = "disk_full"
     effect: ClassVar[str] = "disk:full"

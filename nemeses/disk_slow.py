@@ -23,7 +23,7 @@ from splitbrain.nemeses.shared.outcomes import struck, undone
 
 
 class DiskSlow:
-    """A slow disk."""
+    """Throttle the disk."""
 
     name: ClassVar[str] = "disk_slow"
     effect: ClassVar[str] = "disk:slow"

@@ -23,7 +23,7 @@ from splitbrain.nemeses.shared.outcomes import proved, undone
 
 
 class Dns:
-    """Names that do not resolve."""
+    """Make name resolution fail."""
 
     name: ClassVar[str] = "dns"
     effect: ClassVar[str] = "dns"

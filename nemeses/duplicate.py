@@ -22,7 +22,7 @@ from splitbrain.nemeses.shared.outcomes import undone
 
 
 class Duplicate:
-    """Duplicated packets."""
+    """Duplicate packets."""
 
     name: ClassVar[str] = "duplicate"
     effect: ClassVar[str] = "shape:duplicate"

@@ -27,7 +27,7 @@ from splitbrain.nemeses.shared.resource_limits import take, whom
 
 
 class Fds:
-    """No free descriptors."""
+    """Limit the number of file descriptors."""
 
     name: ClassVar[str] = "fds"
     effect: ClassVar[str] = "limit:fds"

@@ -27,7 +27,7 @@ LEAST_S = 0.2
 
 
 class Flap:
-    """Links that go down and up."""
+    """Take links down and up repeatedly."""
 
     name: ClassVar[str] = "flap"
     effect: ClassVar[str] = "flap"

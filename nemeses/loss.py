@@ -22,7 +22,7 @@ from splitbrain.nemeses.shared.outcomes import undone
 
 
 class Loss:
-    """Lost packets."""
+    """Drop packets."""
 
     name: ClassVar[str] = "loss"
     effect: ClassVar[str] = "shape:loss"

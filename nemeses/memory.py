@@ -28,7 +28,7 @@ MB = 1 << 20
 
 
 class Memory:
-    """Hardly any memory left."""
+    """Limit memory to little more than is in use."""
 
     name: ClassVar[str] = "memory"
     effect: ClassVar[str] = "limit:memory"

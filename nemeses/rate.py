@@ -23,7 +23,7 @@ from splitbrain.nemeses.shared.outcomes import undone
 
 
 class Rate:
-    """Slow links."""
+    """Limit the bandwidth of links."""
 
     name: ClassVar[str] = "rate"
     effect: ClassVar[str] = "shape:rate"

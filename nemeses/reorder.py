@@ -22,7 +22,7 @@ from splitbrain.nemeses.shared.outcomes import undone
 
 
 class Reorder:
-    """Packets that overtake others."""
+    """Reorder packets."""
 
     name: ClassVar[str] = "reorder"
     effect: ClassVar[str] = "shape:reorder"

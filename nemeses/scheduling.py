@@ -25,7 +25,7 @@ from splitbrain.nemeses.shared.resource_limits import take
 
 
 class Scheduling:
-    """Random thread priorities."""
+    """Give threads random priorities."""
 
     name: ClassVar[str] = "scheduling"
     effect: ClassVar[str] = "limit:scheduling"

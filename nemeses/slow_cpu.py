@@ -26,7 +26,7 @@ from splitbrain.nemeses.shared.resource_limits import take, whom
 
 
 class SlowCpu:
-    """A few percent of a CPU."""
+    """Limit nodes to a few percent of a CPU."""
 
     name: ClassVar[str] = "slow_cpu"
     effect: ClassVar[str] = "limit:cpu"

@@ -104,7 +104,7 @@ def read_line(raw: Mapping[str, Any], where: str, number: int, names: Mapping[st
         raise UsageError(f"{where}: no fault is called {asked!r}", way_out=f"there are: {', '.join(sorted(frame.faults))}")
     fault = frame.faults[name]
     given = {key: named_in(key, value, frame.known) for key, value in raw.items() if key not in FRAME}
-    if "every" in raw and "every" in fault.params and {"at", "when"} & set(raw):  # the fault's own parameter, as in a recorded line
+    if "every" in raw and "every" in fault.params and {"at", "when"} & set(raw):  # here `every` is the fault's parameter, not timing
         given["every"], raw = raw["every"], {key: value for key, value in raw.items() if key != "every"}
     unknown = sorted(set(given) - set(fault.params))
     if unknown:

@@ -1,6 +1,6 @@
-"""Upgrade and membership of etcd on a real cluster, seen from outside: rows of figures, for the tests and for the table in docs/faults.md.
+"""Runs the upgrade and membership faults on a real etcd cluster and measures their effect, for the tests and docs/faults.md.
 
-Run: python -P -m testkit.nemeses.change_clusters local|docker|ssh FOLDER      (prints one JSON row a fault)
+Usage: python -P -m testkit.nemeses.change_clusters local|docker|ssh FOLDER (prints one JSON row per fault)
 """
 
 import asyncio
@@ -30,7 +30,7 @@ KEY, VALUE = "kept", "since before"
 
 
 def http(cluster, node, path, body=None):
-    """What a member answers to a plain HTTP client; None if it does not."""
+    """Send a plain HTTP request to a member. Return its JSON reply, or None if it does not answer."""
     host, port = cluster.endpoint(cluster.nodes[NAMES.index(node)], CLIENT)
     data = None if body is None else json.dumps(body).encode()
     try:
@@ -45,7 +45,7 @@ def text(words):
 
 
 class Tour:
-    """Both faults, one after the other, on a cluster that serves."""
+    """Injects both faults, one after the other, into a running cluster."""
 
     def __init__(self, cluster, target):
         self.cluster, self.target = cluster, target
@@ -58,12 +58,12 @@ class Tour:
         return [(await self.ask(node, "version"))["etcdserver"] for node in NAMES]
 
     async def members(self):
-        """Nodes that n1 lists, by the addresses of their peers' URLs."""
+        """Return the nodes in n1's member list, identified by their peer URLs."""
         listed = json.dumps(await self.ask("n1", "v3/cluster/member/list", {}))
         return [node.name for node in self.cluster.nodes if f"//{self.cluster.address(node)}:{PEER}" in listed]
 
     async def kept(self, node):
-        """The value that was written before everything, as this member holds it by itself."""
+        """Return True if this member's own copy still has the value that was written at the start."""
         found = await self.ask(node, "v3/kv/range", {"key": text(KEY), "serializable": True})
         return found and [b64decode(pair["value"]).decode() for pair in found.get("kvs", ())] == [VALUE]
 
@@ -105,7 +105,7 @@ class Tour:
 
 
 async def figures(cls, folder, **reached):
-    """Rows of one cluster, printed as they come. `reached`: how, for ClusterSpec."""
+    """Print the rows for one cluster as they are measured. `reached` holds extra arguments for ClusterSpec."""
     target, events = make_target(Plan("etcd")), []
     nodes = [Node(name, index) for index, name in enumerate(NAMES)]
     folder = Path(folder)
@@ -123,12 +123,12 @@ async def figures(cls, folder, **reached):
     finally:
         await cluster.down()
     ended = [fields["node"] for kind, fields in events if kind == "unexpected-exit"]
-    assert set(ended) <= {"n3"}, ended  # a member that was removed may end by itself, before it is killed
+    assert set(ended) <= {"n3"}, ended  # a removed member may exit by itself before it is killed
     return 0
 
 
 if __name__ == "__main__":
     etcd = make_target(Plan("etcd"))
-    for version in etcd.versions:  # before the cluster's enclosure, which has no network
+    for version in etcd.versions:  # before entering the cluster's sandbox, which has no network
         find("clusters", sys.argv[1]).prepare(etcd.at(version), False, lambda words: print(words, file=sys.stderr))
     sys.exit(on(sys.argv[1], sys.argv[2], figures))

@@ -43,7 +43,7 @@ class Lines:
 
 
 class Redis:
-    """A redis-server, asked with TIME."""
+    """A redis-server whose clock is read with the TIME command."""
 
     def __init__(self, folder):
         with socket.socket() as free:
@@ -85,5 +85,5 @@ def program(name, tmp_path):
 
 
 def apart(said):
-    """How far the program's time is from the true one."""
+    """Return how far the program's clock is ahead of the true time, in seconds."""
     return median(said.now() - time.time() for _ in range(5))

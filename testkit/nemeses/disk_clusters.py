@@ -1,6 +1,6 @@
-"""Every disk fault on a real cluster, seen from outside: rows of figures, for the tests and for the table in docs/faults.md.
+"""Runs every disk fault on a real cluster and measures its effect, for the tests and docs/faults.md.
 
-Run: python -P -m testkit.nemeses.disk_clusters local|docker|ssh FOLDER      (prints one JSON row a fault)
+Usage: python -P -m testkit.nemeses.disk_clusters local|docker|ssh FOLDER (prints one JSON row per fault)
 """
 
 import asyncio
@@ -32,7 +32,7 @@ TABLE = b"".join(number.to_bytes(4, "big") for number in range(16384))  # no chu
 
 
 class DiskWriter(Target):
-    """Nodes that append numbered records: one file synced after each, one never."""
+    """A target whose nodes append numbered records to two files: one is synced after each record, the other never."""
 
     name = "disk_writer_test"
     workloads = ("register",)
@@ -47,21 +47,21 @@ class DiskWriter(Target):
 
 
 class Seen:
-    """What a node's log says."""
+    """Reads a node's service log."""
 
     def __init__(self, logs, node):
         self.path = logs / node / "service.log"
         self.start()
 
     def start(self):
-        """Look at what comes from now on."""
+        """Ignore everything that has been logged so far."""
         self.at = self.path.stat().st_size if self.path.exists() else 0
 
     def lines(self):
         with self.path.open("rb") as file:
             file.seek(max(0, self.at - 1))
             if self.at:
-                file.readline()  # of a line that was half written then
+                file.readline()  # skip the rest of a partly written line
             return [words[1:] for line in file if line.endswith(b"\n") and len(words := line.decode().split()) > 1]
 
     def done(self):
@@ -93,7 +93,7 @@ async def nobody():
 
 
 class Tour:
-    """All faults, one after the other, on a cluster that is up and started."""
+    """Injects all disk faults, one after the other, into a running cluster."""
 
     def __init__(self, cluster, logs):
         self.cluster, self.plane = cluster, cluster.plane
@@ -133,9 +133,9 @@ class Tour:
         return {"errors": self.n1.errors(), "sync_ms": self.n1.mean_ms()}
 
     async def another_agent(self):
-        """The agent and its watchdog die, another one takes over: the nodes' own disks must not go with them."""
+        """Kill the agent and its watchdog and wait for a new one. The nodes' volumes must survive that."""
         before = self.plane.agent_pids
-        if self.cluster.name == "ssh":  # those of the first host, as that host numbers them: here they are somebody else's
+        if self.cluster.name == "ssh":  # these pids belong to the first host, and would mean other processes here
             assert (await self.cluster.exec("n1", ["kill", "-9", *map(str, before)])).code == 0
         else:
             for pid in before:
@@ -148,7 +148,7 @@ class Tour:
         start = self.n1.last()
         await until(lambda: self.n1.last() > start + 60)
         token, evidence = await self.strike(Power(), ["n1", "n2"])
-        await asyncio.sleep(0.1)  # its last output are still on their way into the log
+        await asyncio.sleep(0.1)  # let its last output reach the log
         acknowledged = self.n1.last()
         assert all(shown["replayed"] for shown in evidence["nodes"].values())
         self.n1.start()
@@ -161,7 +161,7 @@ class Tour:
         return self.row(Power(), figures, after)
 
     async def meets(self, fault):
-        """A fault that the writer sees as an error."""
+        """Inject a fault that the writer sees as an error, and return its row."""
         self.n1.start()
         token, _ = await self.strike(fault, ["n1"])
         await until(lambda: self.n1.errors())
@@ -176,7 +176,7 @@ class Tour:
         await until(lambda: len(self.n1.done()) > 5)
         slow = self.n1.mean_ms()
         await self.heal(DiskSlow(), token)
-        await asyncio.sleep(0.3)  # what was queued goes out
+        await asyncio.sleep(0.3)  # let queued writes finish
         return self.row(DiskSlow(), {"sync_ms": slow, "sync_ms_before": before}, await self.writes_again())
 
     async def damage(self, fault, params):
@@ -191,7 +191,7 @@ class Tour:
 
 
 async def figures(cls, folder, **reached):
-    """Rows of one cluster, printed as they come; nothing of ours is left afterwards. `reached`: how, for ClusterSpec."""
+    """Print the rows for one cluster, and check that nothing is left behind. `reached` holds extra arguments for ClusterSpec."""
     folder = Path(folder)
     DiskWriter.program = folder / "writer.py"
     DiskWriter.program.write_text(WRITER)
@@ -220,7 +220,7 @@ async def figures(cls, folder, **reached):
 
 
 def on(name, folder, figures):
-    """Figures of the cluster of this name; ssh: on hosts made for it, on which nothing is left."""
+    """Run `figures` on the named cluster. For ssh, create hosts first, and check afterwards that nothing is left on them."""
     if name != "ssh":
         cls = find("clusters", name)
         return cls.enclose(lambda: asyncio.run(figures(cls, folder)))

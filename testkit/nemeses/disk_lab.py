@@ -1,7 +1,7 @@
-"""Writers on file systems of their own, in a mount namespace of their own: what the tests of disk faults break.
+"""A test bed for disk faults: writer processes on their own volumes, in a separate mount namespace.
 
-Each node appends numbered records to data/synced (fsync after each) and data/lazy (never synced), says on stdout what it has done, and on
-each error its name. Everything ends with the lab: its mounts are in a namespace of their own, its loop devices are held by us alone.
+Each node appends numbered records to data/synced (with an fsync after each) and data/lazy (never synced). It prints each finished record
+and the name of each error. Nothing outlives the lab, because only it holds its mount namespace and loop devices.
 """
 
 import asyncio
@@ -51,7 +51,7 @@ while True:
 
 
 def why_not():
-    """Why no disk can be broken here; "" if one can."""
+    """Return why disk faults cannot be tested on this machine, or "" if they can."""
     if os.geteuid() != 0:
         return "needs root: it makes file systems on loop devices"
     missing = [
@@ -66,7 +66,7 @@ needs_disks = pytest.mark.skipif(bool(why_not()), reason=why_not() or "disks")
 
 
 class Writer:
-    """One start of one node's service, and all that it said."""
+    """One writer process and its output."""
 
     def __init__(self, argv):
         self.process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
@@ -74,7 +74,7 @@ class Writer:
         self._rest, self.lines = b"", []
 
     def said(self):
-        """Words of each line so far."""
+        """Return the output so far, each line split into words."""
         with contextlib.suppress(BlockingIOError):
             while data := os.read(self.process.stdout.fileno(), 1 << 16):
                 *lines, self._rest = (self._rest + data).split(b"\n")
@@ -82,32 +82,32 @@ class Writer:
         return self.lines
 
     def done(self):
-        """The last record that it acknowledged."""
+        """Return the number of the last acknowledged record."""
         return max((int(words[1]) for words in self.said() if words[0] == "did"), default=0)
 
     def errors(self):
         return {words[1] for words in self.said() if words[0] == "error"}
 
     def took_ms(self, since=0):
-        """How long each record after `since` took."""
+        """Return the duration of each record after `since`."""
         return [float(words[2]) for words in self.said() if words[0] == "did" and int(words[1]) > since]
 
 
 class NoLinks:
-    """There are no links here: the agent probes none."""
+    """A stand-in for the links backend, so that the agent probes no links."""
 
     mechanism = "none"
 
 
 class DiskLab:
-    """The lab; also the AgentHost of its nodes."""
+    """The test bed, which also serves as the AgentHost of its nodes."""
 
     links = NoLinks()
 
     def __init__(self, folder, count=2, there=None):
         self.folder, self.run_id = Path(folder).resolve(), f"disks{os.getpid()}"
         self.nodes = [Node(f"n{i + 1}", i) for i in range(count)]
-        self.there = there or [node.name for node in self.nodes]  # the others are names alone
+        self.there = there or [node.name for node in self.nodes]  # the other nodes exist in name only
         self.holder = subprocess.Popen(
             ["unshare", "--net", "--mount", "--propagation", "private", "sleep", "600"], stdin=subprocess.DEVNULL
         )
@@ -125,7 +125,7 @@ class DiskLab:
         self.plane = AgentPlane(self, lambda kind, fields: self.events.append((kind, dict(fields))), print)
 
     def inside(self, argv):
-        """A command in the lab's namespaces."""
+        """Return a command line that runs `argv` in the lab's namespaces."""
         return ["nsenter", f"--net=/proc/{self.holder.pid}/ns/net", f"--mount=/proc/{self.holder.pid}/ns/mnt", *argv]
 
     def disk(self, node):
@@ -135,7 +135,7 @@ class DiskLab:
         return f"{self.disk(node)}/data"
 
     def path(self, node, name):
-        """A node's file, as we see it."""
+        """Return the path by which the test can reach a node's file."""
         return Path(f"/proc/{self.holder.pid}/root{self.data(node)}/{name}")
 
     def agent_argv(self):
@@ -174,7 +174,7 @@ class DiskLab:
         wait(lambda: not self.left(), 5)
 
     def left(self):
-        """Loop devices of this lab."""
+        """Return this lab's remaining loop devices."""
         found = []
         for file in Path("/sys/block").glob("loop*/loop/backing_file"):
             with contextlib.suppress(OSError):
@@ -185,7 +185,7 @@ class DiskLab:
 
 @contextlib.asynccontextmanager
 async def lab(folder, count=2, there=None):
-    """A lab whose writers run, with an open plane."""
+    """Yield a lab with running writers and an open fault backend."""
     made = DiskLab(folder, count, there)
     try:
         await made.plane.open()
@@ -199,7 +199,7 @@ async def lab(folder, count=2, there=None):
 
 
 def wait(condition, seconds):
-    """Wait until something holds. Fails after `seconds`."""
+    """Wait until the condition holds, and fail after `seconds`."""
     start = time.monotonic()
     while not condition():
         assert time.monotonic() - start < seconds, f"not within {seconds} s"
@@ -207,7 +207,7 @@ def wait(condition, seconds):
 
 
 async def until(condition, seconds):
-    """As wait, for coroutines."""
+    """Like `wait`, but asynchronous."""
     start = time.monotonic()
     while not condition():
         assert time.monotonic() - start < seconds, f"not within {seconds} s"

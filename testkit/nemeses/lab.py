@@ -1,6 +1,6 @@
-"""Three nodes in network namespaces on a bridge, in a namespace of their own: what the tests of the fault agent break.
+"""A test bed for the fault agent: three nodes in network namespaces, connected by a bridge.
 
-The whole lab is one network namespace (`home`, with the bridge and the agent) and one for each node; it dies with its holders.
+The bridge and the agent are in the namespace `home`, and each node has its own. A `sleep` process holds each namespace open.
 """
 
 import asyncio
@@ -69,7 +69,7 @@ while True:
 
 
 def why_not():
-    """Why the lab cannot be built here; "" if it can."""
+    """Return why the lab cannot be built on this machine, or "" if it can."""
     if os.geteuid() != 0:
         return "needs root: it makes network namespaces"
     missing = [name for name in ("unshare", "nsenter", "ip") if shutil.which(name) is None]
@@ -80,7 +80,7 @@ needs_lab = pytest.mark.skipif(bool(why_not()), reason=why_not() or "lab")
 
 
 class Lab:
-    """The lab; also the AgentHost of its nodes."""
+    """The test bed, which also serves as the AgentHost of its nodes."""
 
     links = None
 
@@ -130,20 +130,20 @@ class Lab:
         self.ask(name)
 
     def ask(self, name, question="?"):
-        """What a node sees: {"skew" (ns, by its own clock against the kernel's), "heard" (packets by peer), "errors"}."""
+        """Query a node. The reply has "skew" (its clock's offset in ns), "heard" (packets received by peer) and "errors"."""
         service = self.services[name]
         service.stdin.write(question + "\n")
         return json.loads(service.stdout.readline())
 
     def hears(self, name, seconds=0.15):
-        """Peers that a node heard within the last moment, e.g. {"2", "2v6"}."""
+        """Return the peers from which a node receives packets during the next `seconds`, such as {"2", "2v6"}."""
         before = self.ask(name)["heard"]
         time.sleep(seconds)
         after = self.ask(name)["heard"]
         return {peer for peer in after if after[peer] > before.get(peer, 0)}
 
     def tables(self):
-        """Our table, as nft lists it in the lab."""
+        """Return the list of nft tables in the lab."""
         done = subprocess.run(["nsenter", "--net=" + self.netns("home"), "nft", "list", "tables"], capture_output=True, text=True)
         return done.stdout.strip()
 
@@ -157,7 +157,7 @@ class Lab:
         return Place(pids, self.netns(node), addresses, {"lab": "lab0"})
 
     def places(self):
-        """All places as the agent's JSON."""
+        """Return each node's place, in the agent's JSON format."""
         found = {node.name: asyncio.run(self.place(node.name)) for node in self.nodes}
         return {name: {**place._asdict(), "addresses": [list(a) for a in place.addresses]} for name, place in found.items()}
 
@@ -198,7 +198,7 @@ class Lab:
 
 @contextlib.contextmanager
 def bare_agent(argv):
-    """An agent without beats or a plane: `ask(do, ...)` gives its answer. Ends with its stdin."""
+    """Start an agent without heartbeats or a fault backend. Yield a function `ask(command, ...)` that returns its reply."""
     process = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
     numbers = iter(range(1, 1000))
 
@@ -228,12 +228,12 @@ sys.exit(main([]))
 
 
 def without_nft(lab):
-    """The agent's command on a machine that has no nft."""
+    """Return the command line of an agent that cannot find nft."""
     return [*Lab.agent_argv(lab)[:2], sys.executable, "-c", WITHOUT_NFT, str(AGENT.parents[1])]
 
 
 class Harness:
-    """One run's agent; `limit` and `undo` as a plane asks for them."""
+    """One run's agent, with `limit` and `undo` commands as a fault backend would send them."""
 
     def __init__(self, lab, run, **opening):
         self._context = bare_agent(lab.agent_argv())
@@ -249,7 +249,7 @@ class Harness:
         return found["nodes"]["n1"]
 
     def kill(self):
-        """Agent and watchdog at once: nobody of this run is left to heal."""
+        """Kill the agent and its watchdog together, so that neither can undo the faults."""
         os.kill(self.pids["watchdog"], signal.SIGSTOP)
         os.kill(self.pids["pid"], signal.SIGKILL)
         os.kill(self.pids["watchdog"], signal.SIGKILL)
@@ -259,7 +259,7 @@ class Harness:
 
 
 def until(condition, seconds):
-    """Wait until something holds; how long it took. Fails after `seconds`."""
+    """Wait until the condition holds, and return how long that took. Fail after `seconds`."""
     start = time.monotonic()
     while not condition():
         assert time.monotonic() - start < seconds, f"not within {seconds} s"

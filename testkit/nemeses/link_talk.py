@@ -1,6 +1,6 @@
-"""Two real processes at the ends of a link, for tests: what a link does is measured by them, not by the agent.
+"""Two real processes at the ends of a link, so that tests can measure it independently of the agent.
 
-The far one echoes UDP and TCP; the near one asks and measures. Both run wherever `enter` (a command prefix) puts them.
+The far one echoes UDP and TCP, and the near one sends and measures. Each runs wherever the command prefix `enter` puts it.
 """
 
 import json
@@ -79,7 +79,7 @@ print(json.dumps({"udp": udp, "tcp": tcp, "bulk": bulk}[what](number)))
 
 
 class Far:
-    """The echo at the far end, as a context."""
+    """A context manager that runs the echo server at the far end."""
 
     def __init__(self, enter, address):
         self.address = address
@@ -95,7 +95,7 @@ class Far:
 
 
 def ask(enter, address, what, number, quiet_s=0.3, python=sys.executable):
-    """Measure from the near end: "udp" (number datagrams), "tcp" (round trips), "bulk" (bytes)."""
+    """Measure the link from the near end. `what` is "udp" (`number` datagrams), "tcp" (round trips) or "bulk" (bytes)."""
     command = [*enter, python, "-I", "-c", NEAR, address, what, str(number), str(quiet_s)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stderr

@@ -1,8 +1,9 @@
-"""Faults on a real cluster, each seen from outside while it lasts and after its heal: rows of words, for tests and for docs/faults.md.
+"""Runs faults on a real cluster and observes each while it lasts and after its heal, for the tests and docs/faults.md.
 
-Three nodes (docker_node.py) say what they hear, what time it is, what they are given. Each fault is made as a run makes it. A
-row comes only if the effect was there, and was gone afterwards. What needs versions and members: change_clusters.py, on etcd.
-Run: python -P -m testkit.nemeses.tour local|relays|docker|attached|ssh FOLDER FAULT ...
+Three nodes (`docker_node.py`) report which peers they hear, their clock and their resources. Each fault is injected as in a real run. Its
+row is printed only if the effect appeared and was gone afterwards. Faults that need versions or membership are in `change_clusters.py`.
+
+Usage: python -P -m testkit.nemeses.tour local|relays|docker|attached|ssh FOLDER FAULT ...
 """
 
 import asyncio
@@ -36,13 +37,13 @@ SOON_S, LATER_S = 0.4, 15.0
 
 
 class Line:
-    """A connection to a node that lasts: under a limit of descriptors it takes no other."""
+    """A persistent connection to a node, which could not accept a new one under a descriptor limit."""
 
     def __init__(self, cluster, node):
         self.cluster, self.node, self.writer = cluster, node, None
 
     async def ask(self, words="?", within_s=5.0):
-        """What it says; OSError if it does not."""
+        """Send a request and return the reply. Raise OSError if there is none."""
         try:
             async with asyncio.timeout(within_s):
                 if self.writer is None:
@@ -56,7 +57,7 @@ class Line:
             raise
 
     async def until(self):
-        """What it says, as soon as it does."""
+        """Retry until the node replies, and return the reply."""
         end = time.monotonic() + LATER_S
         while True:
             try:
@@ -72,7 +73,7 @@ class Line:
 
 
 class Look(NamedTuple):
-    """What is looked at, in which words, and what must be seen while the fault lasts, and when it is over."""
+    """A measurement (`at`), its format (`words`), and what it must show during the fault (`bites`) and afterwards (`over`)."""
 
     at: Callable[["Tour"], Awaitable[Any]]
     words: str
@@ -81,7 +82,7 @@ class Look(NamedTuple):
 
 
 async def heard(tour, number=10):
-    """Greetings that n2 hears of n1 while it hears so many of n3."""
+    """Return how many greetings n2 receives from (n1, n3) while it receives `number` from n3."""
     first = (await tour.lines["n2"].until())["heard"]
     while True:
         now = (await tour.lines["n2"].until())["heard"]
@@ -92,7 +93,7 @@ async def heard(tour, number=10):
 
 
 async def answers(tour):
-    """Whether n1 answers, and the first start of its service that did; n2 always does."""
+    """Report whether n1 answers, and how often its service has started. n2 must always answer."""
     await tour.lines["n2"].until()
     try:
         return f"an answer, by start {(await tour.lines['n1'].ask(within_s=SOON_S))['starts']} of its service"
@@ -101,7 +102,7 @@ async def answers(tour):
 
 
 async def clock(tour):
-    """How far n1's wall clock is from the kernel's, and at which rate it runs."""
+    """Return the offset and the rate of n1's wall clock."""
     first = await tour.lines["n1"].until()
     await asyncio.sleep(0.3)
     then = await tour.lines["n1"].until()
@@ -109,13 +110,13 @@ async def clock(tour):
 
 
 async def cpu(tour):
-    """Shares of a CPU that n1 and n2 get at the same time."""
+    """Return the shares of a CPU that n1 and n2 get at the same time."""
     found = await asyncio.gather(*(tour.lines[name].ask("spin 0.4", 30) for name in ("n1", "n2")))
     return [each["did"] for each in found]
 
 
 async def memory(tour):
-    """Of 64 MB, how many n1 gets."""
+    """Report what happens when n1 allocates 64 MB."""
     await tour.lines["n1"].until()
     try:
         return f"it gets {(await tour.lines['n1'].ask('take 64', 3))['did']:g} MB"
@@ -131,7 +132,7 @@ async def does(tour, what):
 
 
 async def priorities(tour):
-    """How many different priorities n1's threads have within half a second; the last ones."""
+    """Return how many different priorities n1's threads have within half a second, and the last ones."""
     seen = []
     for _ in range(10):
         seen.append(str(await does(tour, "threads")))
@@ -140,14 +141,14 @@ async def priorities(tour):
 
 
 async def reached(tour):
-    """Nodes that answer the run's clients that belong to n1, and those that belong to n2; everybody else is answered by all."""
+    """Return the nodes that answer n1's clients and those that answer n2's. All nodes must answer other connections."""
     for node in NAMES:
         await tour.lines[node].until()
     return [await answering(tour.clients[home]) for home in ("n1", "n2")]
 
 
 async def answering(lines):
-    """Names of the nodes that answer on these lines."""
+    """Return the names of the nodes that answer on these connections."""
 
     async def one(line):
         with contextlib.suppress(OSError):
@@ -168,11 +169,11 @@ REACHED = "the run's clients that belong to n1 reach {0}, those of n2 {1}; every
 
 
 def clients_reach(of_1, of_2):
-    """While the fault lasts; then all."""
+    """Expect the clients of n1 and n2 to reach these nodes during the fault, and all nodes afterwards."""
     return Look(reached, REACHED, [of_1, of_2].__eq__, ["all", "all"].__eq__)
 
 
-LASTING: dict[str, tuple[dict[str, Any], Look]] = {  # fault, and more words where there are several of its kind: its parameters, the look
+LASTING: dict[str, tuple[dict[str, Any], Look]] = {  # "fault[, variant]" -> (parameters, observation)
     "partition": ({}, Look(heard, HEARS, lambda n: n[0] == 0, lambda n: n[0] > n[1] / 2)),
     "clients": ({}, clients_reach("n2 and n3", "n2 and n3")),
     "partition, clients with n1": ({"clients_with": "target"}, clients_reach("n1", "n1")),
@@ -196,7 +197,7 @@ LASTING: dict[str, tuple[dict[str, Any], Look]] = {  # fault, and more words whe
     "scheduling": ({"every": 0.1, "idle": 0.5}, Look(priorities, THREADS, lambda n: n[0] > 2, lambda n: n == (1, "[[0, 0]]"))),
 }
 TURNS = ("restart", "rolling")
-NOTHING_TO_BREAK = {("local", "dns")}  # refused there; that there is nothing to break is looked at, too
+NOTHING_TO_BREAK = {("local", "dns")}  # the fault is refused there; the tour also checks that there is nothing to break
 
 
 async def nobody():
@@ -204,7 +205,7 @@ async def nobody():
 
 
 class Tour:
-    """Faults, one after the other, on a cluster of Echo nodes that runs."""
+    """Injects faults, one after the other, into a running cluster of Echo nodes."""
 
     def __init__(self, cluster):
         self.cluster, self.plane = cluster, ClientPlane(cluster.plane, cluster.spec.emit)
@@ -214,7 +215,7 @@ class Tour:
         self.running = Running(cluster.spec.target, cluster, self.access)
 
     async def rows(self, faults):
-        """One row a fault: {"fault", "cluster", "mechanism", "measured", "after_heal"}."""
+        """Yield one row for each fault: {"fault", "cluster", "mechanism", "measured", "after_heal"}."""
         try:
             for name in faults:
                 yield await self.one(name)
@@ -225,7 +226,7 @@ class Tour:
             await self.plane.close_side()
 
     async def connect_clients(self):
-        """As a run does whose faults may cut them off."""
+        """Connect clients through the relay, as a run does if its faults may block them."""
         await self.plane.open_side()
         sites = {home: self.plane.site(self.cluster, home) for home in NAMES}
         self.clients = {home: {node.name: Line(site, node) for node in self.cluster.nodes} for home, site in sites.items()}
@@ -240,7 +241,7 @@ class Tour:
         return Access(found, self.cluster, self.cluster.spec.target.opt, 1.0)
 
     async def sees(self, name, look, holds):
-        """What is seen as soon as it is as it must be: on a busy machine a first look may be too early."""
+        """Measure until the result is as expected, and return it as text. On a busy machine, the first measurement may be too early."""
         end = time.monotonic() + LATER_S
         while not holds(seen := await asyncio.wait_for(look.at(self), 2 * LATER_S)):
             assert time.monotonic() < end, f"{name}: {seen}"
@@ -254,7 +255,7 @@ class Tour:
         return fault, token, outcome.evidence
 
     async def strike(self, name, given, look):
-        """A fault that lasts, on n1."""
+        """Inject a lasting fault into n1, heal it, and return its row."""
         for line in self.lines.values():
             await line.until()
         if look.at is reached and not self.clients:
@@ -266,14 +267,14 @@ class Tour:
         return self.row(name, evidence, measured, await self.sees(name, look, look.over))
 
     async def refused(self, name, look):
-        """What cannot be broken, for it is not there without the fault either."""
+        """Check that a fault is refused, and that what it would break does not work without it either."""
         seen = await self.sees(name, look, lambda said: not look.over(said))
         with pytest.raises(Unsupported) as refusal:
             await self.inject(name, ["n1"], {})
         return self.row(name, {"mechanism": "none"}, f"refused: {refusal.value}", f"without any fault, {seen}")
 
     async def turns(self, name):
-        """One that is over when its op is: n1 alone, or node by node."""
+        """Restart n1, or all nodes in turn, and return the row."""
         nodes = NAMES if name == "rolling" else ["n1"]
         before = {node: await self.lines[node].until() for node in NAMES}
         _, _, evidence = await self.inject(name, nodes, {})
@@ -293,7 +294,7 @@ class Tour:
 
 @contextlib.asynccontextmanager
 async def running(cls, folder, target, attach=None, **more):
-    """A cluster of three that serves; no service ends by itself, but where it may."""
+    """Yield a running cluster of three nodes, and check that no service exits unexpectedly."""
     may, ended = set(), []
 
     def emit(kind, fields):
@@ -329,7 +330,7 @@ async def tour(cls, folder, faults, where, **more):
 
 
 def main(*arguments, **more):
-    """The exit code: inside the local cluster's namespaces nobody else would print an error."""
+    """Run the tour and return the exit code. Print errors here, because nothing else would inside the local cluster's namespaces."""
     try:
         asyncio.run(tour(*arguments, **more))
     except BaseException:
@@ -340,7 +341,7 @@ def main(*arguments, **more):
 
 @contextlib.contextmanager
 def containers():
-    """Three that somebody else has started: their names."""
+    """Start three containers to attach to, and yield their names."""
     engine, mark = docker.from_env(), f"tourists{os.getpid()}"
     network, made = engine.networks.create(mark), []
     serve = """echo '{"me": "x", "peers": {}, "data": "/tmp"}' > /tmp/c; exec python3 -I -u /splitbrain/files/node.py /tmp/c"""
@@ -357,7 +358,7 @@ def containers():
 
 
 def on(name, folder, faults):
-    """Everything that the cluster of this name needs, then the tour: its exit code."""
+    """Prepare the named cluster, run the tour on it, and return the exit code."""
     if name == "relays":
         os.environ["SPLITBRAIN_LOCAL"] = "relay"
     cls = registry.find("clusters", {"relays": "local", "attached": "docker"}.get(name, name))

@@ -2,7 +2,7 @@
 
 
 class Plane:
-    """Remembers what it was asked to cut."""
+    """Records the pairs that it is asked to block."""
 
     async def cut(self, token, pairs):
         self.pairs = list(pairs)

@@ -1,4 +1,4 @@
-"""The lab's nodes as hosts of their own: what agents do that were reached by ssh, without ssh."""
+"""Variants of the lab in which each node acts as an ssh host with its own agent, but without ssh."""
 
 import sys
 
@@ -35,7 +35,7 @@ sys.exit(main(sys.argv[1:]))
 
 
 class Hosts(Lab):
-    """The lab's nodes as hosts of their own: an agent in each node's namespace, which it sees as the machine's."""
+    """A lab with an agent in each node's namespace, which that agent treats as the whole machine."""
 
     def argv(self, node):
         return ["nsenter", "--net=" + self.netns(node), sys.executable, "-I", "-u", str(AGENT)]
@@ -50,21 +50,21 @@ class Hosts(Lab):
 
 
 class Bare(Hosts):
-    """Hosts where no program is found, neither nft nor tc."""
+    """Hosts on which neither nft nor tc can be found."""
 
     def argv(self, node):
         return ["nsenter", "--net=" + self.netns(node), sys.executable, "-I", "-u", "-c", BLIND, str(AGENT)]
 
 
 class Queues(Hosts):
-    """Hosts whose kernels seem to have netem: another queue stands in its place, which can limit a rate and nothing else."""
+    """Hosts that appear to have netem. Another qdisc stands in for it, which can only limit the rate."""
 
     def argv(self, node):
         return ["nsenter", "--net=" + self.netns(node), sys.executable, "-I", "-u", "-c", STAND_IN, str(AGENT.parents[1])]
 
 
 class QueuesHere(Lab):
-    """The same with the nodes' ports on this side."""
+    """The ordinary bridge lab, with the same stand-in for netem."""
 
     def agent_argv(self, python=sys.executable):
         return [*super().agent_argv(python)[:2], python, "-I", "-u", "-c", STAND_IN, str(AGENT.parents[1])]

@@ -1,4 +1,4 @@
-"""A control group that a node has for itself, as a container has: what stands in it, in one spelling for both versions."""
+"""Gives a node its own control group, as a container has, and reads its limits in the same format for cgroup v1 and v2."""
 
 import contextlib
 import os
@@ -11,7 +11,7 @@ from splitbrain.nemeses.agent.processes.process import members
 
 
 class Own:
-    """The group, in the one hierarchy of version 2 or in two of version 1."""
+    """A node's own control group: one folder in version 2, or two in version 1."""
 
     def __init__(self, lab, node="n1"):
         self.folders, self.version = {}, 0
@@ -44,7 +44,7 @@ class Own:
 
     @property
     def memory(self):
-        """Bytes of the limit, and of the one that has to do with swap; a large number is no limit."""
+        """The memory limit and the swap limit in bytes. A very large number means no limit."""
         files = {1: ("memory.limit_in_bytes", "memory.memsw.limit_in_bytes"), 2: ("memory.max", "memory.swap.max")}[self.version]
         texts = [(self.folders["memory"] / file).read_text().strip() for file in files if (self.folders["memory"] / file).exists()]
         return [1 << 62 if text == "max" else int(text) for text in texts]

@@ -1,4 +1,4 @@
-"""The agent on its own: whatever ends it or silences it, the faults end too. Seen from outside, on nodes in namespaces."""
+"""Tests that the agent's faults end whenever it is killed or the harness goes silent, observed on nodes in namespaces."""
 
 import ast
 import asyncio
@@ -36,7 +36,7 @@ def state(pid):
 
 
 def break_all(lab, ask):
-    """Cut n1 from n2, pause n3, shift n1's clock by 5 s; checked from outside."""
+    """Block n1 from n2, pause n3 and shift n1's clock by 5 s, and verify all three from outside."""
     places = lab.places()
     assert ask("cut", token="1", pairs=[["n1", "n2"]], nodes=places)["in_place"]
     assert ask("pause", token="2", nodes={"n3": places["n3"]})["in_place"]
@@ -147,7 +147,7 @@ def test_an_agent_that_hangs_is_killed_and_healed_after(lab):
         assert until(lambda: whole(lab), 6) < 4  # the watchdog waits for as long as a lease
 
 
-SLOW = {"do": "heard", "nonce": "00", "sent": [["192.0.2.1", "192.0.2.2", 0]], "wait_s": 0.6}  # waits for what never comes
+SLOW = {"do": "heard", "nonce": "00", "sent": [["192.0.2.1", "192.0.2.2", 0]], "wait_s": 0.6}  # waits for a probe that never arrives
 
 
 @needs_lab
@@ -180,7 +180,7 @@ async def test_a_command_waits_its_turn_while_the_agent_answers_others(lab, monk
 
 @needs_lab
 def test_a_loop_that_hangs_loses_its_faults_and_one_that_lives_does_not(lab):
-    # the silence limit is 1 s here, and the loop's last word is good for 2 s: 3 s after it nothing may be left
+    # Heartbeats continue until "alive_until". Once the silence limit has passed after that, no fault may be left.
     command = [sys.executable, "-I", "-u", beats.__file__, "--", *lab.agent_argv()]
     with bare_agent(command) as ask:
         ask("open", run=lab.run_id, silence_s=1.5)
@@ -204,7 +204,7 @@ def test_a_killed_loop_takes_beats_and_agent_with_it(lab):
 
 
 def children(pid):
-    """All descendants."""
+    """Return the pids of all descendants."""
     found = []
     for line in subprocess.run(["ps", "-eo", "pid,ppid", "--no-headers"], capture_output=True, text=True).stdout.splitlines():
         child, parent = map(int, line.split())

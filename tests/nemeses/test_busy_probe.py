@@ -1,4 +1,4 @@
-"""A link probe that arrived counts, even if the agent gets the CPU back only after its wait has ended."""
+"""Tests that a probe that has arrived counts, even if the agent is not scheduled again until after its deadline."""
 
 import contextlib
 import itertools

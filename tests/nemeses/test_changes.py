@@ -1,4 +1,4 @@
-"""Rolling restarts, upgrades and members over a cluster that answers from memory: order, waiting, what is said when it goes wrong."""
+"""Tests of rolling restarts, upgrades and membership changes on an in-memory cluster: order, waiting and error messages."""
 
 import asyncio
 import copy
@@ -21,7 +21,7 @@ UP = {"version": "", "how": "rolling", **ROLL}
 
 
 class Db(Target):
-    """Three members in memory. `says`: what the next calls raise; `late`: the next removal takes effect after its call has failed."""
+    """An in-memory database with three members. `says` lists the errors that the next membership calls raise."""
 
     name = "db"
     versions = ("1", "2", "3")
@@ -62,7 +62,7 @@ class Db(Target):
 
 
 class World:
-    """Cluster and plane in one."""
+    """A fake that acts as both cluster and fault backend."""
 
     def __init__(self, version="1"):
         self.target = Db({"version": version})
@@ -255,7 +255,7 @@ async def test_who_could_not_join_is_tried_again_at_the_end(monkeypatch):
 
 
 async def test_nodes_that_do_not_end_by_themselves_leave_the_last_one_its_time(monkeypatch):
-    """Three nodes that ignore SIGTERM took 20 s each: the op was given up after a minute, and nobody knew what had been done."""
+    """Three nodes that ignore SIGTERM for 20 s each must not exceed the operation's one-minute timeout."""
     now = [0.0]
 
     class Plane:

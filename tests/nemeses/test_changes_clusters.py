@@ -1,4 +1,4 @@
-"""Upgrade and membership of a real etcd, seen from outside: who runs what, who is in, and that what was written is there afterwards."""
+"""Tests of the upgrade and membership faults on a real etcd: versions, members, and that written data survives."""
 
 import json
 import os

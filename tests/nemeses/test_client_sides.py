@@ -1,4 +1,4 @@
-"""Whom the run's clients reach in each partition, and what schedules refuse, record and replay about them."""
+"""Tests which nodes the clients reach in each partition, and how schedules validate, record and replay that."""
 
 import tomllib
 from random import Random
@@ -23,7 +23,7 @@ async def nobody():
 
 
 async def cut(fault, targets, **params):
-    """The pairs that the fault cuts."""
+    """Inject the fault and return the pairs that it blocks."""
     plane = Plane()
     outcome = await fault.inject(plane, "1", targets, {**fault.params, **params}, View(NODES, {}, nobody, Random(1), 1.0))
     assert outcome.result == "injected", outcome
@@ -31,7 +31,7 @@ async def cut(fault, targets, **params):
 
 
 def reached(pairs, clients=ALL):
-    """(nodes that get the clients' requests, nodes whose answers arrive)."""
+    """Return (the nodes that get the clients' requests, the nodes whose answers arrive)."""
     return [n for n in NODES if (clients, n) not in pairs], [n for n in NODES if (n, clients) not in pairs]
 
 

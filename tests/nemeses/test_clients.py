@@ -1,4 +1,4 @@
-"""Clients that are cut off in whole runs: what only that finds, and what it leaves alone."""
+"""Tests the `clients` fault in whole runs: it exposes unsafe retries, and does not flag safe ones."""
 
 import json
 
@@ -9,7 +9,7 @@ from tests.harness.runs import begin
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 EVENTS = ["quorum_store", "--nodes", 1, "--workload", "events", "-o", "mode=lww", "-o", "events=consensus", "--op-timeout", 4]
-# many clients: of two, both may be reading when the answers stop
+# Use many clients: with only two, both might be reading when the answers stop.
 LOST = ["--schedule", "lost-answers", "--concurrency", 12, "--healthy", 1, "--time-limit", 5, "--seed", 1, "--json"]
 
 

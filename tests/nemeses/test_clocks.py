@@ -1,4 +1,4 @@
-"""Wrong clocks in live processes: each kind against its formula, hot threads, children, exact healing. And the stubs' machine code."""
+"""Tests of the clock patch on live processes (formulas, busy threads, children, exact restoration) and of the stubs' machine code."""
 
 import os
 import random
@@ -21,7 +21,7 @@ from testkit.nemeses.lab import AGENT, Lab, bare_agent, needs_lab, until
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 S = 1_000_000_000
-NEAR = 2_000_000  # ns: a process under load reads its two clocks so far apart at most, the median of tries
+NEAR = 2_000_000  # maximum gap between a busy process's readings of its two clocks (median of several)
 
 
 def skew(lab, name="n1"):
@@ -66,7 +66,7 @@ def test_bump_both_ways_with_hot_threads_and_exact_healing(lab, ask):
 @needs_lab
 def test_drift_runs_at_its_rate_and_strobe_shows_both_times(lab, ask):
     skewed(ask, lab, "1", rate=1.5)
-    first = lab.ask("n1")  # both figures are of one answer: whatever else the machine does, they belong together
+    first = lab.ask("n1")  # skew and monotonic time come from one reply, so they match under any load
     time.sleep(0.3)
     then = lab.ask("n1")
     assert abs((then["skew"] - first["skew"]) / S - 0.5 * (then["mono"] - first["mono"])) < 0.02
@@ -99,7 +99,7 @@ def test_children_and_stopped_processes_are_reached_and_healed(lab, ask):
     ask("undo", token="0")
     assert abs(skew(lab) - 7 * S) < NEAR
     lab.ask("n1", "fork")
-    later = subprocess.Popen(["nsenter", "--net=" + lab.netns("n1"), "sleep", "30"])  # comes inside the window, by exec
+    later = subprocess.Popen(["nsenter", "--net=" + lab.netns("n1"), "sleep", "30"])  # starts during the fault, through exec
     try:
         until(lambda: clocks.is_patched(later.pid), 1)
         figures = ask("undo", token="1")
@@ -170,7 +170,7 @@ def test_a_process_that_ends_while_its_clock_is_changed_is_gone_and_no_other_mis
         os._exit(0)
     with vdso.Memory(pid) as memory:
         os.kill(pid, signal.SIGKILL)
-        os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)  # it has ended, and its parent has not asked
+        os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)  # it has exited but has not been reaped
         if listed_once_more:
             os.waitpid(pid, 0)
             monkeypatch.setattr(Stopped, "_listed", lambda self: [pid])
@@ -191,7 +191,7 @@ def test_changes_add_up_without_a_jump():
 
 
 def assembled(name, tmp_path):
-    """Bytes of a stub's source, by whichever assembler is here."""
+    """Assemble a stub's source with whichever assembler is installed, and return its bytes."""
     source, obj, flat = AGENT / "clock" / f"stub_{name}.s", tmp_path / "stub.o", tmp_path / "stub.bin"
     if name == "x86_64" and shutil.which("as") and shutil.which("objcopy") and os.uname().machine == "x86_64":
         steps = [["as", source, "-o", obj], ["objcopy", "-O", "binary", "-j", ".text", obj, flat]]

@@ -1,7 +1,7 @@
-"""Clocks on kernels that guard processes' code: proc_mem.force_override=ptrace (the default of newer ones) and =never, and Yama's scope 3.
+"""Tests of the clock patch on kernels that protect processes' code.
 
-The kernel's answers are given in its place, by its own rule (fs/proc/base.c, proc_mem_foll_force): through /proc/PID/mem only who traces a
-process may change its code, or nobody; ptrace itself writes in any case.
+These are proc_mem.force_override=ptrace (the default on newer kernels) and =never, and Yama's scope 3. The tests simulate Linux's rule
+(fs/proc/base.c, proc_mem_foll_force): only a tracer, or nobody, may change code through /proc/PID/mem, while ptrace itself always can.
 """
 
 import errno
@@ -24,7 +24,7 @@ S = 1_000_000_000
 
 @pytest.fixture(params=["ptrace", "never"])
 def guarded(request, monkeypatch):
-    """What was written by whom: "file" or "ptrace"."""
+    """The method of each write so far: "file" or "ptrace"."""
     pwrite, poke, written = os.pwrite, ptrace.Stopped.poke, []
 
     def guard(fd, data, at):
@@ -48,7 +48,7 @@ def test_a_clock_is_changed_observed_and_healed_where_code_is_guarded(guarded):
             vdso.apply(pid, Params(offset=-4 * S), 5)
         except PermissionError:
             pytest.skip("ptrace of an own child is forbidden here")
-        vdso.apply(pid, Params(offset=3 * S), 5)  # the patch is there: its other bank is written
+        vdso.apply(pid, Params(offset=3 * S), 5)  # already patched, so this writes the other bank
         before, shown, after = observe({pid: vdso.read_whole(pid)})[pid]
         assert before <= shown - 3 * S <= after
         healed, plan = guarded and vdso.remove(pid), vdso.image()

@@ -1,4 +1,4 @@
-"""Wrong clocks by what programs of several languages say themselves: redis (C), the JVM, Node.js, Python, Go where there is a compiler."""
+"""Tests that programs in several languages see the skewed clock: Redis (C), Java, Node.js, Python and Go, where installed."""
 
 import sys
 import time

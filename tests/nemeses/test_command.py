@@ -1,4 +1,4 @@
-"""An operator's command as a line of a schedule: what it is told, what is recorded of it, and what ends it."""
+"""Tests of the `command` fault: its environment, what is recorded, and how it is cancelled."""
 
 import asyncio
 import tomllib
@@ -32,7 +32,7 @@ class Db(Target):
 
 
 class Cluster:
-    """Two nodes; commands end as told by `ends`, or never."""
+    """Two fake nodes, on which commands return `ends` or never finish."""
 
     def __init__(self, ends=None):
         self.nodes = [Node("n1", 0, label="shop-db-1"), Node("n2", 1, label="shop-db-2")]
@@ -53,7 +53,7 @@ class Cluster:
 
 
 class Plane:
-    """Keeps what is owed, as the real one does."""
+    """A fake fault backend that keeps pending undo actions, as the real one does."""
 
     def __init__(self):
         self.owed, self.leaving = {}, []

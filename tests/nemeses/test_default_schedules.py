@@ -1,4 +1,4 @@
-"""Drawn schedules can provoke what their faults are for, on 1, 3 and 5 nodes."""
+"""Tests that random schedules can provoke what their faults are meant to, on 1, 3 and 5 nodes."""
 
 from itertools import pairwise
 

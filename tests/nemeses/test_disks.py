@@ -1,4 +1,4 @@
-"""Disk faults on real processes that write: what they lose, what errors they see, how slow they become, and that it is over afterwards."""
+"""Tests of disk faults on real writer processes: lost data, errors, slowness, and recovery afterwards."""
 
 import asyncio
 import json
@@ -49,7 +49,7 @@ async def test_power_loss_keeps_what_was_synced_and_loses_the_rest(tmp_path):
         outcome = await strike(made, Power(), ["n1", "n2"])
         assert outcome.result == "injected", outcome.why
         done = {node: writer.done() for node, writer in made.writers.items()}
-        assert not any(writer.errors() for writer in made.writers.values())  # nobody saw the lights go out
+        assert not any(writer.errors() for writer in made.writers.values())  # no node saw an error before it was killed
         for shown in outcome.evidence["nodes"].values():
             assert shown["returned"] == 0 and shown["replayed"] and shown["lost"]["bytes_lost"] > 0
         assert (await made.plane.traces()) == ["n1 is killed", "n2 is killed"]
@@ -155,7 +155,7 @@ async def test_a_disk_that_somebody_holds_stays_dead_and_its_node_down_until_it_
             copy.kill()
             await copy.wait()
         assert "the disk of n1 is dead" in healed["ours"] and not healed["healed"]
-        assert len(made.ended) == 0 and made.writers["n1"].process.poll() is not None  # not started to fail at once
+        assert len(made.ended) == 0 and made.writers["n1"].process.poll() is not None  # not restarted, since it would fail at once
         assert (await made.plane.heal())["healed"]
         await until(lambda: made.writers["n1"].done() > 10, 5)
 

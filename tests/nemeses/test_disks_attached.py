@@ -1,4 +1,4 @@
-"""Disk faults on containers of others: files are damaged and the disk is slowed; their volumes are never shut down or filled."""
+"""Tests of disk faults on attached containers: files can be damaged and disks slowed, but volumes are never shut down or filled."""
 
 import os
 import signal
@@ -30,7 +30,7 @@ pytestmark = [
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def attached(tmp_path_factory):
-    """Three containers, with a volume each, that nobody prepared for us; and the cluster that is attached to them."""
+    """A cluster attached to three ordinary containers, each with its own volume."""
     import docker
 
     from splitbrain.harness.clusters.docker.cluster import DockerCluster

@@ -1,4 +1,4 @@
-"""Disk faults on whole clusters, seen from outside; and that nothing of them is left, however a run ends."""
+"""Tests of disk faults on whole clusters, and that no disk is left behind however a run ends."""
 
 import json
 import os
@@ -56,7 +56,7 @@ sys.exit(run_in_bubble(main))
 
 @needs_disks
 def test_a_local_run_holds_no_disk_of_anothers(tmp_path):
-    """Its mounts are a copy of the host's: a power cut elsewhere could not mount its disk anew as long as the local run lived."""
+    """The sandbox copies the host's mounts. If it kept them, another run could not remount its disk after a power loss."""
     run, mount = f"held{os.getpid()}", tmp_path / "disk"
     plan = {"run": run, "nodes": {"n1": {"image": str(tmp_path / loops.image_name(run, "n1")), "mount": str(mount)}}, "autoclear": False}
     (device,) = volumes.make(plan)["devices"].values()
@@ -137,7 +137,7 @@ def test_heal_frees_the_disks_of_a_docker_run_that_was_killed(tmp_path):
     def disks():
         return [file for file in Path("/sys/block").glob("loop*/loop/backing_file") if f"splitbrain-{mark}-" in _text(file)]
 
-    assert len(disks()) == 3  # as its containers, they stay until a command removes them
+    assert len(disks()) == 3  # like the run's containers, they remain until a command removes them
     healed = splitbrain("heal")
     assert mark in healed.stdout and disks() == [], healed.stdout
 

@@ -1,4 +1,4 @@
-"""What a control group's counters say of one device, in both versions."""
+"""Tests parsing of a control group's I/O counters, in cgroup v1 and v2."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""A disk in a mount namespace of its own: seen from inside alone, gone with it, and no other run's disk is held by a copy."""
+"""Tests that a volume in a separate mount namespace is visible only there, disappears with it, and holds no other run's disk."""
 
 import json
 import os

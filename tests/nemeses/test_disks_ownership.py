@@ -1,4 +1,4 @@
-"""Whose files a node writes: what is damaged without being named is the node's own data alone. Real mounts, in a namespace of their own."""
+"""Tests that only a node's own data is damaged unless a path is given, using real mounts in separate namespaces."""
 
 import os
 import shutil
@@ -25,7 +25,7 @@ ENTER = "import os, sys, time; os.chroot(sys.argv[1]); os.chdir('/'); print('rea
 
 
 class Lab:
-    """Folders of a host, and processes with a root of their own that see some of them, as containers do."""
+    """Host folders, and chrooted processes that have some of them mounted, as containers do."""
 
     def __init__(self, folder):
         self.host, self.roots, self.processes = folder / "host", folder / "roots", []
@@ -38,7 +38,7 @@ class Lab:
         return place
 
     def container(self, mounts):
-        """Path in it -> folder or file of the host, or "tmpfs"; its pid."""
+        """Start a fake container and return its pid. `mounts` maps paths in it to host folders or files, or to "tmpfs"."""
         root = self.roots / str(len(self.processes))
         root.mkdir(parents=True)
         steps = [f"mount --bind '{root}' '{root}'"]
@@ -57,7 +57,7 @@ class Lab:
         return process.pid
 
     def place(self, pid, *folders, others=None, **given):
-        """As the plane tells the agent of an attached node."""
+        """Return the place that the fault backend would send to the agent for an attached node."""
         told = [{"path": path, "what": "a volume", "names": [], "why": "", **given} for path in folders]
         return {"root": f"/proc/{pid}/root", "pids": [pid], "whose": {"folders": told, "others": others or {}}}
 
@@ -105,7 +105,7 @@ def test_a_folder_that_another_one_has_too_is_found_on_the_disk_whatever_it_is_c
     place = lab.place(pid, "/data", others={"web": [other, []]})
     says = refused(place)
     assert "/data is a volume, shared with web. " in says and "-p 'files=/data/**'" in says
-    assert files(place, "/data/**") == (["/data/wal/1.log"], ["web"])  # the way out works as it is typed, and says who else has the files
+    assert files(place, "/data/**") == (["/data/wal/1.log"], ["web"])  # the hint works as printed, and the other user is reported
 
 
 def test_one_that_looks_after_the_whole_host_shares_nothing_in_particular(lab):

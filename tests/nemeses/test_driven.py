@@ -1,4 +1,4 @@
-"""The whole room together: names expand, the interpreter drives, nodes are broken and healed, the history says so, and it replays."""
+"""An end-to-end test of the package: a random schedule is generated, run, healed, recorded in the history, and read back for replay."""
 
 import asyncio
 import time

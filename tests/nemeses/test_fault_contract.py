@@ -1,7 +1,7 @@
-"""What every registered fault promises, on real processes: injected with evidence or skipped with why, healed, healed again, no trace left.
+"""Tests the contract of every registered fault: it is injected with evidence or skipped with a reason, heals twice, and leaves no trace.
 
-A fault is tested here from the day on which it is registered. Links, processes, limits and clocks: three nodes in namespaces; disks: a
-node on a file system of its own.
+Newly registered faults are included automatically. Disk faults run on one node with its own volume, and all others on three nodes in
+namespaces.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from testkit.nemeses.lab import NET, Lab, needs_lab
 from testkit.nemeses.link_talk import Far
 
 NODES = ["n1", "n2", "n3"]
-# May be skipped here, and by which words: there is no target, maybe no name server. All others must be made if their mechanism works.
+# The faults that may be skipped here, each with a word from its reason. All others must be injected if their mechanism works.
 SKIPPED = {"dns": "name", "upgrade": "no target", "membership": "no target", "clients": "clients", "command": "no cluster"}
 ASKED = {"chunks": {"chunk_kib": 1}, "command": {"run": "true"}}  # defaults otherwise; the node's files are small
 TALK = f"import socket, sys\ns = socket.create_connection(('{NET}2', 9100))\nprint('on', flush=True)\nsys.stdin.read()"
@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_lab, pytest.mark.as
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def beside():
-    """A plane over three nodes, two of which hold a TCP connection."""
+    """A fault backend for three nodes, two of which have a TCP connection."""
     lab = Lab()
     plane = AgentPlane(lab, lambda kind, fields: None, lambda line: None)
     enter = ["nsenter", "--net=" + lab.netns("n1")]
@@ -52,7 +52,7 @@ async def beside():
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def on_a_disk(tmp_path_factory):
-    """A plane over one node with a disk of its own; the other two are names: one node is a minority, which may be damaged."""
+    """A fault backend for one node with its own volume. Two more exist in name only, so that it is a minority and may be damaged."""
     if why := disk_lab.why_not():
         pytest.skip(why)
     async with disk_lab.lab(tmp_path_factory.mktemp("disk"), 3, ["n1"]) as made:
@@ -64,7 +64,7 @@ async def nobody():
 
 
 async def injected(fault, plane):
-    """The outcome on n1; a refusal by the plane is what a run records as skipped."""
+    """Inject the fault into n1 and return (result, reason, evidence). As in a run, a refusal by the backend counts as skipped."""
     view = View(NODES, {}, nobody, Random(1), 1.0)
     try:
         outcome = await fault.inject(plane, "1", ["n1"], parameters(fault, ASKED.get(fault.name, {}), "a test", failover_s=1.0), view)
@@ -91,7 +91,7 @@ async def test_fault_contract(name, plane):
     else:
         assert result == "injected", why
         assert evidence["in_place"] and evidence["mechanism"], evidence
-    for _ in range(2):  # twice is once
+    for _ in range(2):  # healing is idempotent
         healed = await fault.heal(plane, "1")
         assert healed.result == "healed", healed
     assert await plane.traces() == []

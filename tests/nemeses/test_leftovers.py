@@ -1,4 +1,4 @@
-"""What a dead run left is found wherever it was put down: in either record, and in the marks of versions before there was one."""
+"""Tests that a dead run's leftovers are found in either shared record, and in the cgroup attributes that earlier versions wrote."""
 
 import contextlib
 import json
@@ -48,7 +48,7 @@ def test_a_dead_runs_claims_are_ended_on_whichever_record_they_stand(service, pl
 
 @contextlib.contextmanager
 def group(pid, controller):
-    """A group with this process alone, which takes attributes."""
+    """Yield a control group that holds only this process and supports extended attributes."""
     found = cgroups.tree(controller)
     if found is None:
         pytest.skip(f"needs writable control groups of {controller}")

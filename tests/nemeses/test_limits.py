@@ -1,4 +1,4 @@
-"""Limits on live processes, seen from inside and from outside: what each takes, that nothing is left, whoever has to undo it."""
+"""Tests of resource limits on live processes: their effect, and that nothing is left behind whoever undoes them."""
 
 import contextlib
 import json
@@ -56,7 +56,7 @@ for line in sys.stdin:
 
 
 class Victim:
-    """A process of a node that does as it is told."""
+    """A process in a node that executes commands from the test."""
 
     def __init__(self, lab, node="n1", user=()):
         inside = ["nsenter", "--net=" + lab.netns(node), *user, sys.executable, "-I", "-c", PROGRAM]
@@ -118,7 +118,7 @@ def ours(lab):
 
 
 def compared(victim, control, seconds=0.4):
-    """Share of a CPU that the victim gets, and what an unlimited process gets beside it: the machine may be busy with others."""
+    """Return the CPU shares of the victim and of an unlimited control process. The control accounts for a busy machine."""
     for each in (victim, control):
         each.process.stdin.write(f"spin {seconds}\n")
     return [json.loads(each.process.stdout.readline()) for each in (victim, control)]
@@ -276,7 +276,7 @@ def test_what_both_left_is_found_by_the_runs_name(lab, victim):
 
 @needs_lab
 def test_a_group_of_the_nodes_own_gets_back_what_stood_there(lab):
-    """As in a container: the value is restored, by the agent or, if it and its watchdog are gone, from the mark on the group."""
+    """As in a container, the quota is restored by the agent or, if it and its watchdog are killed, by `heal`."""
     own = Own(lab)
     try:
         own.cpu = [50000, 100000]
@@ -318,7 +318,7 @@ def share_of(pid, seconds):
 
 
 def apart(folder):
-    """A ledger whose claims nobody else sees."""
+    """Return a ledger with a private record of claims."""
     ledger = Ledger()
     ledger.learn({"note": "run", "details": ["r1", 8.0, str(folder / "record")]})
     return ledger
@@ -382,7 +382,7 @@ def test_every_kind_of_deed_that_limits_note_can_be_undone():
 
 
 def test_version_2_writes_one_file_and_groups_where_the_controller_is_passed_on(tmp_path, monkeypatch):
-    """The second version as a tree of plain files: which file is written, what is restored, where a group would be made."""
+    """Simulate cgroup v2 with plain files, and check what is written and restored, and where a group would be created."""
     root = tmp_path / "cgroup"
     (root / "system.slice" / "db.service").mkdir(parents=True)
     (root / "cgroup.controllers").write_text("cpu memory\n")
@@ -405,12 +405,12 @@ def test_version_2_writes_one_file_and_groups_where_the_controller_is_passed_on(
     ledger.claims.drop("cpu", [where])
     assert groups.leave("n1") == []
     assert (service / "cpu.max").read_text() == "max 100000\n" and ledger.changes == {} and not (tmp_path / "record").exists()
-    (service / "cgroup.procs").write_text(f"{os.getpid()}\n1\n")  # a stranger lives there too
+    (service / "cgroup.procs").write_text(f"{os.getpid()}\n1\n")  # an unrelated process is in the group too
     assert groups._make("n1", os.getpid()) == str(root / "system.slice" / "splitbrain_r1_n1")
 
 
 def test_a_process_that_has_just_ended_is_no_limit_that_was_not_put_back(monkeypatch):
-    """One of another user that ends on EMFILE: its heal was said to have failed."""
+    """Another user's process that exits on EMFILE must not make the heal fail."""
 
     def refuse(*_):
         raise PermissionError(1, "not yours")

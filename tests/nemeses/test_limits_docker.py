@@ -1,4 +1,4 @@
-"""Limits on containers, from inside and on the host: one of another user, without capabilities, read-only, is limited as well."""
+"""Tests of resource limits on containers, including a read-only one that runs as another user without capabilities."""
 
 import asyncio
 import os
@@ -37,7 +37,7 @@ pytestmark = [
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def cluster(tmp_path_factory, images):  # noqa: F811
-    """Two containers that are not ours: one as hard to reach as can be, one with limits of its own already."""
+    """Two attached containers: one locked down as far as possible, and one that already has its own limits."""
     client = docker.from_env()
     tag = recipe_tag(Echo({}), Echo({}).recipe())
     made = []
@@ -111,7 +111,7 @@ async def test_memory_ends_who_takes_more_and_then_nobody(cluster):
 
 
 async def serves(cluster):
-    """Whether four clients at once are answered: the descriptor of one that has ended could be used once more."""
+    """Return True if four clients at once get answers. A single one might just reuse a closed descriptor."""
     try:
         return all(await asyncio.wait_for(asyncio.gather(*(ask(cluster, cluster.nodes[0]) for _ in range(4))), 1))
     except (TimeoutError, OSError):
@@ -125,7 +125,7 @@ async def test_descriptors_of_another_users_process(cluster):
     assert not await serves(cluster)
     figures = await plane.undo("1")
     assert figures["in_place"] and figures["exercised"], figures
-    await until(lambda: serves(cluster), 5)  # this one ends on EMFILE: then it was started again
+    await until(lambda: serves(cluster), 5)  # this service exits on EMFILE, and has been restarted
     assert lines(cluster, "n1") == before
 
 

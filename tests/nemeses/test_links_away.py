@@ -1,4 +1,4 @@
-"""Links of a node that is down and has no address, as a killed container: the others' are struck, and its own when it is back."""
+"""Tests of link faults while a node is down without an address: other links are affected at once, and its own when it is back."""
 
 import pytest
 
@@ -41,7 +41,7 @@ async def test_a_cut_is_made_without_it_and_cuts_it_when_it_is_back(lab, plane):
     words = "n3 is down: its links are affected when it is back"
     assert waits == {("n1", "n2"): None, ("n2", "n1"): None, ("n1", "n3"): words, ("n3", "n1"): words}
     assert lab.hears("n2") == {"3", "3v6"}
-    plane.away.clear()  # it has an address again, and somebody says so
+    plane.away.clear()  # n3 has an address again
     await plane.renew(["n3"])
     assert lab.hears("n1") == set() and lab.hears("n3") == {"2", "2v6"}
     figures = await plane.undo("1")

@@ -1,4 +1,4 @@
-"""Names that do not resolve: a real question of a real process to a real (small) name server, before, during and after."""
+"""Tests of the DNS fault with real queries to a small name server, before, during and after the fault."""
 
 import json
 import os
@@ -120,7 +120,7 @@ def test_killed_agents_leave_names_that_resolve(lab, victims):
 
 @needs_lab
 def test_of_two_harnesses_the_first_that_ends_leaves_the_others_silence(lab):
-    """Also: what is dropped counts for both, and the first one's name server need not answer yet."""
+    """Dropped answers count for both, and the first undo succeeds although names do not resolve yet."""
     ordinary = {**lab.places()["n1"], "pids": [lab.asker.pid]}
     two = [Harness(lab, f"{name}{os.getpid()}", links=True) for name in ("one", "two")]
     try:

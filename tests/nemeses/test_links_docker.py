@@ -1,6 +1,6 @@
-"""Faults of links between containers, measured by processes in the containers' own network namespaces; nothing is left afterwards.
+"""Tests of link faults between containers, measured by processes in the containers' network namespaces.
 
-Fewer than in namespaces of our own (test_links_shapes): the mechanisms are the same, what differs is where veths, addresses and names are.
+There are fewer than in `test_links_shapes.py`, because the mechanisms are the same. Only the veth pairs, addresses and names differ.
 """
 
 import asyncio
@@ -57,7 +57,7 @@ def udp(near, address, number, quiet_s=0.3):
 
 
 def tables():
-    """The host's nft tables, as text; none where nft is not there."""
+    """Return the host's nft tables as text, or "" if nft is not installed."""
     try:
         return subprocess.run(["nft", "list", "tables"], capture_output=True, text=True).stdout
     except FileNotFoundError:

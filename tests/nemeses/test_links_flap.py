@@ -1,4 +1,4 @@
-"""Flapping links and a cut after a change of address, as the nodes' own heartbeats show them."""
+"""Tests of flapping links, and of a partition after a change of address, observed through the nodes' heartbeats."""
 
 import asyncio
 import subprocess
@@ -28,7 +28,7 @@ async def plane(lab):
 
 
 def changes(lab, seconds):
-    """How often n2's hearing of n1 (a heartbeat each 20 ms) stopped or began within so many seconds, and the share of time it was heard."""
+    """Watch n1's heartbeats at n2. Return (how often they stopped or resumed, the share of time in which they arrived)."""
     end, heard, before, states = time.monotonic() + seconds, lab.ask("n2")["heard"].get("1", 0), None, []
     while time.monotonic() < end:
         time.sleep(0.06)
@@ -64,7 +64,7 @@ async def test_another_cut_of_the_same_pair_stays_while_one_flaps(lab, plane):
 
 
 def shut(lab, rule):
-    """Somebody's own firewall in n2; "" removes it."""
+    """Install an unrelated firewall rule in n2, or remove it if `rule` is ""."""
     inside = ["nsenter", "--net=" + lab.netns("n2"), "nft", "-f", "-"]
     table = f"table inet theirs {{ chain i {{ type filter hook input priority 0; {rule} }}; }}" if rule else "delete table inet theirs"
     subprocess.run(inside, input=table, text=True, check=True)
@@ -110,7 +110,7 @@ async def test_a_node_that_comes_back_with_another_address_is_still_cut(lab, pla
     readdress(1, 9)
     lab.place = moved
     try:
-        assert "1" in lab.hears("n2", 0.2)  # nobody has said yet that it moved
+        assert "1" in lab.hears("n2", 0.2)  # the agent has not been told of the new address yet
         await plane.renew(["n1"])
         assert "1" not in lab.hears("n2", 0.2)
         figures = await plane.undo("1")

@@ -1,6 +1,6 @@
-"""Worse links between hosts of their own, each with an agent that reaches no other: measured by real processes, with nft and without.
+"""Tests of degraded links between hosts that each have their own agent, measured by real processes, with and without nft.
 
-The hosts are namespaces here; test_ssh_cluster has some that are reached by ssh.
+The hosts are namespaces here; `test_ssh_cluster.py` uses real ssh.
 """
 
 import json
@@ -74,7 +74,7 @@ def on_n1(lab, *command):
 
 
 def leftovers(lab):
-    """What is left of us on the sending host, besides the cuts' own table."""
+    """Return our remaining tables, qdiscs and interfaces on the sending host, except the table for blocked links."""
     found = on_n1(lab, "sh", "-c", "nft list tables; tc qdisc show; ip -br link").stdout
     return [line for line in found.splitlines() if "_out" in line or "clsact" in line or "sbh" in line]
 
@@ -251,7 +251,7 @@ def test_netem_is_left_aside_by_itself_when_all_who_could_undo_it_are_killed(que
 
 
 def wire_of(agent):
-    """The process that carries frames: the agent's child."""
+    """Return the pids of the agent's children, that is, of the forwarder."""
     return [int(pid) for pid in subprocess.run(["pgrep", "-P", str(agent)], capture_output=True, text=True).stdout.split()]
 
 
@@ -301,11 +301,11 @@ def test_when_all_three_are_killed_a_lease_ends_what_has_one_and_heal_removes_th
     assert again == {"removed": [], "left": []}
 
 
-AHEAD = 1e6  # the receiver's clock, against the sender's
+AHEAD = 1e6  # how far the receiver's clock is ahead of the sender's
 
 
 def came(*delays_ms, spared_ms=(0.3, 0.2), whole=True):
-    """Probes sent each ms; how long each took."""
+    """Return the arrivals of probes that were sent 1 ms apart and had these delays, together with baseline probes."""
     spared = [Came(SPARED | i, i / 1e3, AHEAD + i / 1e3 + each / 1e3, True) for i, each in enumerate(spared_ms)]
     return spared + [Came(i, i / 1e3, AHEAD + i / 1e3 + each / 1e3, whole) for i, each in enumerate(delays_ms)]
 

@@ -1,4 +1,4 @@
-"""What a worsened link does to frames, against its definition, in simulated time with seeded dice; and frames as a wire carries them."""
+"""Tests of the link model against its definition, in simulated time with a seeded RNG, and of segmentation and checksums."""
 
 import struct
 from random import Random
@@ -12,7 +12,7 @@ FRAME = bytes(14) + bytes(range(100))
 
 
 def deliveries(quality, count=2000, apart_s=0.001, seed=1):
-    """[(number, due - sent, frame)] of a train, in the order of delivery."""
+    """Send frames through the model. Return it, and (number, delay, frame) for each delivery in order."""
     line = Line(quality, Random(seed))
     found = []
     for number in range(count):
@@ -32,7 +32,7 @@ def test_delay_with_jitter_stays_within_its_bounds_and_keeps_the_order():
     line, came = deliveries(Quality(delay_ms=50, jitter_ms=10))
     assert [number for number, *_ in came] == list(range(2000))
     assert all(0.040 <= late <= 0.060 for _, late, _ in came)
-    assert 0.048 < sum(late for _, late, _ in came) / 2000 < 0.060  # an order that is kept makes late ones hold up the next
+    assert 0.048 < sum(late for _, late, _ in came) / 2000 < 0.060  # because order is kept, a late frame delays the next
     assert line.counts["delayed"] == 2000
 
 
@@ -111,7 +111,7 @@ def folded(data):
 
 
 def is_right(frame):
-    """Both checksums of a frame hold, and its lengths are true."""
+    """Return True if both checksums and the length field of a frame are correct."""
     six = frame[12:14] == b"\x86\xdd"
     start = 54 if six else 34
     if six:
@@ -125,7 +125,7 @@ def is_right(frame):
 
 
 def packet(six, protocol, payload, rng):
-    """A frame as a veth gives it: the transport's checksum holds the sum of the pseudo header only."""
+    """Build a frame as a veth delivers it: the transport checksum covers only the pseudo-header."""
     ends = rng.randbytes(32 if six else 8)
     if protocol == 6:
         transport = struct.pack(">HHIIBBHHH", 1, 2, 0xFFFFFF00, 7, 5 << 4, 0x98, 500, 0, 0)  # FIN excepted: ACK, PSH, CWR

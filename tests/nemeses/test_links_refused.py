@@ -1,7 +1,7 @@
-"""What the kernel's netem refuses goes another way, with everything else, and nothing half-made stays.
+"""Tests that all links move to the fallback mechanism when netem refuses a configuration, and that nothing half-installed remains.
 
-Another queue stands in for netem, which refuses what kernels refuse, in their words (net/sched/sch_netem.c, check_netem_in_tree); where the
-kernel has netem, so does netem itself.
+A stand-in refuses what Linux refuses, with the same message (net/sched/sch_netem.c, check_netem_in_tree). The real netem is tested too
+where it is available.
 """
 
 import re
@@ -29,7 +29,7 @@ SLOW, DOUBLE = Degraded(Quality(rate_kbit=100), PORT, PORT), Degraded(Quality(du
 
 
 class Kernel:
-    """Takes one pair, or some that double nothing."""
+    """A fake netem that accepts a single pair, or several that do not duplicate."""
 
     mechanism = "netem"
 
@@ -65,7 +65,7 @@ def test_what_netem_refuses_goes_the_second_way_with_all_others_until_no_link_is
     second.seen = 2
     assert both.counts() == {ONE: {"seen": 9}, TWO: {"seen": 2}}  # what netem had counted still counts
     both.put({ONE: SLOW})
-    assert (netem.now, second.now) == ({}, {ONE: SLOW})  # no link changes its way without need
+    assert (netem.now, second.now) == ({}, {ONE: SLOW})  # links do not switch mechanisms without need
     both.put({})
     both.put({TWO: DOUBLE})
     assert (netem.now, second.now, both.mechanism) == ({TWO: DOUBLE}, {}, "netem") and both.counts() == {TWO: {"seen": 7}}
@@ -106,7 +106,7 @@ async def lab(request):
 
 
 def queues(lab):
-    """Our queueing disciplines, wherever they may be."""
+    """Return our qdiscs in all of the lab's namespaces."""
     found = [subprocess.run([*each, "tc", "qdisc", "show"], capture_output=True, text=True).stdout for each in lab.enter.values()]
     return [line for each in found for line in each.splitlines() if re.search("htb|pfifo |tbf|netem", line)]
 
@@ -128,7 +128,7 @@ async def test_duplicates_beside_a_slow_link_are_made_and_the_slow_one_stays_slo
 
 
 def test_a_ledger_forgets_a_port_that_refused(monkeypatch):
-    """Whoever heals after a dead agent is told of what may be there, not of what was taken away."""
+    """The ledger must list only queues that may exist, not those that were already removed."""
     from splitbrain.nemeses.agent.quality import netem
 
     there: list[str] = []
@@ -148,5 +148,5 @@ def test_a_ledger_forgets_a_port_that_refused(monkeypatch):
     with pytest.raises(OSError, match="cannot mix"):
         made.put({ONE: SLOW, TWO: DOUBLE})
     assert there == [] and ledger.changes == {}
-    made.put({ONE: SLOW})  # as before: it is made anew, not taken for there
+    made.put({ONE: SLOW})  # the queue is created again, not assumed to exist
     assert there and made.counts().keys() == {ONE}

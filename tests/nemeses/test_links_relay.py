@@ -1,4 +1,4 @@
-"""Relay mode: streams between real processes are late and slow, connections break; what a stream has not is refused."""
+"""Tests of delays, rate limits and resets in relay mode, and that faults on single packets are refused there."""
 
 import asyncio
 import time

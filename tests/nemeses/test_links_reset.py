@@ -1,4 +1,4 @@
-"""Resets seen by real TCP peers: both ends get ECONNRESET at once, idle or busy; others' connections and new ones are untouched."""
+"""Tests of resets with real TCP peers: both ends get ECONNRESET at once, idle or busy, and other and new connections are unaffected."""
 
 import json
 import subprocess
@@ -140,7 +140,7 @@ async def test_over_a_slow_link_connections_are_reset_all_the_same(lab, plane):
 
 
 def own_port(lab, peer):
-    """The port of n1's connection to this address."""
+    """Return the local port of n1's connection to this address."""
     command = ["nsenter", "--net=" + lab.netns("n1"), "ss", "-Htn", f"dst {peer}"]
     return subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()[3].rpartition(":")[2]
 

@@ -1,7 +1,6 @@
-"""Worsened links between real processes in network namespaces: each effect measured by them, and its absence after the heal.
+"""Tests of degraded links between real processes in network namespaces, which measure each effect and its absence after the heal.
 
-Every way is tried: netem where the kernel has it, and the process that carries frames. Originals are held back by nft on the bridge, or by
-tc filters where the program nft is not there.
+Every mechanism is tried: netem where it is available, and the forwarder with nft or with tc filters.
 """
 
 import json
@@ -42,13 +41,13 @@ class NoNft(Lab):
 
 
 class NoNetem(NoNft):
-    """A lab whose agent finds no netem where there is one."""
+    """A lab whose agent does not use netem even where it is available."""
 
     without = "netem_trial.why_not = lambda way: 'not here'"
 
 
 WAYS = {"as-found": Lab, "without-nft": NoNft, "without-netem": NoNetem}
-EVERY_WAY = {  # the others differ in nothing that the way could change, but for netem itself: with it they all go its way
+EVERY_WAY = {  # the tests that run with every mechanism; the others use the default one
     "test_a_delay_is_what_round_trips_take_on_both_families_and_tcp",
     "test_a_cut_over_a_delay_lets_nothing_through_and_leaves_the_delay_when_it_ends",
     "test_whatever_is_killed_the_link_is_whole_again_and_nothing_is_left",
@@ -83,7 +82,7 @@ async def plane(lab):
 
 
 def leftovers(lab):
-    """What is left of us in the lab's root namespace, besides the cuts' own table."""
+    """Return our remaining tables, qdiscs and interfaces in the lab, except the table for blocked links."""
     shell = "nft list tables; tc qdisc show; tc filter show dev lab2 egress; ip -br link"
     done = subprocess.run(["nsenter", "--net=" + lab.netns("home"), "sh", "-c", shell], capture_output=True, text=True)
     traces = ("held", "clsact", "mirred", "sbh", "htb", "netem")
@@ -222,7 +221,7 @@ async def test_what_cannot_be_is_said(lab, plane):
 
 
 def carriers(agent):
-    """The process that carries frames, the agent's child; none where netem does it."""
+    """Return the forwarder's pid, or [] if netem is in use."""
     return [int(pid) for pid in subprocess.run(["pgrep", "-P", str(agent)], capture_output=True, text=True).stdout.split()]
 
 

@@ -1,4 +1,4 @@
-"""Cuts by policy rules, which have no lease: nodes that go down, and runs that die, leave nothing behind that `heal` does not find."""
+"""Tests that policy rules, which have no lease, are cleaned up when nodes go down or runs die."""
 
 import errno
 import json
@@ -26,7 +26,7 @@ def lab(monkeypatch):
 
 @pytest.fixture
 def harness(lab):
-    """Begins a run; all of them end with the test."""
+    """A function that starts a run's agent. All of them are closed after the test."""
     made = []
 
     def begin(name):

@@ -1,4 +1,4 @@
-"""Sizes count what a fault strikes together once, and whom it cannot strike only where there is nobody else."""
+"""Tests that selectors count co-located nodes as one, and choose ineligible nodes only if there are no others."""
 
 from random import Random
 
@@ -34,7 +34,7 @@ async def test_a_minority_of_nodes_with_sidecars_is_no_majority(seed):
 @pytest.mark.parametrize("seed", range(5))
 async def test_whose_links_are_not_its_own_is_drawn_last(seed):
     assert await resolve("halves", view(seed, linkless=frozenset(NODES[2:]))) in (["n1"], ["n2"])
-    assert len(await resolve("halves", view(seed, linkless=frozenset(NODES[1:])))) == 3  # one alone has no half: it is said why not
+    assert len(await resolve("halves", view(seed, linkless=frozenset(NODES[1:])))) == 3  # one eligible node has no half, so all nodes count
 
 
 @pytest.mark.parametrize("seed", range(5))

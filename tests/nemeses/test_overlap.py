@@ -1,4 +1,4 @@
-"""Several harnesses stop one node, or change its clock, at once: the sum counts, and whoever ends last gives back what was there before."""
+"""Tests of several harnesses pausing one node or skewing its clock at once: effects combine, and the last to end restores the original."""
 
 import os
 import signal
@@ -87,7 +87,7 @@ def test_clocks_that_two_harnesses_change_show_the_sum(lab, two, first_ends_firs
     skew(two[0], lab, offset_ns=5 * S)
     assert f"run {two[0].run}" in skew(two[1], lab, offset_ns=-100 * S)["note"] and seen(lab) == -95.0
     lab.ask("n1", "fork")
-    time.sleep(0.3)  # sweeps of both: neither may take the other's part away
+    time.sleep(0.3)  # both agents sweep meanwhile, and neither may remove the other's offset
     assert seen(lab) == -95.0
     ending = two if first_ends_first else two[::-1]
     figures = ending[0].ask("undo", token="1")

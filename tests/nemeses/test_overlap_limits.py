@@ -1,4 +1,4 @@
-"""Several harnesses limit one node at once: the strictest counts, whoever ends last gives back what stood there before the first."""
+"""Tests of several harnesses limiting one node at once: the strictest limit applies, and the last to end restores the original."""
 
 import os
 import resource
@@ -124,7 +124,7 @@ for line in sys.stdin:
 
 @needs_lab
 def test_children_that_were_born_under_a_limit_get_their_parents_own(lab, two):
-    """Also one whose parent has ended, and one that nobody has looked at."""
+    """This includes a child that no agent has noticed yet."""
     inside = ["nsenter", "--net=" + lab.netns("n1")]
     parent = subprocess.Popen([*inside, sys.executable, "-c", BREEDS], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
     children = []
@@ -186,7 +186,7 @@ def test_a_draw_is_never_a_better_priority_than_the_thread_had(lab, two):
 
 
 def test_a_lease_that_others_ended_ends_the_agent(tmp_path):
-    """It hung for longer than a lease and its watchdog too: what it believes to hold is gone, and it says so."""
+    """If others have released its claims, as after a long hang, the agent must not go on as if it held them."""
     place = str(tmp_path / "record")
     with bare_agent([sys.executable, "-I", "-u", str(AGENT)]) as ask:
         ask("open", run="late", links=False, record=place)
@@ -220,7 +220,7 @@ def test_the_claims_of_a_dead_run_are_ended_and_not_those_of_who_ends_them(tmp_p
 
 
 def test_who_may_have_less_meanwhile_than_he_had_gets_what_he_may_have(tmp_path):
-    """A process that lowers its hard limit while it is limited: more than that is refused."""
+    """A process may lower its hard limit during the fault, and a higher soft limit would then be refused."""
     place, process, claims = str(tmp_path / "record"), subprocess.Popen(["sleep", "60"]), Claims()
     where = f"{process.pid}:{identify(process.pid).started}"
     try:

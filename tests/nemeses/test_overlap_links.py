@@ -1,4 +1,4 @@
-"""Several harnesses break the same links at once: a cut is a cut, whoever else delays it; each counts, and each heals its own."""
+"""Tests of several harnesses affecting the same links: a partition holds despite another's delay, and each counts and heals its own."""
 
 import os
 import time
@@ -62,7 +62,7 @@ def test_a_cut_holds_while_another_harness_delays_the_link(lab, two, cut_first):
 def test_a_cut_says_so_where_who_delays_the_link_does_not_heed_it(lab, two):
     cutting, delaying = two
     assert delay(delaying)["in_place"]
-    os.kill(delaying.pids["pid"], 19)  # it hangs: its packets go on
+    os.kill(delaying.pids["pid"], 19)  # the agent hangs, but its forwarder keeps delivering
     try:
         found = do(cutting, "cut")
     finally:
@@ -92,7 +92,7 @@ def test_a_link_is_worsened_by_one_harness_and_the_other_says_why_not(lab, two):
     assert delay(two[0])["in_place"]
     with pytest.raises(AssertionError, match=f"another harness .run {two[0].run}. degrades these links"):
         delay(two[1])
-    assert delay(two[0], "2")["in_place"]  # its own may add up
+    assert delay(two[0], "2")["in_place"]  # one harness's own faults may overlap
     assert two[0].ask("undo", token="2")["in_place"]
     figures = two[0].ask("undo", token="1")
     assert figures["in_place"] and figures["exercised"]

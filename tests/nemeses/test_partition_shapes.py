@@ -1,4 +1,4 @@
-"""Every shape against its definition, for every cluster of up to seven nodes."""
+"""Tests every partition shape against its definition, for all clusters of up to seven nodes."""
 
 from itertools import combinations, permutations
 from random import Random
@@ -16,7 +16,7 @@ CLUSTERS = [[f"n{i}" for i in range(1, n + 1)] for n in range(1, 8)]
 
 
 def heard(pairs, nodes):
-    """node -> whom it hears, itself included."""
+    """Return, for each node, the nodes whose packets it receives, including itself."""
     return {node: {source for source in nodes if (source, node) not in set(pairs)} for node in nodes}
 
 
@@ -80,7 +80,7 @@ def test_majorities_always_meet():
 
 
 async def partitioned(shape, n, targets=(), **params):
-    """node -> whom it hears, after Partition itself has chosen the pairs; n1 is primary."""
+    """Inject a Partition with n1 as primary. Return, for each node, the nodes whose packets it receives."""
 
     async def primaries():
         return ["n1"]

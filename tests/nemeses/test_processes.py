@@ -1,4 +1,4 @@
-"""Ends of processes: asked for gracefully, or come by themselves under a limit; each seen on real processes through the plane."""
+"""Tests of graceful stops, and of processes that exit under a limit, on real processes through the fault backend."""
 
 import asyncio
 import os
@@ -113,7 +113,7 @@ async def test_each_limit_is_injected_through_the_plane_and_healed(lab, plane, f
     assert outcome.result == "injected" and outcome.evidence["mechanism"] == mechanism.name, outcome
     healed = await fault.heal(plane, "1")
     assert healed.result == "healed", healed
-    assert (await fault.heal(plane, "1")).result == "healed"  # twice is once
+    assert (await fault.heal(plane, "1")).result == "healed"  # healing is idempotent
     assert await plane.traces() == []
 
 
@@ -143,7 +143,7 @@ async def test_who_ends_under_a_limit_is_no_finding_and_is_started_again(lab, pl
     assert healed.result == "healed" and healed.evidence["started_again"] == ["n1"] and healed.evidence["exercised"]
     assert lab.services["n1"].poll() is None
     assert ("may-exit-no-more", {"token": "1", "nodes": ["n1"]}) in plane.events
-    assert plane.n1_was_up["may-exit-no-more"]  # started again by then: news of its end, however late, is no finding
+    assert plane.n1_was_up["may-exit-no-more"]  # it was already restarted, so a late report of its exit is not an anomaly
 
 
 @needs_lab

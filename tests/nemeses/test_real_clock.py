@@ -1,4 +1,4 @@
-"""The machine's own clock, set: refused in containers; elsewhere against a clock that only the test has."""
+"""Tests of setting the machine's real clock, using a fake clock, and that it is refused in containers."""
 
 import os
 import time
@@ -18,7 +18,7 @@ SECOND = 1_000_000_000
 
 @pytest.fixture
 def clock(monkeypatch):
-    """A wall clock of the test's own, 1000 s ahead of the monotonic one; nothing real is ever set."""
+    """A fake wall clock, 1000 s ahead of the monotonic one. The real clock is never set."""
     state = {"apart": 1000 * SECOND, "set": 0}
 
     def set_clock_difference(nanoseconds):
@@ -31,7 +31,7 @@ def clock(monkeypatch):
 
 @pytest.fixture
 def ledger(tmp_path):
-    """Makes ledgers of runs that share a record."""
+    """A function that creates ledgers for runs that share one record."""
 
     def make(run="r1"):
         made = Ledger()

@@ -1,4 +1,4 @@
-"""Schedules: from files and from names, as generators in simulated time, and back into files. No node, no sleeping."""
+"""Tests of schedules in simulated time: parsing, generation from fault names, execution, and recording."""
 
 import tomllib
 from itertools import pairwise
@@ -113,7 +113,7 @@ def test_a_wrong_schedule_is_refused_with_a_way_out(tmp_path, text, says):
 
 
 def test_a_line_without_a_target_strikes_one_node_unless_its_shape_or_pairs_say_whom(tmp_path):
-    """A clock has shapes too, and they name nobody: such a line was once in place on no node at all."""
+    """A clock fault also has a `shape`, but that selects no nodes."""
 
     def target(line):
         return driver(tmp_path, f'[[line]]\nat = "5s"\n{line}').lines[0].target
@@ -145,7 +145,7 @@ def test_kinds_that_expand_overlap(tmp_path):
 
 
 def complete(after):
-    """Completions after so many ns; ops whose target is "fails" fail."""
+    """Return a function that completes each operation `after` ns later. Operations whose target is "fails" fail."""
 
     def end(op):
         failed = isinstance(op.value, dict) and op.value.get("target") == "fails"

@@ -1,4 +1,4 @@
-"""Lines that wait, chain, and leave values to the seed: whole schedules in simulated time. No node, no sleeping."""
+"""Tests of conditions, chained lines, random values and mixes, by running whole schedules in simulated time."""
 
 from itertools import pairwise
 from random import Random
@@ -26,7 +26,7 @@ def driver(tmp_path, text, **changes):
 
 
 def ends(op):
-    """Client ops take 10 ms; `bad` ones fail, `lost` ones are info. Faults take 100 ms; those on n5 fail."""
+    """Complete an operation. Clients' take 10 ms; "bad" ones fail and "lost" ones are unknown. Faults take 100 ms, and fail on n5."""
     if isinstance(op.process, int):
         return Op(-1, op.time + S // 100, op.process, {"bad": FAIL, "lost": INFO}.get(op.value, OK), op.f, op.value)
     failed = op.value.get("target") == "n5"
@@ -34,7 +34,7 @@ def ends(op):
 
 
 def struck(made, load=None, facts=(), end_s=60.0):
-    """[(time in s, line or "heal n", fault)] of each nemesis invocation. The last fact only moves the time to the end."""
+    """Return (seconds, fault or "heal", line number) for each nemesis invocation. An extra fact moves the time to the end."""
     faults = made.generator(0, round(end_s * S))
     whole = any_of(clients(load), faults) if load is not None else faults
     facts = [(round(at * S), f, value) for at, f, value in [*facts, (end_s + 1, "over", None)]]

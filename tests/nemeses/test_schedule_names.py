@@ -1,4 +1,4 @@
-"""Schedules speak of nodes by their owner's names: in targets, pairs, conditions. What is recorded has n1, n2, ..."""
+"""Tests that schedules accept the user's own node names in selectors, pairs and conditions, and translate them to n1, n2, ..."""
 
 import pytest
 
@@ -32,7 +32,7 @@ def lines(*raw):
         ("one of Redis", "one of n1 and n2"),
         ("others of redis.1, n3", "others of n1 and n3"),
         (["shop_primary_1", "redis.1"], ["n3", "n1"]),
-        ("primary", "primary"),  # who says so now, as ever
+        ("primary", "primary"),  # still the keyword, not the service of that name
         ("role:primary", "role:primary"),
         ("role:Redis", "role:redis"),
         ("primary.1", "n3"),

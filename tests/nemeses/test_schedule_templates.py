@@ -1,4 +1,4 @@
-"""The schedules that are shipped: each is read for clusters of 3 and 5 nodes, and does what its sentence says, in simulated time."""
+"""Tests that each shipped schedule loads for 3 and 5 nodes and does what its description says, in simulated time."""
 
 import pytest
 
@@ -21,7 +21,7 @@ def driver(name, nodes=3, seed=7, **changes):
 
 
 def played(made, facts=(), load=()):
-    """[(seconds, line, fault)] until 60 s; ops of clients are told as completions at these times."""
+    """Simulate 60 s and return (seconds, line, fault) for each nemesis invocation. `load` is (number of writes, their interval)."""
     generator = made.generator(0, 60 * S)
 
     def ends(op):

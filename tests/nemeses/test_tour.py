@@ -1,4 +1,4 @@
-"""Faults on a whole local cluster, as a run makes them and as nodes see them; those of the other clusters stand with their tests."""
+"""Tests faults on a whole local cluster, injected as in a run and observed by the nodes. Other clusters have their own such tests."""
 
 import json
 import os

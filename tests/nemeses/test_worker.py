@@ -1,4 +1,4 @@
-"""Nemesis ops over a plane that answers from memory: what is recorded is what was proved."""
+"""Tests of the nemesis worker with a fake fault backend: it records only what was verified."""
 
 from random import Random
 
@@ -21,7 +21,7 @@ NODES = ["n1", "n2", "n3"]
 
 
 class Plane:
-    """Everything works unless told otherwise: `leaks`, `down` nodes, `refuses`, `lost`."""
+    """A fake fault backend on which everything works, unless `leaks`, `down`, `refuses` or `lost` says otherwise."""
 
     def __init__(self, leaks=False, down=(), refuses="", lost=False):
         self.leaks, self.down, self.refuses, self.lost, self.calls = leaks, set(down), refuses, lost, []

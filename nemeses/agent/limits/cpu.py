@@ -22,7 +22,7 @@ from .group_values import PERIOD_US, share_above, share_of, where_of_group
 from .limits import Limit
 
 WINDOW_PERIODS = 6
-SLACK = 1.4  # the periods at both ends of the window may be used up in full
+SLACK = 1.4  # tolerance factor: the partial periods at both ends of the window may each get a full quota
 LEAST_PERCENT = 0.1
 LOOKS = 4  # windows are averaged, because on a busy host the throttling process may wake up late once
 

@@ -31,7 +31,6 @@ class Memory(Limit):
     """A limit on memory, in bytes above the usage at the start. If faults overlap, the smallest headroom applies."""
 
     name = "memory"
-    kills = True
 
     def __init__(self, ledger: Ledger) -> None:
         found = tree("memory")

@@ -24,7 +24,7 @@ from .other_harnesses import OtherHarnesses
 from .receiver_table import InetTable
 
 Pair = tuple[str, str]
-Place = dict[str, Any]  # harness.cluster.Place as JSON
+Place = dict[str, Any]  # the harness's `Place` (a node's pids, namespace and addresses) as JSON
 if TYPE_CHECKING:  # older Python versions on hosts do not support | between classes
     Mechanism = BridgeTable | InetTable | BlackholeRules
 

@@ -17,7 +17,6 @@ from ..network.nft import plain
 from ..network.packet_sockets import MARK, PASS
 
 ROUNDS, APART_S = 3, 0.008  # the first packet may wait for address resolution
-NONCE_BYTES = 8
 
 
 class HostProbes:

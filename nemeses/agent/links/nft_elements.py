@@ -17,6 +17,7 @@ from collections.abc import Iterable
 from ..busy import stretch
 
 AddressPair = tuple[str, str]
+# Constants from linux/netlink.h and linux/netfilter/nf_tables.h, without their prefixes.
 NETFILTER, BRIDGE = 12, 7
 BEGIN, END, ERROR, DONE = 16, 17, 2, 3
 NFTABLES = 10  # subsystem

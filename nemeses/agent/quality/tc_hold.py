@@ -25,6 +25,7 @@ from ..network.ports import Port, dump
 from ..undo.changes import UNDO
 from ..undo.ledger import Ledger
 
+# Constants from linux/rtnetlink.h, linux/pkt_sched.h and linux/pkt_cls.h, without their prefixes.
 NEW_LINK, DEL_LINK, NEW_QDISC, DEL_QDISC, NEW_FILTER, DEL_FILTER, GET_FILTER = 16, 17, 36, 37, 44, 45, 46
 REQUEST, ACK, EXCLUSIVE, CREATE = 0x1, 0x4, 0x200, 0x400
 CLSACT, CLSACT_HANDLE, INGRESS, EGRESS = 0xFFFFFFF1, 0xFFFF0000, 0xFFFFFFF2, 0xFFFFFFF3

@@ -31,7 +31,7 @@ class Ledger:
     def __init__(self, pipe: int | None = None) -> None:
         self.run, self.lease_s = "", 8.0
         self.changes: dict[tuple[str, str], Any] = {}  # (kind, key) -> the data that the kind's undo function needs
-        self.claims = Claims()  # on values that other harnesses may change too
+        self.claims = Claims()  # for values that other harnesses may change too
         self.group_users: dict[str, set[tuple[str, str]]] = {}  # control group that we made -> its users (controller, node)
         self._pipe = pipe
 
