@@ -92,8 +92,9 @@ def _unclaimed(process: Process, every: list[Claims]) -> list[str]:
     done = []
     where = where_of(process)
     if halted(process.pid) and not any(claims.others("stop", where) for claims in every):
-        os.kill(process.pid, signal.SIGCONT)
-        done.append(f"process {process.pid} was stopped")
+        with contextlib.suppress(ProcessLookupError):  # a process that has just exited also counts as halted
+            os.kill(process.pid, signal.SIGCONT)
+            done.append(f"process {process.pid} was stopped")
     with contextlib.suppress(OSError, vdso.Unpatchable):  # we may not read the process, or it has exited
         if not any(claims.others("clock", where) for claims in every) and vdso.remove(process.pid):
             done.append(f"the clock of process {process.pid} was wrong")

@@ -139,6 +139,7 @@ class Claims:
         if not wanted:
             return {}
         with self.record.changing() as content:
+            wanted = [where for where in wanted if f"{kind} {where}" in content["things"]]  # another run may have removed some meanwhile
             done = self._drop(content, self.run, kind, wanted)
             self._forget(content)
         return done

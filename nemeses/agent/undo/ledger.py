@@ -88,6 +88,6 @@ class Ledger:
             try:
                 UNDO[kind](key, how)
                 self.changes.pop((kind, key), None)
-            except OSError as error:
-                left.append(f"{kind} of {key} was not undone: {error}")
+            except Exception as error:  # one failure must not keep the older changes in effect
+                left.append(f"{kind} of {key} was not undone: {describe(error)}")
         return left

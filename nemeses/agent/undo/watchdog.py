@@ -14,6 +14,7 @@ If both are killed at once, `leftovers.py` has to clean up later.
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import select
@@ -67,5 +68,7 @@ def watch(pipe: int, agent: int) -> int:
     if status is None:
         status = os.waitpid(agent, 0)[1]
     # This also runs after a clean exit, which is harmless because undoing is idempotent.
-    ledger.undo()
+    for failure in ledger.undo():
+        with contextlib.suppress(OSError):  # the harness, which reads stderr, may be dead
+            os.write(2, f"{failure}\n".encode(errors="replace"))
     return 0 if status == 0 else 3
