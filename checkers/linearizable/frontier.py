@@ -156,7 +156,7 @@ def _enter(state, acted, content, used, was_content, now, bit, guard, beam, last
            heads_r, rows_r, note_r, heads_a, rows_a, note_a):  # fmt: skip
     """Mark every operation that the state satisfies, then add the configuration to the reached table, the arrived table, or both.
 
-    It has arrived if the returning operation (`bit`) is satisfied. If that was already so before the last step (`was_content`), arriving
+    It has arrived if the returning operation (`bit`) is satisfied. If that was already so before the last step (`was_satisfied`), arriving
     again gains nothing until the operation is applied. A satisfied write may still be applied, so such a configuration is also expanded
     further.
     """
@@ -266,8 +266,8 @@ def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: 
         rows_r, rows_a = _room(rows_r, note_r, many), _room(rows_a, note_a, many)
         for i in range(many):
             if front[i, ALIVE] == 1:
-                _enter(front[i, STATE], front[i, ACTED], front[i, CONTENT], front[i, USED], False, now, bit, guard, beam, last, match, same,
-                       heads_r, rows_r, note_r, heads_a, rows_a, note_a)  # fmt: skip
+                _enter(front[i, STATE], front[i, ACTED], front[i, CONTENT], front[i, USED], False, now, bit, guard, beam,
+                       last, match, same, heads_r, rows_r, note_r, heads_a, rows_a, note_a)  # fmt: skip
         # The reached table is also the work queue: expanding a row appends its successors.
         done = 0
         while done < note_r[SIZE]:

@@ -1,6 +1,6 @@
-"""Pairs of checkers that decide the same question and were made apart, and models of which one implies the other.
+"""Pairs of independently written checkers that decide the same question, and chains of models of which each implies the next.
 
-The tests hold them against each other on some hundred histories, bench/prove_agreement.py on hundreds of thousands.
+The tests compare them on some hundred histories, and the agreement validation in bench/ on hundreds of thousands.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ DECIDED = ("strict-serializable", "serializable", "snapshot-isolation")
 
 
 class Judge(NamedTuple):
-    """A checker with its options under a model; `see` changes the history to what it reads."""
+    """A checker with its options and expected model. `see` converts a history to the form that the checker reads."""
 
     name: str
     expected: str
@@ -39,7 +39,10 @@ class Judge(NamedTuple):
 
 
 class Pair(NamedTuple):
-    """Two that must agree; of what is decided at least a share of `least` is invalid, and as much valid."""
+    """Two checkers that must agree on the histories from `make`.
+
+    At least the share `decided` must be decided by both. Of those, at least the share `least` must be valid, and as many invalid.
+    """
 
     make: Callable[[random.Random, bool], History]
     one: Judge
@@ -86,7 +89,7 @@ PAIRS: dict[str, Pair] = {
 
 
 def agree(pair: Pair, unique: bool, seeds: Sequence[int]) -> Counter[Any]:
-    """Both decide, and alike. Where nothing was observed, some say valid and others unknown; there are few of these."""
+    """Assert that both checkers give the same verdict wherever both decide, and that they decide most histories."""
     kinds: Counter[Any] = Counter()
     for seed in seeds:
         history = pair.make(random.Random(seed), unique)
@@ -99,7 +102,7 @@ def agree(pair: Pair, unique: bool, seeds: Sequence[int]) -> Counter[Any]:
 
 
 def implied(unique: bool, seeds: Sequence[int]) -> Counter[Any]:
-    """No model holds whose weaker one is broken, and each is broken whose weaker one is; what must be decided is."""
+    """Assert that a history that violates a model violates all stronger ones, and that most histories are decided."""
     kinds: Counter[Any] = Counter()
     for seed in seeds:
         history = txn_history(random.Random(seed), unique)
@@ -117,5 +120,5 @@ def implied(unique: bool, seeds: Sequence[int]) -> Counter[Any]:
 
 
 def shown(history: History) -> list[tuple[Any, ...]]:
-    """The ops in short."""
+    """Return the operations in short form, for a failure message."""
     return [(op.index, op.process, op.type, op.f, op.value) for op in history.ops]

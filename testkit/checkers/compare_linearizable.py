@@ -22,7 +22,7 @@ class Compared(NamedTuple):
 
 
 def compare(history, kind):
-    """What the checker says differently from the oracle."""
+    """Return where the checker differs from the oracle on one history, with statistics about it."""
     observes = kind == "observing-cas"
     checker = LinearizableRegister(MODEL.get(kind, "cas-register"), failed_cas="observes" if observes else "nothing")
     verdict = checker.check(history, CheckContext(expected="linearizable"))

@@ -11,7 +11,7 @@ CHECKERS = {"queue": Queue, "stack": Stack, "priority-queue": PriorityQueue, "se
 
 
 class Compared(NamedTuple):
-    """What was seen of one history."""
+    """The differences found on one history, and statistics about it."""
 
     differences: list[str]
     invalid: bool
@@ -23,7 +23,7 @@ class Compared(NamedTuple):
 
 
 def compare(history, kind, smallest=False):
-    """The checker's verdict against the oracle's, and each anomaly against its own proof."""
+    """Compare the checker's verdict with the oracle's, and verify each anomaly's witness."""
     checker = CHECKERS[kind](first="smallest") if smallest else CHECKERS[kind]()
     verdict, truth = checker.check(history, CONTEXT), linearizable(history, kind, smallest)
     differences = []

@@ -19,7 +19,7 @@ class Compared(NamedTuple):
 
 
 def compare(history, name):
-    """What the checker says differently from the oracle."""
+    """Return where the checker differs from the oracle on one history, with statistics about it."""
     thing, model, settings = oracle.THINGS[name]
     verdict = Linearizable(model, **settings).check(history, LINEARIZABLE)
     by_definition = oracle.linearizable(oracle.operations(history, ("cas",) if "failed_cas" in settings else ()), thing)

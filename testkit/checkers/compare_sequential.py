@@ -33,7 +33,7 @@ def by_definition(history, model, kind):
 
 
 def compare(history, kind):
-    """What the checkers say differently from the oracle; unknown is allowed where values repeat or refusals observe."""
+    """Return where the checkers differ from the oracle. `unknown` is allowed if values repeat or failed cas count as observations."""
     differences, invalid, unknown = [], {}, {}
     for model in OF_KIND[kind]:
         verdict = checker(model, kind).check(history, CheckContext(expected=model))

@@ -20,7 +20,7 @@ class Compared(NamedTuple):
 
 
 def compare(history, kind, way):
-    """What the checkers say differently from the oracle; what they call unknown must have had nothing to look at, or doubtful values."""
+    """Return where the checkers differ from the oracle. `unknown` is allowed only if nothing was observed or values are ambiguous."""
     differences, invalid = [], set()
     by_definition = {}
     for name, checker in CHECKERS.items():

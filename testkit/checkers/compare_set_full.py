@@ -19,7 +19,7 @@ class Compared(NamedTuple):
 
 
 def compare(history, context):
-    """What the checker says differently from the oracles."""
+    """Return where the checker differs from the oracles on one history, with statistics about it."""
     wanted = oracle.by_definition(history, context)
     strict = SetFull().check(history, msgspec.structs.replace(context, expected="linearizable"))
     weak = SetFull().check(history, msgspec.structs.replace(context, expected="serializable"))
@@ -54,7 +54,10 @@ def compare(history, context):
 
 
 def _against_orders(history, context, found):
-    """Without removes, an element has an order exactly if nothing is found about it; with removes, what is found has none."""
+    """Yield differences from a search of all orders of each element's operations.
+
+    Without removes, an element has an order exactly if it has no finding. With removes, one that has a finding has no order.
+    """
     told = {element for type_, element in found if type_ in ("lost-write", "stale-read", "phantom-element", "resurrected")}
     ops = oracle.operations(history, context)
     removed = {o.value for o in ops if o.f == "remove"}

@@ -11,7 +11,7 @@ def check(history, **options):
 
 
 def compare(recorded, bound):
-    """What the checker measures differently from the definition."""
+    """Return (where the checker's measurements differ from the definition, whether the history is invalid)."""
     expected = oracle_staleness.figures(recorded)
     found = measured(by_key(recorded, "auto", "nothing", "cas-register"), None, [op.time for op in recorded.ops])
     told = {one.read.call: (*one.versions, *one.nanoseconds) for one in found.behind}

@@ -1,7 +1,7 @@
-"""Small random histories of objects and of register transactions that several checkers can judge.
+"""Small random histories of objects and of register transactions that several checkers can check.
 
-Each op acts on one real object at a moment between its two lines; then, sometimes, an answer is spoilt. Some ops fail (they did not act),
-some have no known outcome (they acted or not), some are still open at the end.
+Each operation takes effect on one real object between its invocation and completion. Then a result is sometimes corrupted. Some operations
+fail without effect, some have an unknown outcome, and some are still pending at the end.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from splitbrain.harness.op import Op
 
 
 def act(object_: str, state: list[Any], f: str, value: Any) -> tuple[Any, bool]:
-    """(answer, whether it succeeded); the state changes."""
+    """Apply an operation to the state in place. Return (its result, whether it succeeded)."""
     if f in ("read", "peek"):
         return (state[-1] if object_ in ("register", "stack") else state[0]) if state else None, True
     if f == "write":
@@ -46,7 +46,7 @@ ADDS = {"queue": ("enqueue", "dequeue"), "stack": ("push", "pop"), "priority-que
 
 
 def object_history(rng: random.Random, object_: str, unique: bool = True, cas: bool = False, crash: float = 0.15) -> History:
-    """4 to 11 ops of 2 to 5 processes on one object; `crash`: the share of unknown outcome."""
+    """Return a history of 4 to 11 operations by 2 to 5 processes on one object. `crash` is the share with an unknown outcome."""
     ops: list[Op] = []
     state: list[Any] = []
     processes = list(range(rng.randint(2, 5)))
@@ -98,7 +98,7 @@ def object_history(rng: random.Random, object_: str, unique: bool = True, cas: b
 
 
 def _spoil(rng: random.Random, ops: list[Op], take: str) -> None:
-    """Exchange the answers of two removals or reads, or make one up."""
+    """Exchange the results of two removes or reads, or invent one."""
     answers = [op for op in ops if op.type == "ok" and op.f == take]
     if len(answers) >= 2 and rng.random() < 0.8:
         one, other = rng.sample(answers, 2)
@@ -108,7 +108,7 @@ def _spoil(rng: random.Random, ops: list[Op], take: str) -> None:
 
 
 def as_transactions(history: History) -> History:
-    """Reads and writes of one register as transactions of one micro-op on key 0."""
+    """Convert the reads and writes of one register to transactions of one micro-op on key 0."""
     ops = []
     for op in history.ops:
         mop = ["r", 0, op.value] if op.f == "read" else ["w", 0, op.value]
@@ -117,7 +117,7 @@ def as_transactions(history: History) -> History:
 
 
 def txn_history(rng: random.Random, unique: bool = True) -> History:
-    """3 to 8 transactions of up to 3 micro-ops on two or three keys, at a store that is now and then stale, torn or late."""
+    """Return 3 to 8 transactions of up to 3 micro-ops on two or three keys, on a database that is sometimes stale, torn or late."""
     ops: list[Op] = []
     versions: dict[int, list[Any]] = {0: [None], 1: [None], 2: [None]}
     keys, fresh = rng.randint(2, 3), 0

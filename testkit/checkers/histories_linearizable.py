@@ -1,4 +1,4 @@
-"""Larger valid register histories: clients that overlap, each op taking effect at one moment within its interval; some crash, some fail."""
+"""Larger valid register histories. Clients overlap, each operation takes effect within its interval, and some crash or fail."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from splitbrain.harness.op import Op
 def valid_history(
     count: int, seed: int, *, clients: int = 5, keys: int = 1, kind: str = "unique", crashed: int = 0, fail: float = 0.02, values: int = 5
 ) -> History:
-    """`count` ops on registers that start as null. kind: unique | duplicates | cas (values drawn from `values`); `crashed` ops in all."""
+    """Return `count` operations, `crashed` of them with an unknown outcome, on registers that start as null.
+
+    `kind` is unique, duplicates or cas. The last two use only `values` different values.
+    """
     rng = random.Random(f"{kind} {seed}")
     store: dict[str, Any] = {}
     ops: list[Op] = []

@@ -1,4 +1,4 @@
-"""Large list-append histories of our own making: clients against one store, each transaction at one moment between its two ops."""
+"""Large generated list-append histories: clients of one database, each transaction taking effect between invocation and completion."""
 
 import random
 
@@ -7,12 +7,12 @@ from splitbrain.harness.op import Op
 
 
 def valid_history(count, seed, clients=12, keys=8, writes_a_key=24, stale=0.0):
-    """Strictly serializable, with failed and crashed transactions; with `stale`, that share of transactions misses the newest element."""
+    """Return a strictly serializable history with failed and crashed transactions; the share `stale` misses the newest element."""
     return of_clients("append", _act, count, seed, clients, keys, writes_a_key, stale)
 
 
 def of_clients(f, act, count, seed, clients, keys, writes_a_key, stale):
-    """Transactions of reads and of writes called f, done by act(mops, store, stale) -> mops with what was read."""
+    """Simulate transactions of reads and of writes named `f`. `act(mops, store, stale)` runs one and returns it with the values read."""
     rng = random.Random(seed)
     ops, live, fresh, written, store = [], list(range(keys)), keys, {}, {}
     processes, waiting = list(range(clients)), {}  # client -> (micro-ops, when acted on: outcome)

@@ -1,6 +1,6 @@
-"""Larger histories of the general models: valid ones, ones with a planted violation, and ones with many crashed ops.
+"""Larger histories of the object models: valid ones, ones with a planted violation, and ones with many crashed operations.
 
-Clients overlap; each op takes effect at one moment within its interval; a crashed one at that moment, later, or never.
+Clients overlap, and each operation takes effect within its interval. A crashed one may also take effect later, or never.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ PLANTED = {
 
 
 class _Source:
-    """Clients of an object that is as it should be."""
+    """Simulates the clients of a correct object."""
 
     def __init__(self, model: str, clients: int, seed: int) -> None:
         self.thing = next(thing for thing, name, _ in THINGS.values() if name == model)
@@ -70,7 +70,7 @@ class _Source:
         return History(self.ops)
 
     def ask(self, process: int) -> tuple[str, Any]:
-        """Takes as often as puts, so that nothing grows."""
+        """Choose the next operation, taking as often as putting so that the object does not grow."""
         f, argument = self.thing.ask(self.rng, self.state, process)
         if isinstance(self.state, tuple) and len(self.state) > 4 and hasattr(self.thing, "puts"):
             f, argument = self.rng.choice(sorted(self.thing.takes)), None
@@ -85,18 +85,18 @@ class _Source:
 
 
 def valid(model: str, count: int, clients: int, seed: int) -> History:
-    """`count` ops, all completed."""
+    """Return a valid history of `count` operations, all completed."""
     return _Source(model, clients, seed).run(count, frozenset())
 
 
 def crashed(model: str, count: int, crashing: int, seed: int, clients: int = 5) -> History:
-    """`count` ops of which `crashing` crash, spread over all of it."""
+    """Return a valid history of `count` operations, of which `crashing` random ones crash."""
     source = _Source(model, clients, seed)
     return source.run(count, frozenset(source.rng.sample(range(count), crashing)))
 
 
 def plant(model: str, history: History) -> tuple[History, int]:
-    """The history with one answer falsified, near its end; where."""
+    """Return the history with one result near its end falsified, and the index of that result."""
     if model == "semaphore":
         return _more_than_there_are(history)
     f, false = PLANTED[model]
@@ -110,7 +110,7 @@ def plant(model: str, history: History) -> tuple[History, int]:
 
 
 def _more_than_there_are(history: History) -> tuple[History, int]:
-    """One decr too many, after all others."""
+    """Append decrements until there is one more than the semaphore has permits."""
     net = sum((op.f == "incr") - (op.f == "decr" and op.value == 1) for op in history.ops if op.type == "ok")
     net += sum(op.f == "incr" for op in history.ops if op.type == "info")
     ops = list(history.ops)

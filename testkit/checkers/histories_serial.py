@@ -1,7 +1,7 @@
-"""Large histories of register transactions that are valid by how they were made, and anomalies to plant in them.
+"""Large histories of register transactions that are valid by construction.
 
-Transactions run against a store, each at a moment between its invocation and its completion (or reading a snapshot at its start and
-committing at its end, if nobody has overwritten its keys). Written values are unique, or repeat on purpose.
+Each transaction runs at a moment between its invocation and its completion. With snapshots, it reads at its start and commits at its end if
+nobody has overwritten its keys. Written values are unique, or repeat on purpose.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ Mops = list[list[Any]]
 
 
 class Log:
-    """Ops as they happen."""
+    """Records operations as they happen."""
 
     def __init__(self) -> None:
         self.ops: list[Op] = []
@@ -25,13 +25,13 @@ class Log:
         self.ops.append(Op(len(self.ops), len(self.ops), process, type_, "txn", mops))
 
     def ok(self, process: int, mops: Mops) -> None:
-        """A transaction with nobody beside it."""
+        """Record a successful transaction that overlaps no other."""
         self.emit(process, "invoke", [[f, k, None if f == "r" else v] for f, k, v in mops])
         self.emit(process, "ok", mops)
 
 
 class Store:
-    """Values by key; `fresh` gives a value to write, unique, or one of `values` (more than 0) that repeat."""
+    """The simulated database. `fresh` returns a value to write: a unique one or, if `values` is not 0, one of that many."""
 
     def __init__(self, rng: random.Random, values: int = 0) -> None:
         self.rng, self.values = rng, values
@@ -43,7 +43,7 @@ class Store:
         return self.rng.randrange(self.values) if self.values else self.written
 
     def run(self, mops: Mops, view: dict[Any, Any] | None = None) -> tuple[Mops, dict[Any, Any]]:
-        """The micro-ops with what they read, and what they leave, on the store as it is or as it was."""
+        """Run micro-ops on the current state or on the snapshot `view`. Return them with the values read, and the writes."""
         base, local = self.now if view is None else view, {}
         done: Mops = []
         for f, key, value in mops:
@@ -67,7 +67,12 @@ def valid_history(
     by_sessions: bool = False,
     crashed: float = 0.02,
 ) -> History:
-    """hot: share of micro-ops on key 0; values: how many written values there are (0: all differ); crashed: share of info and of fail."""
+    """Return a valid history of `txns` transactions.
+
+    hot      the share of micro-ops on key 0
+    values   the number of different written values; 0 for all unique
+    crashed  the share of transactions that end as info, and also the share that fail
+    """
     rng = random.Random(seed)
     log, store = Log(), Store(rng, values)
     names = list(range(processes))
@@ -98,7 +103,7 @@ def _mop(rng: random.Random, store: Store, keys: int, hot: float, reads: float) 
 
 
 def _act(rng: random.Random, store: Store, mops: Mops, view: dict[Any, Any] | None, crashed: float) -> list[Any]:
-    """Its outcome, with what its completion will show."""
+    """Try to commit a transaction. Return its outcome and the micro-ops for its completion."""
     done, local = store.run(mops, view)
     late = view is not None and any(store.now.get(key) != view.get(key) for key in local)
     if late or rng.random() < crashed:
@@ -111,7 +116,7 @@ def _act(rng: random.Random, store: Store, mops: Mops, view: dict[Any, Any] | No
 
 
 def tpcc_like(seed: int, txns: int, *, sessions: int = 24, warehouses: int = 1) -> History:
-    """Rows as keys, as in TPC-C: new orders, payments, order status, deliveries, stock levels, in its mix; the order of sessions alone."""
+    """Return a history with the transaction mix of TPC-C and its rows as keys, ordered only within sessions."""
     rng = random.Random(seed)
     log, store = Log(), Store(rng)
     orders: dict[tuple[int, int], list[tuple[int, list[int]]]] = {}

@@ -1,4 +1,4 @@
-"""Histories of sessions of our own making: clients against one store, and anomalies to plant in them; as ops and as Plume's text."""
+"""Generated histories of sessions on one database, and anomalies to plant in them, as operations and in Plume's text format."""
 
 import random
 from typing import NamedTuple
@@ -13,7 +13,7 @@ class Line(NamedTuple):
 
 
 def valid(count, seed, sessions=12, keys=40, life=24):
-    """Serial: each transaction reads the newest values; 3 % abort. Keys are retired after `life` writes."""
+    """Return serial transactions that each read the newest values; 3 % abort. Keys are retired after `life` writes."""
     rng = random.Random(seed)
     live, fresh, written, store, made = list(range(keys)), keys, {}, {}, []
     for _ in range(count):
@@ -35,7 +35,7 @@ def valid(count, seed, sessions=12, keys=40, life=24):
     return made
 
 
-# name -> transactions (session, micro-ops) in order; sessions and keys of their own. "!" before the micro-ops: aborted.
+# name -> transactions (session, micro-ops) in order, on separate sessions and keys. A leading "!" means aborted.
 PLANTS = {
     "garbage-read": [(0, "r x 7")],
     "G1a": [(0, "! w x 1"), (1, "r x 1")],
@@ -51,14 +51,14 @@ PLANTS = {
     "causality-violation": [(0, "w x 1"), (1, "r x 1, w x 2, w y 1"), (2, "r y 1, w z 1"), (3, "r z 1, r x 1")],
     "causality-violation-process": [(0, "w x 1"), (0, "w x 2, w y 1"), (1, "r y 1, w z 1"), (2, "r z 1, r x 1")],
 }  # fmt: skip
-LEVEL = {  # what each breaks first
+LEVEL = {  # the weakest level that each violates
     "fractured-read": "read-atomic", "fractured-read-process": "read-atomic",
     "causality-violation": "causal", "causality-violation-process": "causal",
 }  # fmt: skip
 
 
 def plant(made, name, seed=0, keys=10**6):
-    """The transactions with those of an anomaly at random places, in their order."""
+    """Return the transactions with those of an anomaly inserted at random places, in their order."""
     rng = random.Random(seed)
     planted = list(made)
     places = sorted(rng.randrange(len(made) + 1) for _ in PLANTS[name])
@@ -72,13 +72,13 @@ def plant(made, name, seed=0, keys=10**6):
 
 
 def as_history(made):
-    """Session after session."""
+    """Return the transactions as a history, one session after the other."""
     txns = [SessionTxn(line.session, "ok" if line.ok else "fail", [list(mop) for mop in line.mops]) for line in made]
     return history_of(sorted(txns, key=lambda txn: txn.session))
 
 
 def as_plume(made):
-    """In the order of the list, as a file that was written while it ran."""
+    """Return the transactions in Plume's format, in the order of the list, like a file written while they ran."""
     lines = []
     for number, (session, ok, mops) in enumerate(made):
         lines += [f"{f}({k},{v or 0},{session},{number if ok else -1})\n" for f, k, v in mops if ok or f == "w"]

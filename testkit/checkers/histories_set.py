@@ -1,4 +1,4 @@
-"""Large valid set histories of our own making, with what the tests then break."""
+"""Large generated set histories that are valid, for tests to break."""
 
 import random
 
@@ -7,7 +7,7 @@ from splitbrain.harness.op import Op
 
 
 def valid_set_history(adds, reads, seed=1, clients=10, removes=0.0):
-    """Linearizable: each op acts at its completion; some adds fail, some have no known outcome; every node is read at the end."""
+    """Return a linearizable history in which some adds fail or crash, and every node is read at the end."""
     rng = random.Random(seed)
     ops, store, processes = [], [], list(range(clients))
     every = max(1, adds // max(1, reads - 3))

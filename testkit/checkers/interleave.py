@@ -1,7 +1,7 @@
-"""Random small histories of clients that work at the same time: each op acts at one moment between its invocation and its completion.
+"""Small random histories of concurrent clients, in which each operation takes effect between its invocation and its completion.
 
-What is asked and how it acts (rightly, or broken in ways that were drawn) is the caller's; crashed and failed ops, processes and the order
-of events are drawn here, so that every oracle's histories have them alike.
+The caller chooses the operations and their effects, correct or faulty. Crashes, failures, processes and the order of events are sampled
+here, so that they are the same in the histories of every oracle.
 """
 
 from splitbrain.harness.history.history import History
@@ -9,7 +9,7 @@ from splitbrain.harness.op import Op
 
 
 class Asked:
-    """What an act may know: the op, its client, and the way in which it will end."""
+    """A pending operation, as the `act` callback sees it: its function, value, client and node, and the outcome that it will have."""
 
     def __init__(self, f, value, client, outcome, node):
         self.f, self.value, self.client, self.outcome, self.node = f, value, client, outcome, node
@@ -17,10 +17,10 @@ class Asked:
 
 
 def interleave(rng, ask, act, *, clients, count, crash=0.1, fail=0.1, final=(), dirty=0.0, nodes=3, haste=0.5):
-    """A history of `count` ops and then those of `final`, one after the other.
+    """Return a history of `count` concurrent operations, followed by those in `final` one after the other.
 
-    ask(rng, client) -> (f, value); act(asked) sets asked.result and perhaps asked.ext, and asked.shows if a crash shows it. An op that
-    will fail does not act, except with probability `dirty`; of those without a known outcome, half do.
+    `ask(rng, client)` returns (f, value). `act(op)` sets op.result, perhaps op.ext, and op.shows if even a crash reports the result. An
+    operation that will fail takes effect only with probability `dirty`. Of those with an unknown outcome, half do.
     """
     ops, open_, processes, started = [], {}, list(range(clients)), 0
     finals = list(final)
@@ -65,6 +65,6 @@ def interleave(rng, ask, act, *, clients, count, crash=0.1, fail=0.1, final=(), 
 
 
 def summary(history):
-    """(calls, crashed calls)."""
+    """Return the numbers of calls and of crashed calls."""
     calls = list(history.calls())
     return len(calls), sum(call.outcome == "info" for call in calls)

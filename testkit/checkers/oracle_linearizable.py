@@ -1,7 +1,7 @@
-"""The slow oracle of the register checker: linearizability straight from its definition, and random small histories to try it on.
+"""The brute-force oracle of the register checker: linearizability by its definition, and small random histories to compare on.
 
-Nothing here is imported from the checker. A history is linearizable if all completed operations and some of the open ones can be put into
-one order that keeps real time and that a sequential store explains; all keys together, so that judging them one by one is tried too.
+It imports nothing from the checker. A history is linearizable if all completed operations and some pending ones can be put into one order
+that keeps real time and that a sequential database explains. All keys are checked together, which also tests checking them one by one.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class Done(NamedTuple):
 
 
 def operations(history: History, observes: bool) -> list[Done]:
-    """All that takes part: what failed had no effect and saw nothing, unless a failed cas observes."""
+    """Return the relevant operations. Failed ones are dropped, except a failed cas if it `observes`."""
     found = []
     for invoke, done in history.calls():
         outcome = done.type if done else "info"
@@ -40,7 +40,7 @@ def operations(history: History, observes: bool) -> list[Done]:
 
 
 def linearizable(history: History, initial: Any, observes: bool = False) -> bool:
-    """Whether some order explains it, by trying all (an order's rest depends only on what is left and on the store)."""
+    """Return whether some order explains the history, by trying all, memoised on the remaining operations and the state."""
     ops = operations(history, observes)
     dead: set[tuple[frozenset[int], str]] = set()
 
@@ -70,7 +70,7 @@ def same(a: Any, b: Any) -> bool:
 
 
 def apply(f: str, value: Any, argument: Any) -> tuple[Any, Any]:
-    """(answer, new value); the answer False: not possible here."""
+    """Return (result, new value). The result is False if the operation is illegal."""
     if f in ("read", "get"):
         return value, value
     if f in ("write", "put"):
@@ -84,12 +84,12 @@ def apply(f: str, value: Any, argument: Any) -> tuple[Any, Any]:
 
 
 def random_history(rng: random.Random, kind: str) -> History:
-    """A few clients against a store that is broken in ways drawn for the history, or not at all."""
+    """Simulate a few clients of a database with randomly chosen bugs, or none."""
     return _Store(rng, kind).run()
 
 
 class _Store:
-    """Each op takes effect at a drawn moment between its call and its return (a crashed one also after), on the last value or an older."""
+    """A simulated database. Each op takes effect within its interval (a crashed one also later), on the latest or an older value."""
 
     def __init__(self, rng: random.Random, kind: str) -> None:
         self.rng, self.kind = rng, kind
@@ -141,7 +141,7 @@ class _Store:
         return self.rng.random() < self.fault[name]
 
     def value(self) -> Any:
-        """A value to write: unique, or one of a few of which some are equal to others in Python."""
+        """Return a value to write: a unique one, or one of a few, some of which are equal in Python."""
         self.written += 1
         if self.kind == "unique" or (self.kind == "cas" and self.fault["junk"] < 0.2 and self.rng.random() < 0.9):
             return self.written

@@ -1,7 +1,7 @@
-"""The slow oracle of the list-append checker: its definitions, written down naively, and random small histories to try them on.
+"""The brute-force oracle of the list-append checker: its definitions written naively, and small random histories to compare on.
 
-Nothing here is imported from the checker. Edges are found by asking every pair of transactions for every rule, cycles by walking every
-simple cycle, in every choice of reasons for its steps. Elements and keys are small integers.
+It imports nothing from the checker. It finds edges by applying every rule to every pair of transactions, and cycles by walking every simple
+cycle with every choice of reasons for its edges. Elements and keys are small integers.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def transactions(history: History) -> list[T]:
 
 
 class Facts:
-    """Committed transactions, version orders, edges: by the definitions."""
+    """The committed transactions, version orders and edges of a history, by their definitions."""
 
     def __init__(self, history: History) -> None:
         self.all = transactions(history)
@@ -73,7 +73,7 @@ class Facts:
         return all(a[: len(b)] == b or b[: len(a)] == a for a in self.reads(k) for b in self.reads(k))
 
     def successor(self, k: Any, version: Any) -> list[Any]:
-        """The committed elements that may come next after a version (None: the empty list)."""
+        """Return the committed elements that may come next after a version, which is None for the empty list."""
         if version is not None and version not in self.order[k]:
             return []
         rest = self.order[k] if version is None else self.order[k][self.order[k].index(version) + 1 :]
@@ -105,7 +105,7 @@ class Facts:
 
 
 def name(kinds: tuple[str, ...]) -> str | None:
-    """The type of a cycle with these reasons; None for one that a shorter cycle stands for (two real-time steps, or mixed with process)."""
+    """Return the type of a cycle with these edges; None if a shorter one stands for it (two real-time edges, or one and a process edge)."""
     realtime, process, rw = kinds.count("realtime"), kinds.count("process"), kinds.count("rw")
     if realtime > 1 or (realtime and process) or realtime + process == len(kinds):
         return None
@@ -115,7 +115,7 @@ def name(kinds: tuple[str, ...]) -> str | None:
 
 
 def cycle_types(history: History) -> list[dict[str, int]]:
-    """For each component with a cycle: type -> length of its shortest cycle, all types that no other one of the component implies."""
+    """Return, for each component with a cycle, the length of its shortest cycle of each type."""
     facts = Facts(history)
     nodes = sorted(facts.committed)
     edges = {(i, j): facts.reasons(a, b) for i, a in enumerate(nodes) for j, b in enumerate(nodes) if i != j}
@@ -154,7 +154,7 @@ def _walk(path: list[int], component: list[int], following: Any, edges: Any, sho
 
 
 def minimal(types: dict[str, int]) -> dict[str, int]:
-    """Without those that another one implies: G0 before G1c; one rw before several, apart before adjacent; without a suffix before with."""
+    """Drop the types that another implies: G0 hides G1c, one rw hides several, nonadjacent hides adjacent, no suffix hides a suffix."""
 
     def hides(a: str, b: str) -> bool:
         (base_a, suffix_a), (base_b, suffix_b) = _split(a), _split(b)
@@ -172,7 +172,7 @@ def _split(type_: str) -> tuple[str, str]:
 
 
 def phenomena(history: History) -> Counter[str]:
-    """Anomalies without a cycle: type -> how many."""
+    """Count the anomalies that involve no cycle, by type."""
     facts = Facts(history)
     counts: Counter[str] = Counter()
     for t, k in product(facts.all, facts.keys):
@@ -212,7 +212,7 @@ def _updates(mops: list[tuple[str, Any, Any]]) -> bool:
 
 
 def _explained(mops: list[tuple[str, Any]]) -> bool:
-    """Some list before the transaction explains its reads."""
+    """Return whether some list before the transaction explains its reads."""
     reads = [v for f, v in mops if f == "r"]
     candidates = [read[:n] for read in reads[:1] for n in range(len(read) + 1)] or [[]]
     for base in candidates:
@@ -228,12 +228,12 @@ def _explained(mops: list[tuple[str, Any]]) -> bool:
 
 
 def random_history(rng: random.Random) -> History:
-    """Half of each: a broken store, which makes phenomena; and arbitrary prefixes, which make cycles of every type."""
+    """Return, with equal chances, a history of a faulty database (for phenomena) or of arbitrary prefixes (for cycles)."""
     return broken_store(rng) if rng.random() < 0.5 else arbitrary_prefixes(rng)
 
 
 def arbitrary_prefixes(rng: random.Random) -> History:
-    """Transactions that touch a key once; appends land in a drawn order; a read is a drawn prefix of it, often near its own time."""
+    """Return a history in which appends land in a random order, and each read returns a random, often recent, prefix of it."""
     keys, clients, target = rng.randint(2, 5), rng.randint(1, 9), rng.randint(5, 9)
     near, crash = rng.random() ** 0.3, rng.choice([0.0, 0.2, 0.4])
     roles = 0.9 if rng.random() < 0.5 else 0.0  # how often a transaction only reads, or only appends once: long forks, hence nonadjacent rw
@@ -269,7 +269,7 @@ def arbitrary_prefixes(rng: random.Random) -> History:
 
 
 def broken_store(rng: random.Random) -> History:
-    """A few clients against a store that is broken in ways drawn for the history: stale, dirty, intermediate or lost, or not at all."""
+    """Simulate a few clients of a database with randomly chosen bugs (stale, dirty, intermediate or lost), or none."""
     fault = {name: rng.random() < 0.3 and rng.random() for name in ("stale", "dirty", "lost", "swap", "twice", "split", "junk")}
     store: dict[int, list[int]] = {}
     counters: Counter[int] = Counter()

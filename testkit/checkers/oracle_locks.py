@@ -1,4 +1,4 @@
-"""Locks for the slow oracle (oracle_objects.py): mutexes and leases, each by its definition."""
+"""Mutexes and leases for the brute-force oracle (oracle_objects.py), each by its definition."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ REFUSED = "<refused>"
 
 
 class Mutex:
-    """acquire completes with nothing, or false where somebody has it."""
+    """A mutex. An acquire completes with no value, or with false if somebody holds it."""
 
     start: Any = None
     tokens = False
@@ -43,7 +43,7 @@ class AnyonesMutex(Mutex):
 
 
 class FencedMutex(Mutex):
-    """The state: who has it, and all tokens given so far."""
+    """The state is the holder and all tokens issued so far."""
 
     start: Any = (None, ())
     tokens = True
@@ -69,7 +69,7 @@ class FencedMutex(Mutex):
 
 
 class Lease:
-    """Who got it last, unless that one gave it back; and the numbers that were given out."""
+    """The state is the process that acquired it last, unless that one released it, and the numbers issued so far."""
 
     start: Any = (None, ())
     faults = (0.3,)

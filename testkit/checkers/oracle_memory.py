@@ -1,6 +1,6 @@
-"""The slow oracle of the checkers of weaker registers: sequential, causal and PRAM consistency by their definitions; and histories.
+"""The brute-force oracle for sequential, causal and PRAM consistency of registers, and small random histories to compare on.
 
-Nothing here is imported from the checkers. All orders are tried; which crashed operations took place is tried too.
+It imports nothing from the checkers. It tries all orders, and all choices of the crashed operations that took effect.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def same(a: Any, b: Any) -> bool:
 
 
 def events(history: History, observes: bool) -> list[Event]:
-    """All that may have taken place; failed ops did not, unless a failed cas observes. A read of unknown outcome changed nothing."""
+    """Return the operations that may have taken effect: no crashed reads, and no failed ones except a failed cas if it `observes`."""
     found = []
     for invoke, done in history.calls():
         outcome = done.type if done else "info"
@@ -55,7 +55,7 @@ def program_order(ops: list[Event]) -> set[tuple[int, int]]:
 
 
 def act(op: Event, value: Any, answers: bool) -> tuple[bool, Any]:
-    """(whether it may be so, the value afterwards); what does not answer is a write or nothing."""
+    """Return (whether the operation is legal, the value afterwards). Its result is checked only if `answers`."""
     if op.f == "read":
         return not answers or same(value, op.result), value
     if op.f == "write":
@@ -88,7 +88,7 @@ def some_order(ops: list[Event], order: set[tuple[int, int]], answering: set[int
 
 
 def worlds(ops: list[Event]) -> Iterator[list[Event]]:
-    """Each choice of crashed operations that took place."""
+    """Yield the operations for each choice of the crashed ones that took effect."""
     open_ = [i for i, op in enumerate(ops) if op.crashed]
     for chosen in product((False, True), repeat=len(open_)):
         gone = {i for i, there in zip(open_, chosen) if not there}
@@ -104,7 +104,7 @@ def write_value(op: Event) -> Any:
 
 
 def sources(ops: list[Event]) -> Iterator[dict[int, int] | None]:
-    """Each way in which the answers may have come from writes; -1: from nobody."""
+    """Yield each possible map from reads to the writes that they saw, with -1 for the initial value."""
     choices: list[list[tuple[int, int]]] = []
     for i, op in enumerate(ops):
         if op.f == "read" or (op.f == "cas" and not op.crashed):
@@ -127,7 +127,7 @@ def closed(order: set[tuple[int, int]]) -> set[tuple[int, int]]:
 
 
 def reads_right(ops: list[Event], order: list[int], source: dict[int, int], who: Any) -> bool:
-    """Whether in this order each answer of a process comes from the write that it is said to come from."""
+    """Return whether, in this order, each read of a process sees the write that `source` assigns to it."""
     last: dict[Any, int] = {}
     for i in order:
         if i in source and ops[i].process == who and source[i] != last.get(ops[i].key, -1):
@@ -147,7 +147,7 @@ def extensions(nodes: list[int], order: set[tuple[int, int]]) -> Iterator[list[i
 
 
 def views(history: History, causal: bool) -> bool:
-    """PRAM or causal memory: for some source of each answer every process has an order of all writes and its own answers."""
+    """Return whether, for some choice of sources, every process has an order of all writes and its own reads (PRAM or causal)."""
     for ops in worlds(events(history, False)):
         base = program_order(ops)
         for source in sources(ops):
@@ -165,7 +165,7 @@ def _has_view(ops: list[Event], order: set[tuple[int, int]], source: dict[int, i
 
 
 def converges(history: History) -> bool:
-    """One order of the writes that keeps causality, such that each answer is the last of the writes causally before it."""
+    """Return whether one causal order of the writes makes each read return the last of the writes that causally precede it."""
     for ops in worlds(events(history, False)):
         base = program_order(ops)
         for source in sources(ops):
@@ -187,7 +187,7 @@ def _last_seen(ops: list[Event], line: list[int], order: set[tuple[int, int]], s
 
 
 def random_history(rng: random.Random, kind: str) -> History:
-    """A few clients, each at a replica of its own that takes others' writes late, or in another order, or never."""
+    """Simulate a few clients, each at its own replica, which receives the others' writes late, reordered, or never."""
     return _Replicas(rng, kind).run()
 
 

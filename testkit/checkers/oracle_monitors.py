@@ -1,7 +1,7 @@
-"""The slow oracle of the monitors: linearizability straight from its definition, and random small histories to try them on.
+"""The brute-force oracle of the monitors: linearizability by its definition, and small random histories to compare on.
 
-Nothing here is imported from the checkers. A history is linearizable if all completed operations and some of the open ones can be put into
-one order that keeps real time and that sequential objects, one a key, explain; all keys together, so that judging them one by one is tried.
+It imports nothing from the checkers. A history is linearizable if all completed operations and some pending ones can be put into one order
+that keeps real time and that sequential objects, one per key, explain. All keys are checked together, which also tests the split by key.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class Done(NamedTuple):
 
 
 def operations(history: History) -> list[Done]:
-    """All that takes part: what failed had no effect and saw nothing; what is unknown has no result."""
+    """Return the relevant operations. Failed ones are dropped, and crashed ones have no result."""
     found = []
     for invoke, done in history.calls():
         outcome = done.type if done else "info"
@@ -44,7 +44,7 @@ def operations(history: History) -> list[Done]:
 
 
 def linearizable(history: History, kind: str, smallest: bool = False) -> bool:
-    """Whether some order explains it, by trying all (an order's rest depends only on what is left and on the objects)."""
+    """Return whether some order explains the history, by trying all, memoised on the remaining operations and the state."""
     ops = operations(history)
     dead: set[tuple[frozenset[int], tuple[Any, ...]]] = set()
 
@@ -70,7 +70,7 @@ def linearizable(history: History, kind: str, smallest: bool = False) -> bool:
 
 
 def act(kind: str, f: str, items: tuple[int, ...], argument: Any, smallest: bool) -> tuple[tuple[int, ...], Any]:
-    """(what is in the object afterwards, the answer)."""
+    """Return (the object's content after an operation, its result)."""
     add, remove, _ = WORDS[kind]
     if kind == "set-object":
         rest = tuple(item for item in items if item != argument)
@@ -88,7 +88,7 @@ def act(kind: str, f: str, items: tuple[int, ...], argument: Any, smallest: bool
 
 
 def fits(kind: str, op: Done, answer: Any) -> bool:
-    """Whether an answer is the one recorded; a set's add or remove that echoes its element tells nothing."""
+    """Return whether a result matches the recorded one. A set's add or remove that echoes its element matches any."""
     if kind != "set-object":
         return op.f == WORDS[kind][0] or op.result == answer
     told = op.result[1] if isinstance(op.result, list) else op.result
@@ -96,12 +96,12 @@ def fits(kind: str, op: Done, answer: Any) -> bool:
 
 
 def random_history(rng: random.Random, kind: str, smallest: bool = False) -> History:
-    """A few clients against an object that is broken in ways drawn for the history, or not at all."""
+    """Simulate a few clients of an object with randomly chosen bugs, or none."""
     return _Object(rng, kind, smallest).run()
 
 
 class _Object:
-    """Each op takes effect at a drawn moment between its call and its return; a crashed one also after, or never."""
+    """A simulated object. Each operation takes effect between its call and its return; a crashed one also later, or never."""
 
     def __init__(self, rng: random.Random, kind: str, smallest: bool) -> None:
         self.rng, self.kind, self.smallest = rng, kind, smallest

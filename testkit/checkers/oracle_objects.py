@@ -1,8 +1,8 @@
-"""The slow oracle of the general models: each object's definition once more, and linearizability straight from its own.
+"""The brute-force oracle of the object models: a second definition of each object, and linearizability by its definition.
 
-Nothing here is imported from the checker. An object is a class with `start`, `after` (which states may an op with this answer lead to; the
-answer MISSING: any) and what a simulated client asks of it. A history is linearizable if all completed ops and some of the open ones can be
-put into one order that keeps real time and that the object explains; all keys and elements together.
+It imports nothing from the checker. An object is a class with `start`, `after` (the states that an operation with a given result may lead
+to; MISSING is any result), and `ask` and `do` for simulated clients. A history is linearizable if all completed operations and some pending
+ones can be put into one order that keeps real time and that the object explains. All keys and elements are checked together.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from testkit.checkers.oracle_locks import MISSING, REFUSED, AnyonesMutex, Fenced
 
 
 def same(a: Any, b: Any) -> bool:
-    """By type and value."""
+    """Return whether two values are equal in type and value."""
     if isinstance(a, list) and isinstance(b, list):
         return len(a) == len(b) and all(same(x, y) for x, y in zip(a, b, strict=True))
     if isinstance(a, dict) and isinstance(b, dict):
@@ -35,7 +35,7 @@ class Done(NamedTuple):
 
 
 def operations(history: History, refusals: tuple[str, ...] = ()) -> list[Done]:
-    """All that takes part: what failed had no effect and saw nothing, unless its refusal is an observation."""
+    """Return the relevant operations. Failed ones are dropped, unless their function is in `refusals`."""
     found = []
     for invoke, done in history.calls():
         outcome = done.type if done else "info"
@@ -48,7 +48,7 @@ def operations(history: History, refusals: tuple[str, ...] = ()) -> list[Done]:
 
 
 def linearizable(ops: list[Done], thing: Any) -> bool:
-    """Whether some order explains the ops, by trying all (an order's rest depends only on what is left and on the state)."""
+    """Return whether some order explains the operations, by trying all, memoised on the remaining operations and the state."""
     dead: set[tuple[frozenset[int], str]] = set()
 
     def complete(left: frozenset[int], state: Any) -> bool:
@@ -69,7 +69,7 @@ def linearizable(ops: list[Done], thing: Any) -> bool:
 
 
 class Values:
-    """What clients put in: few values, some of which are equal to others in Python."""
+    """Chooses the values that clients put in: a few, some of which are equal in Python."""
 
     pool: tuple[Any, ...] = (1, 1, True, 2, 2, "1")
 
@@ -193,7 +193,7 @@ class Counter:
 
 
 class Line(Values):
-    """Queue, stack, deque: ends of a list."""
+    """Base class of queue, stack and deque, whose operations work on the ends of a list."""
 
     start: Any = ()
     puts: ClassVar[dict[str, int]] = {}  # f -> end
@@ -336,12 +336,12 @@ THINGS: dict[str, tuple[Any, str, dict[str, Any]]] = {
 
 
 def random_history(rng: random.Random, name: str) -> History:
-    """A few clients against an object that is broken in ways drawn for the history, or not at all."""
+    """Simulate a few clients of an object with randomly chosen bugs, or none."""
     return Clients(rng, THINGS[name][0]).run()
 
 
 class Clients:
-    """Each op takes effect at a drawn moment between its call and its return (a crashed one also after), on the last state or an older."""
+    """Simulated clients. Each op takes effect between its call and return (a crashed one also later), on the latest or an older state."""
 
     def __init__(self, rng: random.Random, thing: Any) -> None:
         self.rng, self.thing = rng, thing
@@ -371,7 +371,7 @@ class Clients:
         return History(self.ops)
 
     def end(self, running: list[Any], processes: list[int], late: list[list[Any]]) -> int:
-        """Complete an op, or let it crash; who goes on."""
+        """Complete an operation or let it crash. Return the process that continues."""
         f, argument, process, acted, answer = running
         drawn = self.rng.random()
         if drawn < self.crash:
@@ -399,7 +399,7 @@ class Clients:
         running[3:] = [True, answer]
 
     def junk(self, f: str, argument: Any, answer: Any) -> Any:
-        """Another answer that such an op had, with the same argument; or one a little off."""
+        """Return a wrong result: another one that the same operation had, or one that is slightly off."""
         others = [other for one, asked, other in self.answers[1:] if one == f and same(asked, argument) and not same(other, answer)]
         if others and self.rng.random() < 0.8:
             return self.rng.choice(others)

@@ -1,7 +1,7 @@
-"""The slow oracle of the rw-register checker: its definitions, written down naively, and random small histories to try them on.
+"""The brute-force oracle of the rw-register checker: its definitions written naively, and small random histories to compare on.
 
-Nothing here is imported from the checker. A model holds if some order of the versions of every key lets it hold: all orders are tried.
-Keys and values are small integers; a value is written to one key once.
+It imports nothing from the checker. A model holds if it does under some order of the versions of every key, and all orders are tried. Keys
+and values are small integers, and each value is written to a key once.
 """
 
 from __future__ import annotations
@@ -25,20 +25,20 @@ class T(NamedTuple):
     mops: list[tuple[str, Any, Any]]
 
     def final(self, key: Any) -> Any:
-        """Its version of the key, or None."""
+        """Return the last value that it wrote to the key, or None."""
         return next((v for f, k, v in reversed(self.mops) if f == "w" and k == key), None)
 
     def writes(self, key: Any) -> list[Any]:
         return [v for f, k, v in self.mops if f == "w" and k == key]
 
     def reads(self, key: Any) -> list[Any]:
-        """Values read; of an unknown outcome only those that were seen."""
+        """Return the values that it read of the key. If its outcome is unknown, only those that were recorded."""
         if self.outcome == "fail":
             return []
         return [v for f, k, v in self.mops if f == "r" and k == key and (v is not None or self.outcome == "ok")]
 
     def external(self, key: Any) -> tuple[bool, Any]:
-        """Whether it read the key before writing it, and what."""
+        """Return whether it read the key before writing it, and the value."""
         for f, k, v in self.mops:
             if k == key:
                 return f == "r" and (v is not None or self.outcome == "ok"), v
@@ -57,7 +57,7 @@ def transactions(history: History) -> list[T]:
 
 
 class Facts:
-    """Committed transactions, versions and who read them: by the definitions."""
+    """The committed transactions, the versions and their readers, by their definitions."""
 
     def __init__(self, history: History) -> None:
         self.all = transactions(history)
@@ -75,7 +75,7 @@ class Facts:
         return any(v in other.reads(k) for k in self.keys for v in t.writes(k) for other in self.committed if other != t)
 
     def others_reads(self, t: T, k: Any) -> list[Any]:
-        """What a transaction read of others, or null."""
+        """Return the values that a transaction read of a key and did not write itself, including null."""
         return [v for v in t.reads(k) if v not in t.writes(k)]
 
     def observed_anything(self) -> bool:
@@ -83,7 +83,7 @@ class Facts:
 
 
 def phenomena(history: History) -> Counter[str]:
-    """Anomalies without a cycle: type -> how many."""
+    """Count the anomalies that involve no cycle, by type."""
     facts = Facts(history)
     counts: Counter[str] = Counter()
     for t, k in product(facts.committed, facts.keys):
@@ -138,7 +138,7 @@ class Line(NamedTuple):
 
 
 def lines(facts: Facts, k: Any, assumed: tuple[str, ...]) -> list[Line]:
-    """All orders of a key's versions that keep what is assumed."""
+    """Return all orders of a key's versions that satisfy the assumptions."""
     writer = {v: i for i, t in enumerate(facts.committed) for v in t.writes(k)}
     reads = [(i, v) for i, t in enumerate(facts.committed) for v in facts.others_reads(t, k)]
     found = []
@@ -181,7 +181,7 @@ def closure(edges: set[tuple[int, int]]) -> set[tuple[int, int]]:
 
 
 def atomic(facts: Facts, orders: dict[Any, tuple[Any, ...]], seen: set[tuple[int, int]]) -> bool:
-    """Whoever reads a key from one transaction and sees another one that wrote it reads the later of the two."""
+    """Return whether every transaction that sees two writers of a key reads the later one's version."""
     for i, t in enumerate(facts.committed):
         for k in facts.keys:
             place = {None: -1, **{v: n for n, v in enumerate(orders[k])}}
@@ -205,7 +205,7 @@ MODELS = (
 
 
 def holding(history: History, assumed: tuple[str, ...] = ()) -> frozenset[str]:
-    """The models of MODELS that hold."""
+    """Return the models in MODELS that hold."""
     facts = Facts(history)
     found = phenomena(history)
     sound = not found.keys() & {"garbage-read", "G1a", "G1b", "future-read"}
@@ -248,7 +248,7 @@ def holding(history: History, assumed: tuple[str, ...] = ()) -> frozenset[str]:
 
 
 def random_history(rng: random.Random) -> History:
-    """Half of each: a store with faults; and reads drawn from all that was written. Few enough versions that all orders can be tried."""
+    """Return a history of a faulty database or of arbitrary reads, with few enough versions to try all orders."""
     while True:
         history = faulty_store(rng) if rng.random() < 0.6 else arbitrary_reads(rng)
         if how_many_orders(Facts(history)) <= MOST_ORDERS:
@@ -268,7 +268,7 @@ def _chosen(rng: random.Random, keys: int, counters: Counter[int], longest: int)
 
 
 def arbitrary_reads(rng: random.Random) -> History:
-    """Clients whose reads return any value of the key that was attempted by then, or null, near ones rather than far ones."""
+    """Simulate clients whose reads return null or any value of the key attempted so far, preferring recent ones."""
     keys, clients, target = rng.randint(1, 3), rng.randint(2, 6), rng.randint(5, 8)
     counters: Counter[int] = Counter()
     near, crash, fail = rng.random() ** 0.5, rng.choice([0.0, 0.2, 0.4]), rng.choice([0.0, 0.1])
@@ -297,7 +297,7 @@ def arbitrary_reads(rng: random.Random) -> History:
 
 
 def faulty_store(rng: random.Random) -> History:
-    """A few clients against a store that is broken in ways drawn for the history, or not at all."""
+    """Simulate a few clients of a database with randomly chosen bugs, or none."""
     fault = {name: rng.random() < 0.25 and rng.random() for name in ("stale", "dirty", "lost", "split", "junk")}
     versions: dict[int, list[Any]] = {}
     counters: Counter[int] = Counter()

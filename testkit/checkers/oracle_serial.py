@@ -1,8 +1,8 @@
-"""The slow oracle of the serial checker: its definitions, acted out in every order, and random small histories to try them on.
+"""The brute-force oracle of the serial checker: its definitions executed in every order, and small random histories to compare on.
 
-Nothing here is imported from the checker. A database is a store of values; transactions of unknown outcome may be left out. Under
-serializability transactions run one after another. Under snapshot isolation a transaction starts, reading the store as it is then, and
-commits later, if nobody has committed one of the keys that it writes since. Keys and values are small integers.
+It imports nothing from the checker. Transactions with an unknown outcome may be left out. Under serializability, transactions run one after
+another. Under snapshot isolation, a transaction reads the database as it is at its start, and commits later if nobody has since committed a
+key that it writes. Keys and values are small integers.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class T(NamedTuple):
 
 
 def transactions(history: History) -> list[T]:
-    """Those that may have committed."""
+    """Return the transactions that may have committed."""
     found = []
     for invoke, done in history.calls():
         outcome = done.type if done else "info"
@@ -45,14 +45,14 @@ def transactions(history: History) -> list[T]:
 
 
 def precede(txns: list[T], model: str, by_sessions: bool) -> list[set[int]]:
-    """For each transaction, those that must have committed before it starts."""
+    """Return for each transaction those that must have committed before it starts."""
     real_time = model.startswith(("strict", "strong-snapshot")) and not by_sessions
     sessions = "session" in model or (by_sessions and model.startswith(("strict", "strong")))
     return [{i for i, a in enumerate(txns) if a.ret < b.call and (real_time or (sessions and a.process == b.process))} for b in txns]
 
 
 def runs(txn: T, store: dict[Any, Any]) -> dict[Any, Any] | None:
-    """What it writes if it runs on this store; None if it would have read something else."""
+    """Return what a transaction writes if it runs on this state, or None if it would have read something else."""
     local: dict[Any, Any] = {}
     for f, k, v in txn.mops:
         if f == "w":
@@ -63,7 +63,7 @@ def runs(txn: T, store: dict[Any, Any]) -> dict[Any, Any] | None:
 
 
 def holds(history: History, model: str) -> bool:
-    """Whether some order explains everything."""
+    """Return whether some order explains the history under the model."""
     txns = transactions(history)
     before = precede(txns, model, history.by_sessions)
     must = {i for i, txn in enumerate(txns) if txn.outcome == "ok"}
@@ -88,8 +88,7 @@ def holds(history: History, model: str) -> bool:
 
 
 def truths(history: History) -> dict[str, bool]:
-    """All models. An order that keeps more is an order that keeps less, and one after another is a way of reading snapshots: so what
-    follows is not acted out again."""
+    """Return whether each model holds. Results that follow by implication between the models are not computed again."""
     found: dict[str, bool] = {}
     for model in ("strict-serializable", "snapshot-isolation", *MODELS):
         if model in found:
@@ -104,7 +103,7 @@ def truths(history: History) -> dict[str, bool]:
 
 
 def _keeps(strong: str, weak: str) -> bool:
-    """Whether every order of one model is an order of the other."""
+    """Return whether every legal order of one model is a legal order of the other."""
 
     def kept(model: str) -> int:
         return 2 if model.startswith(("strict", "strong-snapshot")) else 1 if "session" in model else 0
@@ -118,7 +117,7 @@ def _keys(txns: list[T]) -> list[Any]:
 
 def _snapshots(txns: list[T], before: list[set[int]], must: set[int]) -> bool:
     tried: set[Any] = set()
-    Active = tuple[int, frozenset[Any]]  # a transaction at work, and the keys that others have committed since it started
+    Active = tuple[int, frozenset[Any]]  # a running transaction, and the keys that others have committed since it started
 
     def step(done: frozenset[int], active: tuple[Active, ...], store: dict[Any, Any]) -> bool:
         if must <= done:
@@ -149,7 +148,7 @@ def _snapshots(txns: list[T], before: list[set[int]], must: set[int]) -> bool:
 
 
 class _Replicas:
-    """Two copies of a store; what is written to one reaches the other at once, or a while later."""
+    """Two replicas. A write to one reaches the other at once, or a while later."""
 
     def __init__(self, rng: random.Random, together: float) -> None:
         self.rng, self.together = rng, together
@@ -170,7 +169,7 @@ class _Replicas:
 
 
 def random_history(rng: random.Random, *, txns: int = 0) -> History:
-    """A history of 5 to 7 transactions on a store that lags, forks or slips, or does nothing wrong."""
+    """Return a history of 5 to 7 transactions on a database that lags, forks, returns old values, or is correct."""
     count = txns or rng.choice([5, 6, 6, 7, 7])
     processes, keys = rng.randint(2, 4), rng.choice([1, 2, 2, 2, 3])
     distinct, lag, by_sessions = rng.random() < 0.75, rng.random() < 0.5, rng.random() < 0.2
@@ -213,7 +212,7 @@ def random_history(rng: random.Random, *, txns: int = 0) -> History:
 def _run(
     rng: random.Random, mops: list[list[Any]], base: dict[int, Any], past: dict[int, list[Any]], slip: float
 ) -> tuple[dict[int, Any], list[list[Any]]]:
-    """What a transaction writes, and its micro-ops with what they read."""
+    """Return what a transaction writes, and its micro-ops with the values read."""
     local: dict[int, Any] = {}
     seen: dict[int, Any] = {}
     done = []

@@ -1,6 +1,6 @@
-"""The slow oracle of the session guarantees: all orders of a key's versions are tried, straight from the definitions.
+"""The brute-force oracle of the session guarantees, which tries all orders of a key's versions against the definitions.
 
-Nothing here is imported from the checkers. A version is the write that made it; -1 is the initial one, the oldest.
+It imports nothing from the checkers. A version is the write that made it, and -1 is the initial, oldest one.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ GUARANTEES = ("monotonic-reads", "monotonic-writes", "read-your-writes", "writes
 
 
 class Key:
-    """One key of one world: its writes, and pairs of versions (older, newer) that each guarantee speaks of."""
+    """The writes of one key, and the pairs of versions (older, newer) that each guarantee demands."""
 
     def __init__(self, ops: list[Event], source: dict[int, int], key: Any, realtime: bool) -> None:
         before = program_order(ops)
@@ -35,7 +35,7 @@ class Key:
         self.follows = [(source[a], b) for a, b in product(reads, self.writes) if (a, b) in before or (a == b and a in source)]
 
     def orders(self) -> Iterator[dict[int, int]]:
-        """All orders of the versions, as places; the initial one first, and real time where that counts."""
+        """Yield all orders of the versions, as maps to positions, with the initial one first and real time kept if it counts."""
         for order in permutations(self.writes):
             place = {-1: 0, **{write: at for at, write in enumerate(order, 1)}}
             if keeps(place, self.realtime):
@@ -65,7 +65,7 @@ def key_keeps(one: Key, guarantee: str, one_order: bool) -> bool:
 
 
 def keeps_guarantee(history: History, guarantee: str, one_order: bool = False, realtime: bool = False) -> bool:
-    """Whether for some choice of crashed operations and of where answers came from the guarantee is kept on every key."""
+    """Return whether the guarantee holds on every key, for some choice of crashed operations and of the sources of reads."""
     for ops in worlds(events(history, False)):
         for source in sources(ops):
             if all(key_keeps(Key(ops, source, key, realtime), guarantee, one_order) for key in {op.key for op in ops}):
@@ -74,6 +74,6 @@ def keeps_guarantee(history: History, guarantee: str, one_order: bool = False, r
 
 
 def told_apart(history: History) -> bool:
-    """Whether each value that was written was written once, and not null."""
+    """Return whether every written value is unique and not null."""
     written = [(op.key, repr(write_value(op))) for op in events(history, False) if op.f in ("write", "cas")]
     return len(set(written)) == len(written) and all(value != "None" for _, value in written)

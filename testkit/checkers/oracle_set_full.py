@@ -1,7 +1,7 @@
-"""The slow oracle of the set-full checker: its definitions, written down naively, and random small histories to try them on.
+"""The brute-force oracles of the set-full checker, and small random histories to compare on.
 
-Nothing here is imported from the checker. Three oracles: `by_definition` asks every read about every element for every rule; `has_order`
-tries every order of one element's adds, removes and reads, and `is_linearizable` of all ops, so they know nothing of the rules at all.
+It imports nothing from the checker. `by_definition` applies every rule to every read and element. `has_order` tries every order of one
+element's operations, and `is_linearizable` every order of all operations, so those two know nothing of the rules.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ def operations(history: History, context: CheckContext) -> list[Done]:
 
 
 def by_definition(history: History, context: CheckContext) -> dict[str, Any]:
-    """{"types": {(type, element)}, "nodes": {lost element: nodes}, "strict", "weak": the verdicts, "PRAM", ..: with these promises}."""
+    """Return {"types": {(type, element)}, "nodes": {lost element: nodes}}, and the verdict under "strict", "weak", "PRAM" and so on."""
     ops = operations(history, context)
     reads = [o for o in ops if o.f == "read" and o.outcome == "ok"]
     adds = [o for o in ops if o.f == "add" and o.outcome != "fail"]
@@ -93,7 +93,7 @@ def by_definition(history: History, context: CheckContext) -> dict[str, Any]:
 
 
 def has_order(history: History, context: CheckContext, element: str) -> bool:
-    """Whether one element's ops have an order that respects real time and explains every read of it; failed ops never happened."""
+    """Return whether one element's operations have an order that respects real time and explains every read of it."""
     ops = [(o.call, o.ret, o.f, element in o.value) for o in operations(history, context)
            if (o.f == "read" and o.outcome == "ok") or (o.f != "read" and o.outcome != "fail" and o.value == element)]  # fmt: skip
 
@@ -111,7 +111,7 @@ def has_order(history: History, context: CheckContext, element: str) -> bool:
 
 
 def is_linearizable(history: History, context: CheckContext) -> bool:
-    """Whether all ops have one order that respects real time and explains every read. Adds and reads only."""
+    """Return whether all operations have one order that respects real time and explains every read. For adds and reads only."""
     ops = [o for o in operations(history, context) if (o.outcome == "ok" if o.f == "read" else o.outcome != "fail")]
     seen: set[tuple[int, ...]] = set()
 
@@ -134,7 +134,7 @@ def is_linearizable(history: History, context: CheckContext) -> bool:
 
 
 class Replica:
-    """The truth, an older copy of it that a stale read gets, and ways to fail drawn once."""
+    """A simulated set, with an older copy for stale reads and randomly chosen bugs."""
 
     def __init__(self, rng: random.Random, values: list[Any]) -> None:
         self.rng, self.unused = rng, values
@@ -167,12 +167,12 @@ class Replica:
 
 
 def random_history(rng: random.Random) -> tuple[History, CheckContext]:
-    """One of the two kinds below."""
+    """Return a history from `crowded_history` or from `broken_store`."""
     return crowded_history(rng) if rng.random() < 0.35 else broken_store(rng)
 
 
 def crowded_history(rng: random.Random) -> tuple[History, CheckContext]:
-    """Many long ops at once, of distinct adds on two replicas that hear of each add at moments of their own: mostly right, or nearly."""
+    """Simulate many overlapping operations on two replicas that each receive an add at their own time. Most are valid, or nearly."""
     clients, target = rng.randint(4, 6), rng.randint(8, 13)
     crash, readers, lag = rng.choice([0.0, 0.2]), rng.choice([0.4, 0.6]), rng.choice([0.5, 0.8, 0.95])
     hasty = rng.choice([0.0, 0.1, 0.6])  # how often an add is acknowledged before both have it
@@ -212,7 +212,7 @@ def crowded_history(rng: random.Random) -> tuple[History, CheckContext]:
 
 
 def broken_store(rng: random.Random) -> tuple[History, CheckContext]:
-    """A few clients against a store that is broken in ways drawn for the history, or not at all; half end with reads of every node."""
+    """Simulate a few clients of a set with randomly chosen bugs, or none. Half of the histories end with reads of every node."""
     nodes = ["n1", "n2", "n3"][: rng.randint(1, 3)]
     values = rng.sample(VALUES, rng.randint(2, 6))
     unused = list(values)
@@ -263,7 +263,7 @@ def broken_store(rng: random.Random) -> tuple[History, CheckContext]:
 
 
 def size(history: History) -> Counter[str]:
-    """What the history has: calls, crashed calls, removes."""
+    """Count the history's calls, crashed calls and removes."""
     calls = list(history.calls())
     return Counter({
         "calls": len(calls),

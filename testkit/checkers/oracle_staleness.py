@@ -1,6 +1,6 @@
-"""The slow oracle of measured staleness: every order of a key's writes that keeps real time is tried, write by write.
+"""The brute-force oracle of measured staleness, which tries every order of a key's writes that keeps real time.
 
-Nothing here is imported from the checker.
+It imports nothing from the checker.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from testkit.checkers.oracle_memory import Event, events, extensions, same, writ
 
 
 def figures(history: History) -> dict[int, tuple[int, int, int, int] | str]:
-    """Of each ok read, by its invocation: (least, most) versions behind and (least, most) ns behind; "unsure" or "garbage" instead."""
+    """Map each successful read's invocation to its least and greatest versions and ns behind, or to "unsure" or "garbage"."""
     ops = events(history, False)
     found: dict[int, tuple[int, int, int, int] | str] = {}
     for read in (op for op in ops if op.f == "read"):

@@ -1,8 +1,7 @@
-"""The weak levels by definition, slowly: is there a set of committed transactions, and an order of them, that makes every read right?
+"""The brute-force oracle of the weak isolation levels: is there a set of committed transactions, and an order, that explains every read?
 
-Shares nothing with the checker. Values are compared by their JSON. Every choice of the unknown transactions and every explanation of a
-value with several writers is tried; orders are built one transaction at a time, and a set of placed transactions that led nowhere is not
-tried again.
+It shares nothing with the checker. Values are compared as JSON. It tries every choice of the crashed transactions, and every writer of a
+value that has several. Orders are built one transaction at a time, and a set of placed transactions that led nowhere is not tried again.
 """
 
 import json
@@ -13,7 +12,7 @@ from splitbrain.harness.history.history import History
 from splitbrain.harness.op import Op
 
 LEVELS = ("read-committed", "read-atomic", "causal")
-START = "start"  # the state before all
+START = "start"  # the initial state
 
 
 class T(NamedTuple):
@@ -36,14 +35,14 @@ def transactions(history):
 
 
 def explanations(txns, reader, at):
-    """Who may have been read: transactions that did not fail and wrote the value last, and the initial state for null."""
+    """Return the possible writers of a read: transactions that did not fail and wrote the value last, and START for null."""
     _, key, value = reader.mops[at]
     found = [t.number for t in txns if t is not reader and t.outcome != "fail" and t.finals.get(key) == value]
     return ([START] if value == "null" else []) + found
 
 
 def external(txn, wrong_too=False):
-    """Places of reads of an ok transaction that are not of its own writes; None if one of its own is wrong (unless `wrong_too`)."""
+    """Return the positions of the reads that do not follow an own write; None if one that does is wrong, unless `wrong_too`."""
     own, places = {}, []
     for at, (f, k, v) in enumerate(txn.mops):
         if f == "w":
@@ -56,7 +55,7 @@ def external(txn, wrong_too=False):
 
 
 def keeps(history, level, sessions=True, first=False):
-    """Does some choice of committed transactions, explanations and order satisfy the level?"""
+    """Return whether some choice of committed transactions, writers and order satisfies the level."""
     txns = transactions(history)
     readers = [(t, at) for t in txns if t.outcome == "ok" for at in external(t) or ()]
     if any(t.outcome == "ok" and external(t) is None for t in txns):
@@ -78,7 +77,7 @@ def _some_order(txns, reads, level, sessions, first):
 
 
 def relation(txns, reads, level, sessions, first):
-    """Every pair (a, b) such that a must come before b."""
+    """Return every pair (a, b) such that a must come before b."""
     known = set()
     for a in txns:
         known.add((START, a.number))
@@ -107,7 +106,7 @@ def relation(txns, reads, level, sessions, first):
 
 
 def closed(pairs):
-    """With all pairs that follow by going on."""
+    """Return the transitive closure."""
     after = {a: {b for c, b in pairs if c == a} for a, _ in pairs}
     while True:
         before = sum(map(len, after.values()))
@@ -118,7 +117,7 @@ def closed(pairs):
 
 
 def shortest_cycle(history, level, sessions, first):
-    """The length of the shortest cycle of all pairs, 0 if there is none; of a history in which no read has several explanations."""
+    """Return the length of the shortest cycle of the relation, or 0. No read may have several possible writers."""
     txns = transactions(history)
     found = [(t, at, explanations(txns, t, at)) for t in txns if t.outcome == "ok" for at in external(t, wrong_too=True)]
     reads = [(t.number, at, t.mops[at][1], who[0]) for t, at, who in found if who]
@@ -148,7 +147,7 @@ def _extend(placed, everyone, must, failed):
 
 
 def unclear(history):
-    """True if a read has several explanations."""
+    """Return whether some read has several possible writers."""
     txns = transactions(history)
     return any(len(explanations(txns, t, at)) > 1 for t in txns if t.outcome == "ok" for at in external(t, wrong_too=True))
 
@@ -157,8 +156,10 @@ KEYS = (1, "1", 2)
 
 
 def random_history(rng, first=False):
-    """Sessions of register transactions: mostly the newest committed value is read, sometimes an older one, rarely nonsense; in a third of
-    the histories any value that somebody wrote last, whenever that was."""
+    """Simulate sessions of register transactions that mostly read the newest value, sometimes an older one, and rarely garbage.
+
+    In a third of the histories, reads may return any committed value, whenever it was written.
+    """
     keys = KEYS[: rng.randint(1, 3)]
     processes = list(range(rng.randint(1, 4)))
     stale, odd, repeats = rng.choice([0.1, 0.3, 0.6]), rng.choice([0, 0, 0, 0.05]), rng.random() < 0.06

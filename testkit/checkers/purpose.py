@@ -1,6 +1,7 @@
-"""One suite for all purpose-made checkers: random small histories, the checker, its definition, and every witness proved again.
+"""One comparison for all special-purpose checkers: on small random histories, each is compared with its definition.
 
-A case gives a random history, what the definition says of it, and the checker; the proof in bench/ tries many of the same.
+A case supplies a random history, the expected result, and the checker. Every witness is verified too. The validation in bench/ runs the
+same comparison on many more histories.
 """
 
 import importlib
@@ -15,7 +16,7 @@ CASES = (
 
 
 class Compared(NamedTuple):
-    """A history, judged twice."""
+    """The result of checking one history with both the checker and its definition."""
 
     calls: int
     crashed: int
@@ -25,13 +26,16 @@ class Compared(NamedTuple):
 
 
 def case(name):
-    """testkit/checkers/oracle_NAME.py: random_history(rng) -> (history, context, options), expected(history, context, options) -> (valid,
-    {type: count}), the count None where the definition says only that there are some."""
+    """Import the module oracle_NAME.py of a case.
+
+    It has `random_history(rng)`, which returns (history, context, options), and `expected(history, context, options)`, which returns
+    (valid, {type: count}). A count is None if the definition says only that there are some.
+    """
     return importlib.import_module(f"testkit.checkers.oracle_{name}")
 
 
 def compare(name, seed):
-    """Judge one history by the checker and by its definition."""
+    """Check one history with the checker and with its definition."""
     of = case(name)
     checker_module = importlib.import_module(f"checkers.{name}")
     history, context, options = of.random_history(random.Random(seed))
@@ -48,7 +52,7 @@ def compare(name, seed):
 
 
 def distribution(name, seeds):
-    """Counter of a number of histories: "invalid", "crashed" (with crashed ops), "ops" (in all), "n"; and all differences."""
+    """Compare on many histories. Return totals (n, invalid, unknown, crashed, ops), histories per anomaly type, and all differences."""
     seen, types, differences = Counter(), Counter(), []
     for seed in seeds:
         compared = compare(name, seed)

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.skipif(not CORPORA.is_dir(), reason="the recorded histo
 
 
 def rows(*words):
-    """(path, expected verdict) of the rows whose format has one of the words."""
+    """Return (path, expected verdict) for the manifest's rows whose format contains one of the words."""
     if not CORPORA.is_dir():
         return []
     table = [line.split("\t") for line in MANIFEST.read_text().splitlines()[1:]]
@@ -25,7 +25,7 @@ def rows(*words):
 
 
 def judge(path, model=""):
-    """The verdict by the model that the ops show (or the one given), and the history; all checkers of the model but the counts."""
+    """Return the verdict on a recorded history under the given or the inferred model, and the history."""
     history = read_history(CORPORA / path)
     found = known_models()[model or infer_model(history)]
     return judged(history, found), history

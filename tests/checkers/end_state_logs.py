@@ -7,7 +7,7 @@ S = 1_000_000_000
 
 
 class Log:
-    """A history as it is written; times are the positions, in seconds."""
+    """Builds a history in which each operation's time is its position, in seconds."""
 
     def __init__(self):
         self.ops, self.process = [], 0

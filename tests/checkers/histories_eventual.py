@@ -5,7 +5,7 @@ FINAL, PAUSE = "final", "pause"
 
 
 def write_edn(path, calls):
-    """calls: (process, f, asked, given, marks..), one after the other, with values as EDN."""
+    """Write sequential calls (process, f, request, response, marks...) as an EDN history. Values are given as EDN."""
     lines, now = [], 0
     for process, f, asked, given, *marks in calls:
         now += 10 * SECOND if PAUSE in marks else 1000

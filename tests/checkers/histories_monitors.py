@@ -7,7 +7,7 @@ from splitbrain.harness.op import Op
 
 
 class Simulated:
-    """A valid history of one object: clients that overlap. At `quiet`, half way, nothing is open and the object is empty."""
+    """A valid history of overlapping clients of one object. At index `quiet`, half way, nothing is pending and a container is empty."""
 
     def __init__(self, kind, count, seed, clients=6, looks=0.2):
         self.kind, self.rng = kind, random.Random(f"{kind} {seed}")

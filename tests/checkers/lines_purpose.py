@@ -1,4 +1,4 @@
-"""Histories written as lines, and the judgement of purpose-made checkers on them, each witness proved again."""
+"""Builds histories from lines of text, and runs special-purpose checkers on them, verifying each witness."""
 
 import importlib
 import json
@@ -9,7 +9,7 @@ from splitbrain.harness.op import Op
 
 
 def history(*lines):
-    """Lines such as `0 invoke add 1`, `1@n2 ok read [1]` or `0 ok write 1 {"ts": 5}`; a value has no spaces."""
+    """Parse lines such as `0 invoke add 1`, `1@n2 ok read [1]` or `0 ok write 1 {"ts": 5}`. A value has no spaces."""
     ops = []
     for line in lines:
         process, type_, f, value, ext = [*line.split(maxsplit=4), *["null"] * 2][:5]
@@ -19,7 +19,7 @@ def history(*lines):
 
 
 def done(process, f, value="null", asked="null", ext="null"):
-    """An ok op with nothing beside it."""
+    """Return the two lines of a successful operation that overlaps no other."""
     return [f"{process} invoke {f} {asked}", f"{process} ok {f} {value} {ext}"]
 
 

@@ -11,7 +11,7 @@ LINEARIZABLE = CheckContext(expected="linearizable")
 
 
 def history(text):
-    """A line an op: `process type f value [ext]`, JSON."""
+    """Parse one operation per line: `process type f value [ext JSON]`."""
     ops = []
     for line in text.strip().splitlines():
         process, type_, f, *rest = line.split(None, 3)

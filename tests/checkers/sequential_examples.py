@@ -9,7 +9,7 @@ from splitbrain.harness.op import Op
 
 
 def history(text):
-    """Lines: process f key value; each op completes at once; `info` or `fail` at the end of a line is its outcome."""
+    """Parse lines `process f key value [info | fail]`. Each operation completes at once."""
     ops = []
     for line in text.strip().splitlines():
         process, f, key, value, *outcome = line.split()
@@ -21,7 +21,7 @@ def history(text):
 
 
 def lagging(count, seed, clients=5, keys=3):
-    """One log of writes; each process reads from a copy that follows it late, and sees its own writes: sequential, not linearizable."""
+    """Return the lines of a history that is sequential but not linearizable: each process reads a lagging copy of one log of writes."""
     rng = random.Random(seed)
     log, position, stores, lines = [], [0] * clients, [{} for _ in range(clients)], []
     for i in range(count):

@@ -1,4 +1,4 @@
-"""Checkers held against each other: where two, made apart, decide the same question, they agree; what is strong implies what is weak."""
+"""Independent checkers of the same question agree, and stronger models imply weaker ones."""
 
 import pytest
 

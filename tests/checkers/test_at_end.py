@@ -1,4 +1,4 @@
-"""What is gone, what some nodes lack and what only came late are counted apart: against counting element by element, read by read."""
+"""Lost, partly replicated and late elements are counted separately, and the counts match a naive count."""
 
 import random
 
@@ -15,7 +15,7 @@ from tests.checkers.end_state_logs import NODES, Log, S
 
 
 def random_run(dice):
-    """Three replicas that get some adds late or never, lose some, and are read at the end: each, some, once or twice."""
+    """Simulate three replicas that get some adds late or never. Some or all are read once or twice at the end."""
     log, held = Log(), {node: [] for node in NODES}
     loses, lags, keyed = dice.choice([0, 0.3]), dice.choice([0, 0.4]), dice.random() < 0.3
     for element in range(dice.randrange(1, 12)):
@@ -40,7 +40,7 @@ def random_run(dice):
 
 
 def by_definition(history, final):
-    """Element by element."""
+    """Return the expected counts, computed element by element."""
 
     def plain(value):
         return value["value"] if isinstance(value, dict) else value

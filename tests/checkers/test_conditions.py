@@ -1,4 +1,4 @@
-"""A run is valid only if it could have found the bug, and says what it did not exercise."""
+"""A run is valid only if it could have found the bug, and it reports what it did not exercise."""
 
 from random import Random
 

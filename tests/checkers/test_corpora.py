@@ -1,6 +1,6 @@
-"""Recorded histories of other tools, each in its own format, get their known verdict.
+"""Recorded histories of other tools, each in its own format, get their known verdicts.
 
-They lie beside this checkout (tests/corpora/manifest.tsv names each with its format and verdict) and are no part of it.
+They are stored beside this checkout, not in it. tests/corpora/manifest.tsv lists each with its format and verdict.
 """
 
 import time
@@ -68,7 +68,7 @@ def test_set():
 
 
 def test_set_full_taken_literally_and_unwrapped():
-    """The adds are of [0, i], keyed tuples, the reads of plain i. Literally all are lost (so the manifest); unwrapped, all are there."""
+    """The adds are keyed tuples [0, i] and the reads plain i. Taken literally all are lost, as the manifest says."""
     verdict, history = judge(f"{SETS}/set_full.edn", "set-full")
     assert verdict.valid is False and verdict.counts["lost-write"] == 293
     unwrapped = [msgspec.structs.replace(op, value=op.value[1]) if op.f == "add" else op for op in history.ops]

@@ -1,4 +1,4 @@
-"""The recorded histories of fastlin, PolyLin and fptlin get their known verdicts; the text format they are in."""
+"""The recorded histories of fastlin, PolyLin and fptlin get their known verdicts, and their text format is parsed correctly."""
 
 import pytest
 

@@ -15,7 +15,7 @@ CORPORA = Path(__file__).resolve().parents[2].parent / "shared" / "corpora"
 MANIFEST = Path(__file__).resolve().parents[1] / "corpora" / "manifest.tsv"
 pytestmark = pytest.mark.skipif(not CORPORA.is_dir(), reason="the corpora are not beside the repository")
 TOTALS = {"bank.edn": 100, "bank-neg.edn": 30, "bank-negative-balances.json": 100}  # not in the files
-# counter.edn has adds alone: valid to who recorded it, unknown here
+# counter.edn has only adds: the tool that recorded it says valid, and we say unknown
 TYPES = {"bank-negative-balances.json": {"negative-value": 1}}
 
 

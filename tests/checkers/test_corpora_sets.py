@@ -17,7 +17,7 @@ pytestmark = pytest.mark.skipif(not CORPORA.is_dir(), reason="the corpora are no
 
 
 def recorded():
-    """(path, name for --as, whether it is valid) of the manifest's histories of sets."""
+    """Return (path, name for --as, whether it is valid) for the manifest's histories of sets."""
     if not CORPORA.is_dir():
         return []
     with MANIFEST.open(newline="") as file:

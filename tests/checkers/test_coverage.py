@@ -1,4 +1,4 @@
-"""Nothing is valid by absence: too few successes, faults that never happened, missing final reads are all unknown, reason first."""
+"""A run that tested nothing is not valid: too few successes, faults that never happened and missing final reads give `unknown`."""
 
 import pytest
 
@@ -192,7 +192,8 @@ def test_files_that_no_heal_mends_are_told_by_name():
     log.add(12 * S, "nemesis:0", "ok", "bit_flip", {"nodes": ["n1", "n2"], "evidence": {"nodes": shown}})
     assert judge(log).facts["damaged"] == {"n2": ["/data/a", "/data/b"]}
     log.add(13 * S, "nemesis", "invoke", "heal", {"of": "all"})
-    log.add(13 * S, "nemesis", "ok", "heal", {"of": "all", "evidence": {"damaged": {"n3": ["/data/c"]}}})  # cut off before it could be told
+    # the fault was interrupted before it could report this
+    log.add(13 * S, "nemesis", "ok", "heal", {"of": "all", "evidence": {"damaged": {"n3": ["/data/c"]}}})
     assert judge(log).facts["damaged"] == {"n2": ["/data/a", "/data/b"], "n3": ["/data/c"]}
     assert "damaged" not in judge(enough().fault("pause", 11 * S, 12 * S)).facts
 

@@ -1,4 +1,4 @@
-"""What checkers say of themselves: by which names they are asked for, how their histories are recognised, which runs they judge."""
+"""The checkers' declarations: their names for `--as`, how their histories are recognised, and which runs they check."""
 
 import subprocess
 import sys

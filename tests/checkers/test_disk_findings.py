@@ -1,4 +1,4 @@
-"""A service that ends because its disk is dead or full, or its files are damaged, is no finding; any other end is one."""
+"""A service that exits because its disk is dead or full, or its files are damaged, is not an anomaly. Any other exit is."""
 
 import pytest
 

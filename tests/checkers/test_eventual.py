@@ -1,4 +1,4 @@
-"""Files under eventual consistency: stale reads are allowed, lost data is not. Counters that do not exist yet; duplicates in queues."""
+"""History files under eventual consistency, which allows stale reads but no loss. Also unset counters and duplicates in queues."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""A history of one object, and the same history under a key, in each way of writing keys: one verdict, one model."""
+"""A history of one object gets the same model and verdict when it is put under a key, in each notation for keys."""
 
 import random
 
@@ -51,7 +51,7 @@ def test_a_key_changes_no_verdict(name, way):
     for seed in range(60):
         history = HISTORIES[name](random.Random(seed))
         if any(isinstance(op.value, dict) for op in history.ops) or infer_model(history) != name:
-            continue  # it has keys of its own, or too few ops to tell what it is of
+            continue  # it already has keys, or too few ops to infer its model
         tried += 1
         under_key = keyed(history, WAYS[way], "k")
         assert infer_model(under_key) == name, seed
@@ -71,7 +71,7 @@ def test_a_key_changes_no_verdict(name, way):
     ],
 )
 def test_tuples_are_known_as_keys_by_what_asks(name, lines):
-    """As one object they would be wrong: somebody else's value came last, or nobody wrote such a pair."""
+    """As one object these would be invalid: another key's value came last, or nobody wrote such a pair."""
     assert judged(written(*lines), name)[0] is True
 
 
@@ -99,7 +99,7 @@ def test_who_sends_and_polls_has_a_log():
 
 
 def test_incs_that_give_nothing_are_a_counters():
-    """Of a value that only grows, a read of 1 after two incs would be right."""
+    """For the monotonic checker, a read of 1 after two increments would be valid."""
     lines = ["0 invoke inc", "0 ok inc", "0 invoke inc", "0 ok inc", "1 invoke read", "1 ok read 1"]
     assert infer_model(written(*lines)) == "counter-linearizable" and judged(written(*lines), "counter-linearizable")[0] is False
     assert infer_model(written("0 invoke inc 1", "0 ok inc 1", "0 invoke inc 1", "0 ok inc 1")) == "counter-linearizable"

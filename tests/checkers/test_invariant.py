@@ -1,4 +1,4 @@
-"""A rule of somebody's own domain: the example of its own opening, from Python and from the command line."""
+"""A user's own invariant: the example in the docstring of invariant.py works."""
 
 import textwrap
 

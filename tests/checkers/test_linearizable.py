@@ -1,4 +1,4 @@
-"""The register checker on named cases: what each history is, in which words it is told, and what is planted in large valid ones."""
+"""The register checker on hand-written histories (verdicts and messages), and on large valid ones with a planted violation."""
 
 import time
 
@@ -16,7 +16,7 @@ LINEARIZABLE = CheckContext(expected="linearizable")
 
 
 def history(text):
-    """A line an op: `process type f value`; a value is JSON, cas takes [old, new]."""
+    """Parse one operation per line: `process type f value`. A value is JSON, and a cas takes [old, new]."""
     ops = []
     for line in text.strip().splitlines():
         process, type_, f, value = line.split(None, 3)
@@ -180,7 +180,7 @@ def test_many_crashed_ops_into_one_value_are_counted_right():
 
 
 def test_a_shorter_way_without_a_write_is_no_better_where_a_write_went_unseen():
-    """9 was written between 0 and 7 and never seen, so the crashed write came right after it; the crashed cas from 0 is needed later."""
+    """9 is written between 0 and 7 and never read, so the crashed write follows it. The crashed cas from 0 is needed later."""
     crashed = "2 invoke write 5\n3 invoke cas [5,7]\n4 invoke cas [0,7]\n"
     read = "0 invoke read null\n0 ok read 7\n"
     text = f"0 invoke write 0\n0 ok write 0\n{crashed}1 invoke write 9\n{read}1 ok write 9\n{read}0 invoke write 0\n0 ok write 0\n{read}"
@@ -219,7 +219,7 @@ def test_another_initial_value():
     assert check("0 invoke read null\n0 ok read null", initial=0).valid is False
 
 
-# checkers.md section 8, rows 12 to 14
+# cases on which other checkers fail or time out
 
 
 def test_row_12_an_invalid_cas_history_has_a_verdict_and_a_window():
@@ -242,7 +242,7 @@ def test_row_13_unique_values_at_any_concurrency(clients):
 
 
 def ending(recorded, *steps):
-    """The history, and then one more process that does these in turn."""
+    """Return the history followed by these operations, one after the other, by a new process."""
     ops = list(recorded.ops)
     for f, value in steps:
         for type_ in ("invoke", "ok"):

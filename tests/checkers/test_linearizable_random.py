@@ -57,7 +57,7 @@ def test_the_compiled_search_says_what_the_search_in_python_says(kind, few, beam
 
 @pytest.mark.parametrize("values", [2, 3])
 def test_the_compiled_search_finds_an_order_of_larger_histories_of_few_values(values):
-    for seed in range(12):  # of configurations with one state, that with fewer ops acted is not given up for one with more
+    for seed in range(12):  # a configuration with fewer applied ops must not be dropped for one with more
         history = valid_history(120, seed, clients=8, kind="cas", values=values)
         for operations in by_key(history, "auto", "nothing", "cas-register").values():
             assert compiled.compiled_search(operations, searching.prepare(operations), None, 100_000) == (True, None), seed

@@ -1,4 +1,4 @@
-"""The fast road of the register checker: the same verdict as the exact road, and no opinion on what is unusual."""
+"""The fast path of the register checker gives the same verdict as the plain path, and leaves unusual histories to it."""
 
 import random
 
@@ -28,7 +28,7 @@ def lines(ops, header=b""):
 
 
 def dressed(history, rng):
-    """The same history with names, errors and nodes as real runs have them, keyed by strings, numbers or not at all."""
+    """Return the history with errors and nodes as in real runs, keyed by strings, by numbers, or not at all."""
     shape = rng.choice(["text", "number", "both", "none"])
     keys = sorted({op.value["key"] for op in history.ops})
     ops = []

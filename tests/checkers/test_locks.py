@@ -1,4 +1,4 @@
-"""A lock held twice is told by its acquires: in a sentence that an engineer understands, and that the named operations alone prove."""
+"""Lock violations are explained in terms of acquires, and the operations that the message names are a contradiction by themselves."""
 
 import json
 import random
@@ -14,7 +14,7 @@ from testkit.checkers import oracle_objects as oracle
 
 
 def history(*rows):
-    """Rows: begin s, end s, process, f, answer; of lock k."""
+    """Build a history of lock k from rows (start in s, end in s, process, f, result)."""
     events = [(when, row, at) for row in rows for at, when in enumerate(row[:2])]
     ops = []
     for when, (_, _, process, f, answer), at in sorted(events, key=lambda event: event[0]):
@@ -103,7 +103,8 @@ def test_tokens_numbers_and_permits_have_sentences_too():
     assert told("lease", *late[2:])[0].message == "process 3 was told that it held lock k at 1.500 s (#0), and had never acquired it."
 
 
-LOCKS = {"mutex": 0.95, "anyones-mutex": 0.75, "fenced-mutex": 0.95, "lease": 0.95, "permits": 0.7}  # how many of them are told plainly
+# minimum share that gets a lock message
+LOCKS = {"mutex": 0.95, "anyones-mutex": 0.75, "fenced-mutex": 0.95, "lease": 0.95, "permits": 0.7}
 
 
 @pytest.mark.parametrize("name", LOCKS)

@@ -1,4 +1,4 @@
-"""Words in the nodes' logs that are findings; logs are read when they are asked for; stats by phase."""
+"""Patterns in the nodes' logs are anomalies, logs are read on demand, and stats are counted by phase."""
 
 import pytest
 

@@ -39,7 +39,7 @@ def as_long(ops, workload):
 
 
 def random_run(dice, load, final, answer):
-    """Ops that overlap and end in any way, a heal, then final reads; and its context."""
+    """Return overlapping operations with random outcomes, a heal and final reads, and the context of that run."""
     ops, pending = [], {}
 
     def line(process, type_, f, value):

@@ -1,7 +1,7 @@
-"""All recorded histories of others, in their own formats, by `check` as users call it: the verdict that the manifest expects, row by row.
+"""`check`, called as users call it, gives every recorded history the verdict that the manifest expects.
 
-Two rows are a peer's verdict that a right checker contradicts if it is taken to the letter; they are told where they are judged. In two
-others nothing was observed, which is unknown.
+In two rows, a correct checker contradicts another tool's verdict if the history is taken literally; each is explained where it is checked.
+In two others nothing was observed, so the verdict is `unknown`.
 """
 
 import hashlib
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.skipif(not CORPORA.is_dir(), reason="no recorded histor
 NOTHING_SEEN = {"jepsen-io+knossos/cas-register/good/mongodb-v0-ack-rollback-9.edn", "ligurio+elle-cli/histories/jepsen/counter.edn"}
 LEVELS = ("read-committed", "read-atomic", "causal")  # weakest first
 BROKEN = {"violates SER": "serializable", "violates SI": "snapshot-isolation", "violates TCC": "causal"}
-# What the files do not say of themselves: a bank's total, and that its accounts may be overdrawn.
+# What the files do not state: a bank's total, and that its accounts may be overdrawn.
 BANKS = {"bank.edn": {"total": 100}, "bank-neg.edn": {"total": 30, "negative": True}, "bank-negative-balances.json": {"total": 100}}
 
 
@@ -37,7 +37,7 @@ def judged(path, **question):
 
 
 def as_expected(path, format, expected):
-    """(what came out, what was expected)."""
+    """Return (the actual result, the expected one)."""
     if expected.startswith("strongest weak level"):
         kept = [level for level in LEVELS if judged(path, consistency=level).valid is True]
         strongest = kept[-1] if kept else "none"

@@ -1,7 +1,7 @@
-"""What may be changed of a history of transactions without changing its verdict: names, formats, company, clocks.
+"""Metamorphic tests: changing the names, format, unrelated operations or clocks of a transaction history does not change its verdict.
 
-No oracle is asked: the same checker is asked twice. This reaches what oracles do not see, the way from a file to the rules, and histories
-too large for them. Processes go on after operations of unknown outcome here, as those of some clients do.
+There is no oracle; the same checker is asked twice. That covers what oracles do not: the path from a file to the rules, and histories too
+large for them. Here processes continue after operations with an unknown outcome, as those of some clients do.
 """
 
 import random
@@ -35,7 +35,7 @@ DECIDED = sorted({
 
 
 class Said(NamedTuple):
-    """A verdict's claims; out: all models that are ruled out."""
+    """A verdict's claims. `out` has all models that are ruled out."""
 
     valid: Any
     counts: dict[str, int]
@@ -50,7 +50,7 @@ def ask(name, history, model):
 
 
 def drawn(seed):
-    """(checker, history, model, what else is to be drawn)."""
+    """Return a random (checker, history, model), and the RNG for further choices."""
     rng = random.Random(seed)
     if seed % 2:
         return "list-append", going_on(oracle_list_append.random_history(rng), rng), rng.choice(DECIDED), rng
@@ -59,7 +59,7 @@ def drawn(seed):
 
 
 def going_on(history, rng):
-    """Processes that begin after another one was given up are that one."""
+    """Reuse the ids of finished or crashed processes for processes that begin later."""
     first, last = {}, {}
     for op in history.ops:
         first.setdefault(op.process, op.index)
@@ -106,7 +106,7 @@ def test_names_and_the_nemesis_say_nothing():
 
 
 def write_bare(history, path):
-    """As other tools do: no header, no fields that are null."""
+    """Write a history as other tools do, without a header or null fields."""
     lines = [{name: getattr(op, name) for name in ("index", "time", "process", "type", "f", "value")} for op in history.ops]
     path.write_bytes(b"".join(msgspec.json.encode(line) + b"\n" for line in lines))
 
@@ -150,7 +150,7 @@ def registers(mops, store, stale):
 
 
 def together(history, others, rng):
-    """Both at once, each in its own order; the others' processes and keys are their own."""
+    """Interleave two histories, each in its own order, with separate processes and keys."""
     others = renamed(others, "other {}".format, lambda v: v, lambda process: process + 10**6)
     lines, ops = [list(history.ops), list(others.ops)], []
     share = rng.choice([0.5, len(history) / (len(history) + len(others))])
@@ -173,7 +173,7 @@ def test_a_valid_history_beside_another_one_changes_nothing():
 
 
 def by_other_clocks(history, rng):
-    """The same operations of each process in the same order, but another one between processes."""
+    """Interleave the processes differently, keeping the order within each."""
     lines: dict[int, list[Op]] = {}
     for op in history.ops:
         lines.setdefault(op.process, []).append(op)
@@ -199,7 +199,7 @@ def test_models_without_real_time_do_not_see_it():
 
 
 def test_models_that_imply_each_other_are_judged_alike():
-    """Whatever is asked for, the same is ruled out; what a model that holds implies is valid, what implies a broken one is not."""
+    """The same models are ruled out whichever is requested, and verdicts respect the implications between models."""
     models = [model for model in table().implies if model != "causal"]  # of transactions this name means another one
     for seed in range(400, 412):
         name, history, _, _ = drawn(seed)

@@ -1,4 +1,4 @@
-"""Monitors of queues, stacks, priority queues and sets: what each verdict says, planted anomalies, the odd histories."""
+"""The monitors of queues, stacks, priority queues and sets: their messages, planted anomalies, and unusual histories."""
 
 import msgspec
 import pytest
@@ -19,12 +19,12 @@ CHECKERS = {"queue": Queue, "stack": Stack, "priority-queue": PriorityQueue, "se
 
 
 def history(*lines):
-    """Ops from (process, type, f, value)."""
+    """Build a history from (process, type, f, value)."""
     return History([Op(i, i, *line) for i, line in enumerate(lines)])
 
 
 def steps(*done):
-    """One op after the other: (f, value asked, value answered)."""
+    """Build a sequential history from (f, request, response)."""
     lines = []
     for f, asked, answered in done:
         lines += [(0, "invoke", f, asked), (0, "ok", f, answered)]
@@ -155,7 +155,7 @@ def test_an_anomaly_planted_in_a_large_history_is_found_and_named(kind):
     assert judged(kind, made).valid is True
 
     def planted(*done):
-        """The ops put in half way, on values of their own."""
+        """Return the history with these operations, on separate values, inserted half way."""
         inner = []
         for f, asked, answered in done:
             inner += [(900, "invoke", f, asked), (900, "ok", f, answered)]

@@ -1,4 +1,4 @@
-"""The monitors say of random small histories exactly what the definition of linearizability says; every witness is proved again."""
+"""The monitors agree with the definition of linearizability on small random histories, and every witness is verified."""
 
 import random
 from collections import Counter

@@ -1,4 +1,4 @@
-"""The fast road of the monitors: the same verdict as the exact road, and no opinion on what is unusual."""
+"""The fast path of the monitors gives the same verdict as the plain path, and leaves unusual histories to it."""
 
 import random
 
@@ -23,7 +23,7 @@ def lines(ops):
 
 
 def as_pairs(history):
-    """Keys as Jepsen writes them."""
+    """Return the history with keys as Jepsen writes them."""
     return History([msgspec.structs.replace(op, value=[op.value["key"], op.value["value"]]) for op in history.ops])
 
 
@@ -37,7 +37,7 @@ def test_random_histories_get_the_verdict_of_the_exact_road(kind):
         history = random_history(rng, kind, smallest)
         checker = CHECKERS[kind](first="smallest") if smallest else CHECKERS[kind]()
         repeated = kind != "set-object" and number % 10 == 0
-        if repeated:  # a value added twice: the exact road alone may say what that means
+        if repeated:  # a value is added twice, which only the plain path may decide
             twice = [(90, "invoke"), (90, "ok"), (91, "invoke"), (91, "ok")]
             size, value = len(history.ops), {"key": 0, "value": 1}
             history.ops += [Op(size + i, 0, process, type_, ADDS[kind], value) for i, (process, type_) in enumerate(twice)]

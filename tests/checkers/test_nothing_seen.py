@@ -1,4 +1,4 @@
-"""Nothing is valid by absence: of every model, histories in which nothing was observed are unknown, by the exact rules and on arrays."""
+"""Under every model, a history in which nothing was observed is `unknown`, on the plain path and on arrays."""
 
 import json
 
@@ -14,7 +14,7 @@ QUEUE = [("enqueue", 1), ("enqueue", 2)]
 WRITES = [("txn", [["w", "x", 1]]), ("txn", [["w", "x", 2]])]
 TXN = [("txn", [["r", "x", None]])]
 LOCK = [("acquire", None), ("release", None)]
-# model -> ops that change something, ops that ask; of a lock that was given to somebody, that is an observation
+# model -> (ops that change something, ops that observe); a granted acquire of a lock is an observation
 OPS = {
     **dict.fromkeys(["register", "sessions", "staleness", "linearizable"], REGISTER),
     "cas-register": ([*REGISTER[0], ("cas", [1, 2])], [("read", None)]),
@@ -45,15 +45,15 @@ OPS = {
     "orders": ([("offer", {"offer": 1, "units": 3, "lasts": 100})], [("order", {"offer": 1, "order": 7}), ("read", {"offers": [1]})]),
 }
 SETTINGS = {"semaphore": {"permits": 2}}
-# how the first kind ends, how the second; None: it is not there
+# the outcome of the changing ops and of the observing ops; None leaves them out
 ENDS = [("ok", None), ("ok", "fail"), ("ok", "info"), ("ok", "open"), ("fail", "fail"), ("info", "info"), (None, "fail"), (None, "info")]
-# what asks comes back with nothing
+# the empty result of each observing op
 EMPTY = {"contains": False, "holds": False, "dump": {}, "read-init": 0, "drain": [], "watch": []}
 NOT_EMPTY = {"echo", "cas", "acquire", "release", "insert", "order", "inc", "poll"}
 
 
 def lines(model, ends, times=1):
-    """A history of that many rounds; each op of unknown outcome has a process of its own."""
+    """Return a history of `times` rounds as JSON lines. Each operation with an unknown outcome has its own process."""
     text, index = [], 0
     for round_ in range(times):
         for ops, end in zip(OPS[model], ends, strict=True):
@@ -78,7 +78,7 @@ def judged(path, text, model):
 def test_nobody_observed_anything(tmp_path, model):
     for ends in ENDS:
         if model == "cas-register" and ends[0] == "ok":
-            continue  # a cas that succeeded, or was refused once something is there, tells of it
+            continue  # a cas that succeeded, or failed once a value is there, is an observation
         if text := lines(model, ends):
             results = judged(tmp_path / "h.jsonl", text, model)
             assert results.valid == "unknown" and results.reason, (ends, results.error, results.reason)

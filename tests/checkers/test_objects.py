@@ -1,4 +1,4 @@
-"""The general models on named cases: in which words they are told, and what is planted in large histories."""
+"""The object models on hand-written histories (verdicts and messages), and on large ones with a planted violation."""
 
 import msgspec
 import pytest
@@ -15,7 +15,7 @@ from tests.checkers.object_examples import LINEARIZABLE, check, history, the_one
 
 
 def story(anomaly):
-    """What the model says; of a lock the message says it more plainly."""
+    """Return the model's explanation. For a lock, the message itself is a simpler one."""
     return anomaly.witness.get("story", anomaly.message)
 
 

@@ -1,4 +1,4 @@
-"""The general models against their definitions (oracle_objects.py), on random small histories; and what each model says of its acts."""
+"""The object models against their definitions (oracle_objects.py) on small random histories, and the hints that they give the search."""
 
 import random
 from collections import Counter
@@ -69,13 +69,13 @@ SMALL = {
         ("txn", ("[", ("[", "r", "x", None), ("[", "w", "y", 2))),
     ],
 }
-IN_ORDER = ("stack", "mutex", "lease", "register", "cas-register")  # no two acts commute, but reads
+IN_ORDER = ("stack", "mutex", "lease", "register", "cas-register")  # only their reads commute
 RESULTS = (UNKNOWN, None, 1, 2, 3, 0, ("bool", True), ("bool", False), ("[",), ("[", 1), ("[", 1, 2), ("{", ("x", 1)))
 
 
 @pytest.mark.parametrize("name", SMALL)
 def test_what_a_model_says_of_its_acts_is_so_in_every_small_state(name):
-    """reads, commute: of all pairs of acts with any result, in all states that three acts lead to."""
+    """Check `reads` and `commute` for all pairs of acts with any result, in all states that three acts lead to."""
     model = make_model(name, {})
     acts = []
     for (f, argument), result in product(SMALL[name], RESULTS):

@@ -1,4 +1,4 @@
-"""Users' own models: the example, from Python and from the command line; and what they may do wrong, named with the op and the line."""
+"""Users' own models: the example works from Python and from the command line, and errors in a model name the operation and the line."""
 
 from pathlib import Path
 

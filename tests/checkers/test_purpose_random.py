@@ -1,4 +1,4 @@
-"""Each purpose-made checker against its definition, written down naively, on random small histories."""
+"""Each special-purpose checker against a naive version of its definition, on small random histories."""
 
 import random
 
@@ -38,7 +38,7 @@ def test_the_same_history_gets_the_same_verdict(name):
 
 
 def test_reads_of_a_counter_that_go_back_are_those_of_the_definition():
-    """Pair by pair, on intervals and values that no counter need have had: the chain of demands is tried in all its corners."""
+    """Compare pair by pair, on arbitrary intervals and values, to reach the corner cases of the algorithm."""
     rng, found = random.Random(5), 0
     for _ in range(3000):
         free = rng.sample(range(200), 40)

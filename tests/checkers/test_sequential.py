@@ -1,4 +1,4 @@
-"""Sequential, causal and PRAM consistency of registers: by hand, larger histories with something planted, witnesses that are not true."""
+"""Sequential, causal and PRAM consistency of registers: hand-written histories, planted anomalies, and false witnesses."""
 
 import msgspec
 import pytest
@@ -20,7 +20,7 @@ MODELS = {
 
 
 def broken(text):
-    """The models that a history breaks; each witness is proved again."""
+    """Return the models that a history violates, verifying each witness."""
     recorded = history(text) if isinstance(text, str) else text
     names = []
     for name, checker in MODELS.items():

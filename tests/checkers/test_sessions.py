@@ -1,4 +1,4 @@
-"""The session guarantees: histories by hand, versions by revision, planted anomalies, witnesses that are not true."""
+"""The session guarantees: hand-written histories, versions by revision, planted anomalies, and false witnesses."""
 
 import msgspec
 import pytest
@@ -17,7 +17,7 @@ BACKWARDS = "0 write x 1\n0 write x 2\n1 read x 2\n1 read x 1"
 
 
 def broken(recorded, **options):
-    """The guarantees that a history breaks, in short; each witness is proved again."""
+    """Return the abbreviations of the guarantees that a history violates, verifying each witness."""
     names = []
     for checker in CHECKERS:
         verdict = checker(**options).check(recorded, CheckContext())
@@ -79,7 +79,7 @@ def test_all_writes_that_were_over_are_older_than_the_next(seen):
 
 
 def revised(*lines):
-    """Lines: (process, f, value, revision or None)."""
+    """Build a history from (process, f, value, revision or None)."""
     ops = []
     for process, f, value, revision in lines:
         for type_, shown, ext in (("invoke", None if f == "read" else value, None), ("ok", value, revision and {"revision": revision})):

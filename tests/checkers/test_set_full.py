@@ -19,7 +19,7 @@ from testkit.checkers.histories_set import valid_set_history
 
 
 def history(*lines):
-    """Lines such as `0 invoke add 1` or `1@n2 ok read [1]`; times are the positions in seconds."""
+    """Parse lines such as `0 invoke add 1` or `1@n2 ok read [1]`. Each operation's time is its position, in seconds."""
     ops = []
     for line in lines:
         process, type_, f, value = [*line.split(maxsplit=3), "null"][:4]
@@ -350,7 +350,7 @@ def test_a_witness_that_proves_nothing_is_refused():
 
 @pytest.mark.slow
 def test_a_large_history_takes_no_step_for_each_element_of_each_read():
-    """Counted in calls: seconds depend on the machine."""
+    """Count function calls, because seconds depend on the machine."""
     ops, profile = valid_set_history(100_000, 40), cProfile.Profile()
     assert profile.runcall(SetFull().check, ops, CheckContext()).valid is True
     assert sum(entry.callcount for entry in profile.getstats()) < 10 * len(ops)

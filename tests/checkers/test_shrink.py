@@ -1,4 +1,4 @@
-"""Shrinking: a valid history stays valid whatever is left out; an invalid one ends where nothing more can go, and still says the same."""
+"""Shrinking: a valid history stays valid whatever is dropped, and an invalid one becomes minimal and keeps its anomaly."""
 
 import random
 
@@ -41,7 +41,7 @@ FAMILIES = [*((registers, kind) for kind in oracle_linearizable.KINDS), (lists, 
 
 @pytest.mark.parametrize(("make", "kind"), FAMILIES, ids=lambda value: getattr(value, "__name__", value))
 def test_what_remains_of_a_valid_history_is_valid(make, kind):
-    """Else an anomaly of what remains would be no proof about the whole."""
+    """Otherwise an anomaly in the shrunk history would show nothing about the whole."""
     asked = 0
     for seed in range(700):
         history, checker, context, divide = make(seed, kind)
@@ -67,7 +67,7 @@ def case_of(history, name, context):
 
 @pytest.mark.parametrize(("make", "name"), [(registers, "linearizable-register"), (lists, "list-append"), (sets, "set-full")])
 def test_nothing_more_can_be_left_out(make, name):
-    """Each part alone is needed: without it (and those that need it) the anomaly is not shown any more."""
+    """Without any one part, and those that need it, the anomaly disappears."""
     shown = 0
     for seed in range(150):
         history, checker, context, divide = make(seed, "cas" if make is registers else "")
@@ -114,6 +114,6 @@ def test_what_cannot_be_shrunk_says_so():
 
 
 def test_a_get_goes_with_the_put_of_what_it_got():
-    """Left alone it would have got what nobody put."""
+    """Otherwise the get would return a value that nobody put."""
     parts = objects.of_registers(written("0 invoke put 1", "0 ok put 1", "0 invoke get", "0 ok get 1"), False)
     assert parts.with_needing({0}) == {0, 1}

@@ -1,4 +1,4 @@
-"""For every checker whose histories can be shrunk: what remains of a valid history is valid, whatever parts are left out."""
+"""For every checker whose histories can be shrunk, a valid history stays valid whichever parts are dropped."""
 
 import random
 
@@ -20,7 +20,7 @@ MEMORY = {
     "writes-follow-reads": "writes-follow-reads",
 }
 ELSEWHERE = {"linearizable-register", "list-append", "set-full"}  # test_shrink.py
-ALIKE = {"sessions", "staleness"}  # the same parts as the guarantees that they are made of; a reading, not a promise
+ALIKE = {"sessions", "staleness"}  # they use the same parts as the session guarantees
 
 
 def of_purpose(name):

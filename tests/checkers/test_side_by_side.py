@@ -1,4 +1,4 @@
-"""Large histories are judged in parts, on several cores, with the verdict and the witnesses of the rules in plain Python."""
+"""Large histories are checked in parallel on several cores, with the same verdicts and witnesses as in plain Python."""
 
 import json
 import random
@@ -49,7 +49,7 @@ def test_keys_side_by_side(txns, tmp_path, monkeypatch):
 
 
 def sessions(rng):
-    """Micro-ops (f, key, value, session, txn) whose reads see any earlier value, and seldom one that nobody wrote."""
+    """Return micro-ops (f, key, value, session, txn) whose reads see any earlier value, and rarely one that nobody wrote."""
     mops, values = [], {key: [0] for key in range(4)}
     for txn in range(1, 14):
         session = rng.randrange(3)
@@ -90,7 +90,7 @@ def test_sessions_name_the_same_assumptions(initial, tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("writer", [1, 3])
 def test_a_value_that_another_session_wrote_is_not_taken_for_the_initial_one(writer, tmp_path, monkeypatch):
-    """It was, if the writer's session stood behind the reader's in the file."""
+    """This holds even if the writer's session comes after the reader's in the file."""
     path = tmp_path / "history.txt"
     path.write_text(f"w(1,5,{writer},1)\nw(1,6,{writer},2)\nr(1,6,2,3)\nr(1,5,2,3)\n")
     for results in both_ways(path, Question(consistency="read-committed"), monkeypatch):
@@ -123,7 +123,7 @@ def test_what_plume_does_not_allow_has_no_arrays(line):
 
 @pytest.mark.parametrize(("last", "valid"), [(1, True), (3, False)])
 def test_one_group_of_keys_may_be_unusual_and_another_unread(last, valid, tmp_path, monkeypatch):
-    """The key 1 gets a value twice, which only the search can judge."""
+    """Key 1 gets a value twice, which only the search can check."""
     calls = [("write", [0, value], [0, value]) for value in range(4)] + [("write", [1, 1], [1, 1])] * (1 if valid else 2)
     calls.append(("read", [1, None], [1, last]))
     ops = [

@@ -16,7 +16,7 @@ from testkit.checkers.compare_staleness import check, compare
 
 
 def history(text, step=1000):
-    """Lines: process type f value."""
+    """Parse lines `process type f value`."""
     ops = []
     for line in text.strip().splitlines():
         process, type_, f, value = line.split(maxsplit=3)
@@ -117,7 +117,7 @@ def test_one_version_is_said_as_one():
 
 
 def with_faults(recorded, rng):
-    """The history with faults, some of which overlap: (history, [(kind, first, last position)])."""
+    """Add faults, some overlapping. Return the history and (kind, first position, last position) of each."""
     places = sorted(rng.randint(0, len(recorded.ops)) for _ in range(4))
     acts = list(zip(places, rng.choice([("a+", "a-", "b+", "b-"), ("a+", "b+", "a-", "b-"), ("a+", "b+", "b-", "b?")]), strict=True))
     ops, first, spans = [], {}, []

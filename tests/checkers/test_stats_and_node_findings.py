@@ -14,7 +14,7 @@ from splitbrain.harness.registry import find, names
 
 
 def history(*ended):
-    """Ops of one process after the other: (f, outcome, error)."""
+    """Build a sequential history from (f, outcome, error)."""
     ops = []
     for process, (f, outcome, error) in enumerate(ended):
         ops.append(Op(len(ops), len(ops), process, "invoke", f))
@@ -61,7 +61,7 @@ def healed(outcome, value, error=None):
 
 
 def test_nobody_came_back_by_absence():
-    """A run that was killed before its end, or whose heal was given up, asked no node whether it serves again."""
+    """A run that was killed before its end, or whose heal was abandoned, never checked whether its nodes serve again."""
     asked = {"of": "all", "not_recovered": []}
     run = CheckContext(is_run=True)
     assert NotRecovered().check(healed("ok", asked), run).valid is True
@@ -75,7 +75,7 @@ def test_nobody_came_back_by_absence():
 
 
 def test_a_node_that_we_left_broken_is_no_finding_and_one_that_ended_by_itself_is():
-    """The fault agent was lost, or Docker refused to start the container: that n1 does not serve says nothing about the system."""
+    """If the fault agent was lost, or Docker refused to start the container, a node that is down says nothing about the system."""
     lost = {"event": "not-recovered", "node": "n1", "waited_s": 9.0, "says": "refused", "time": 9}
 
     def judged(ours, left, *events):

@@ -23,7 +23,7 @@ OUR_BUG = "the independent verifier rejected its witness"
 
 
 def record(rng, count, ask, answer, clients=4, crash=0.05):
-    """Clients that overlap; `answer(f, value)` applies an op when it completes. Some fail, and some crash with or without effect."""
+    """Simulate overlapping clients. `answer(f, value)` applies an op as it completes. Some fail, and some crash with or without effect."""
     ops, pending, process = [], {}, list(range(clients))
     while count or pending:
         client = rng.randrange(clients)
@@ -40,7 +40,7 @@ def record(rng, count, ask, answer, clients=4, crash=0.05):
 
 
 def seen(rng, versions, wrong):
-    """The latest version; sometimes an older one, or one that nobody wrote."""
+    """Return the latest version or, sometimes, an older one or one that nobody wrote."""
     if rng.random() >= wrong:
         return versions[-1]
     return rng.choice(versions[-4:]) if rng.random() < 0.93 else 10**6
@@ -141,7 +141,7 @@ CASES = [  # checker, its options, the expected model; the history and its optio
 
 
 def assert_confirmed(checker, history, context):
-    """The verdict is the checker's own; returns how many witnesses it has."""
+    """Assert that verification leaves the checker's verdict unchanged. Return the number of witnesses."""
     verdict = check_and_verify(checker, history, context)
     assert OUR_BUG not in verdict.reason, verdict.reason
     assert verdict == checker.check(history, context)

@@ -1,6 +1,6 @@
-"""Where every existing checker is wrong, incomplete or slow: one test a row, with the peer's answer and ours.
+"""Histories on which other checkers are wrong, incomplete or slow. Each test's docstring gives the other checker's answer.
 
-Numbers are the rows of the reference (checkers.md, section 8). Histories are judged as `check` judges them.
+The numbers are the rows of the reference (checkers.md, section 8). Histories are checked as `check` checks them.
 """
 
 import sys
@@ -28,13 +28,13 @@ def judged(history, model, expected="", **question):
 
 
 def concurrent(*txns):
-    """(outcome, micro-ops) each, all invoked before the first returns; reads are asked with null."""
+    """Build a history of (outcome, micro-ops), all invoked before the first returns. Reads are invoked with null."""
     ops = [Op(i, i, i, "invoke", "txn", [[f, k, None if f == "r" else v] for f, k, v in mops]) for i, (_, mops) in enumerate(txns)]
     return History(ops + [Op(len(ops) + i, 0, i, outcome, "txn", mops) for i, (outcome, mops) in enumerate(txns)])
 
 
 def in_turn(*txns):
-    """(process, micro-ops) each, ok, one after the other."""
+    """Build a sequential history of successful (process, micro-ops)."""
     ops = []
     for process, mops in txns:
         ops.append(Op(len(ops), len(ops), process, "invoke", "txn", [[f, k, None if f == "r" else v] for f, k, v in mops]))
@@ -161,7 +161,7 @@ def test_13_crashed_operations_and_a_violation_at_the_very_end():
 
 
 def _late_read(history):
-    """After all: a process of its own writes 77, changes it to 78 by another write, and reads 77 all the same."""
+    """Return operations of a new process that writes two values and then reads the first."""
     ops, start = [], len(history)
     for f, value in (("write", 77_777), ("write", 78_888), ("read", 77_777)):
         for type_ in ("invoke", "ok"):
@@ -173,7 +173,7 @@ def _late_read(history):
 
 @pytest.mark.parametrize("failed_cas", ["nothing", "observes"])
 def test_14_an_unread_crashed_write_may_be_why_a_cas_failed(failed_cas):
-    """Those who leave unread crashed writes out: not linearizable, if a failed cas observes."""
+    """Checkers that drop unread crashed writes: not linearizable, if a failed cas observes."""
     ops = [
         Op(0, 0, 0, "invoke", "write", 0), Op(1, 1, 0, "ok", "write", 0),
         Op(2, 2, 1, "invoke", "write", 7), Op(3, 3, 1, "info", "write", 7),
