@@ -178,7 +178,7 @@ def log(message: str) -> Generator:
 
 
 class Until(Generator):
-    """Yields the child's ops until one of them completes ok. `in_flight` holds the processes that run one."""
+    """Yields the child's ops until one of them completes ok. `mine` holds the processes that run one."""
 
     __slots__ = ("child", "done", "mine")
 

@@ -5,7 +5,7 @@ split into pieces at line ends (pieces.py), and one thread per piece parses its 
 (column_kernels.py). Each piece numbers its keys and operation names independently, so they are renumbered afterwards. The nemesis's lines
 are decoded by Python and removed from the arrays. `Op` objects are built only on demand, from the original bytes.
 
-Invariant: the columns describe exactly the history that the general reader (the pure-Python reader of the format) would return. Nothing is
+Invariant: the arrays describe the same history that the general reader (the pure-Python reader of the format) would return. Nothing is
 repaired or guessed here: if any line is "unusual", that is, outside the kernel's grammar, there are no columns and the general reader takes
 the whole file.
 

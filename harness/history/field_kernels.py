@@ -4,8 +4,8 @@ Files of other tools have their fields in any order, spaces after `:` and `,`, a
 loop over `field_at` and dispatch on its result. In `{"type": "ok", "latency": 3}` it returns TYPE with the position of `"ok"`, then OTHER
 with that of `3`, which `any_end` skips. The fields of a line are collected in a bit set: `1 << TYPE | 1 << OTHER`.
 
-Invariant: a field is skipped only if the general reader would ignore it too. A name that raw.py interprets but that is not read here, or a
-known name in another spelling ("Type"), makes the line unusual, so that the general reader takes the file.
+Invariant: a name that raw.py interprets but that is not read here, or a known name in another spelling ("Type"), makes the line unusual,
+so that the general reader takes the file. The one exception is `final?`, which is skipped here and read when a line is decoded.
 
 `d` and `at` follow the conventions in scan.py.
 """

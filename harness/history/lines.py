@@ -1,8 +1,8 @@
 """Decodes single lines of a history that was read as arrays: the clients' on demand, and the nemesis's at once.
 
-Witnesses quote ops, and the kernels leave the nemesis's lines to Python because their values can be anything. The ops must equal those that
-the general reader gives (raw.py). Where that cannot be ensured from these lines alone, the functions return None and the general reader
-takes the file.
+Witnesses quote ops, and the kernels leave the nemesis's lines to Python because their values can be anything. The ops should equal those
+that the general reader gives (raw.py). Where that cannot be ensured for the nemesis's lines, the functions return None and the general
+reader takes the file. A client's line is decoded by itself, so a completion inherits nothing from its invocation.
 """
 
 from __future__ import annotations

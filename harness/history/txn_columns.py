@@ -8,7 +8,7 @@ micro-ops and list elements. Each refers to the next by index or range. For exam
     line 1  ok     [["append",1,5],["r",1,[4,5]]]    micro-ops     f [1, 0]  key [0, 0]  value [5, NULL]  length [-2, 2]
                                                      elements      [4, 5]
 
-Invariant: the columns describe exactly the history that the general reader would return. The nemesis's lines are decoded by Python. With
+Invariant: the arrays describe the same history that the general reader would return. The nemesis's lines are decoded by Python. With
 any other line outside the kernel's grammar the file gets no columns; nothing is repaired or guessed here.
 """
 

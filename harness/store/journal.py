@@ -41,7 +41,7 @@ class Journal:
             self.flush()
 
     def record(self, op: Op) -> None:
-        """Give the op its index and queue its line for `flush`. Raise NotJsonError, recording nothing, if it is not JSON."""
+        """Give the op its index and queue its line for `flush`. Raise NotJson, recording nothing, if it is not JSON."""
         op.index = self.index
         try:
             line = self._encode(op)

@@ -1,4 +1,7 @@
-"""The program of the tests' own target (docker_target)."""
+"""The node program of the test target in docker_target.py.
+
+It answers each line on PORT with its state as JSON, and sends UDP heartbeats to its peers. A line that names a probe runs it first.
+"""
 
 import ctypes
 import errno
@@ -19,7 +22,7 @@ number = int(starts.read_text()) + 1 if starts.exists() else 1
 starts.write_text(str(number))
 since = time.monotonic()
 print(f"start {number} of {config['me']}", flush=True)
-if config.get("ends"):  # when asked to: a container's first process has no default for SIGTERM
+if config.get("ends"):  # a container's first process ignores SIGTERM unless it has a handler
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
 if os.fork() == 0:
     while True:
@@ -33,7 +36,7 @@ def skew():
 
 
 def spin(seconds):
-    """The share of a CPU that it gets."""
+    """Spin for this many seconds, and return the share of a CPU that it got."""
     begin, used = time.monotonic(), time.process_time()
     while time.monotonic() - begin < seconds:
         pass
@@ -41,9 +44,9 @@ def spin(seconds):
 
 
 def take(megabytes):
-    """How many it gets of these, a quarter at a time."""
+    """Allocate up to this many MB, a quarter at a time, and return how many it got."""
     kept = []
-    try:  # in one call: a loop's own pages would be thrown out and read again for minutes before the kernel kills
+    try:  # in one call: a loop's own pages would thrash for minutes before the OOM killer acts
         kept.extend(map(b"x".__mul__, repeat(1 << 18, int(4 * megabytes))))
     except MemoryError:
         pass
@@ -51,7 +54,7 @@ def take(megabytes):
 
 
 def opens(_):
-    """How an open ends."""
+    """Open a file, and return "a descriptor" or the name of the error."""
     try:
         os.close(os.open("/dev/null", os.O_RDONLY))
     except OSError as error:
@@ -60,12 +63,12 @@ def opens(_):
 
 
 def priorities(_):
-    """Policy and nice of its threads."""
+    """Return the scheduling policy and nice value of each thread."""
     return [[os.sched_getscheduler(tid), os.getpriority(os.PRIO_PROCESS, tid)] for tid in map(int, os.listdir("/proc/self/task"))]
 
 
 def names(_):
-    """How a question to its name server ends: whose is a peer's address?"""
+    """Send a reverse lookup of a peer's address to the name server, and return how it ended."""
     lines = [line.split() for line in Path("/etc/resolv.conf").read_text().splitlines()]
     server = next((words[1] for words in lines if words[:1] == ["nameserver"]), "127.0.0.1")  # as resolvers do
     parts = [*reversed(next(iter(config["peers"].values())).split(".")), "in-addr", "arpa"]

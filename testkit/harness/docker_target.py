@@ -1,4 +1,4 @@
-"""A small target of the tests' own: each node answers one JSON line with what it sees, and greets its peers by UDP."""
+"""A small target for tests: each node reports its state as a line of JSON, and sends UDP heartbeats to its peers."""
 
 import asyncio
 import json
@@ -31,12 +31,12 @@ class Echo(Target):
     async def ready(self, access):
         try:
             return None if await ask(access.site, access.node) else "the connection ended"
-        except OSError as error:  # a TimeoutError is one
+        except OSError as error:  # includes TimeoutError
             return str(error) or "no answer"
 
 
 async def ask(site, node, word="?", port=PORT):
-    """What a node says: {"me", "starts", "heard": {peer: count}, "skew_ns", "pid"}."""
+    """Return a node's state, {"me", "starts", "heard": {peer: count}, "skew_ns", ...}, or None if it closed the connection."""
     reader, writer = await asyncio.wait_for(asyncio.open_connection(*site.endpoint(node, port)), 2)
     try:
         writer.write(word.encode() + b"\n")

@@ -1,7 +1,7 @@
-"""What a page of the manual asks its reader to do: files to save, and commands to type, in order.
+"""Extracts what a page of the manual asks its reader to do: files to save and commands to type, in order.
 
-A block of code without a language has commands; `# INVALID` behind one is the verdict that it promises. A block with a language is a file
-if the line before it ends with its name: save this as `NAME`:
+A code block without a language holds commands; `# INVALID` after one is its expected verdict. A block with a language is a file if the line
+before it ends with its name: save this as `NAME`:
 """
 
 import re
@@ -24,7 +24,7 @@ class Step(NamedTuple):
 
 
 def steps(page):
-    """All of a page."""
+    """Yield the steps of a page."""
     for before, language, text in BLOCK.findall((DOCS / page).read_text()):
         if language and (file := FILE.search(before)):
             yield Step(file[1], text)
@@ -35,7 +35,7 @@ def steps(page):
 
 
 def script(wanted):
-    """A shell script that does it, and prints the exit code of each command behind it."""
+    """Return a shell script that performs the steps, and prints each command's exit code after its output."""
     lines = []
     for step in wanted:
         if step.name:
@@ -47,7 +47,7 @@ def script(wanted):
 
 
 def wrong(wanted, said):
-    """Commands that did not end as the page says, with what they printed."""
+    """Return the output of the commands whose exit code is not the one that the page promises."""
     parts = re.split(rf"^{MARK} (\d+)\n", said, flags=re.MULTILINE)
     commands = [step for step in wanted if not step.name]
     ended = [*zip(parts[::2], parts[1::2], strict=False)]

@@ -1,4 +1,4 @@
-"""Stored runs made of nothing but files, of any size."""
+"""Writes synthetic run folders of any size."""
 
 import json
 
@@ -9,7 +9,7 @@ EVIL = "<script>document.title='HACKED'</script><img src=x onerror=\"document.ti
 
 
 def stored(folder, count, over_s=28):
-    """A run of `count` operations on 64 registers with hostile names, under a partition; one read in the middle is stale."""
+    """Write a run of `count` operations on 64 registers with hostile names, under a partition. One read in the middle is stale."""
     folder.mkdir(parents=True)
     write_plan(Plan("quorum_store", workload="register", seed=1), folder / "plan.toml")
     cut = {"pairs": [["n1", "n2"], ["n2", "n1"], ["n1", "n3"], ["n3", "n1"]]}

@@ -2,7 +2,7 @@
 
 
 def decoded(found):
-    """Transactions as the columns have them: (call, ret, done, outcome, micro-ops)."""
+    """Return (call, ret, done, outcome, micro-ops) for each transaction in the columns."""
 
     def value(m, outcome):
         f, length = found.f[m], found.length[m]

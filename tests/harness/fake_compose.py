@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 
 class Project:
-    """An Engine with these containers, as its list shows them. `restart`: name -> restart policy."""
+    """A fake Docker Engine with these containers. `restart` maps a service to its restart policy."""
 
     def __init__(self, *containers, **restart):
         self.found, self.restart, self.asked = list(containers), restart, []

@@ -5,7 +5,7 @@ import time
 
 
 class Plane:
-    """Heals as `heals` says, one entry a time: seconds that it takes, or an exception."""
+    """Each heal takes the next entry of `heals`: the seconds that it lasts, or an exception to raise."""
 
     def __init__(self, heals):
         self.heals, self.begun, self.done = list(heals), 0, []

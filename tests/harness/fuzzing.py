@@ -18,7 +18,7 @@ def said_in_a_sentence(error):
 
 
 def attempt(data):
-    """The history in some bytes, or None if it was refused, in one sentence."""
+    """Return the history in these bytes, or None if they are rejected with a one-line error."""
     PATH.write_bytes(data)
     try:
         history = read_history(PATH)

@@ -64,7 +64,7 @@ LINE = '{"type":"invoke","f":"w","value":1,"process":0}\n'
 
 
 def lines(*ops, **more):
-    """JSON lines of (process, type, f, value); more: a field -> its values, one an op."""
+    """Format (process, type, f, value) tuples as JSON lines. `more` maps further fields to their values, one per op."""
     rows = [dict(zip(("process", "type", "f", "value"), op, strict=True)) for op in ops]
     for name, values in more.items():
         for row, value in zip(rows, values, strict=True):

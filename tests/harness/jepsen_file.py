@@ -1,4 +1,4 @@
-"""Files like Jepsen's test.jepsen, written from the description in jepsen.store.format and org.fressian.FressianWriter, for tests."""
+"""Writes files like Jepsen's test.jepsen, following the descriptions in jepsen.store.format and org.fressian.FressianWriter."""
 
 import struct
 import zlib
@@ -17,7 +17,7 @@ class Ref(int):
 
 
 class Writer:
-    """Objects as Fressian, with its two caches."""
+    """Writes objects as Fressian, with its caches of values and tags."""
 
     def __init__(self):
         self.out, self.cached, self.tags = bytearray(), [], []
@@ -53,7 +53,7 @@ class Writer:
         self.out += data
 
     def cache(self, value):
-        """Written once; afterwards its number stands for it."""
+        """Write a value the first time, and its number in the cache afterwards."""
         if value is None:
             self.write(value)
         elif (type(value), value) in self.cached:
@@ -109,14 +109,14 @@ class Writer:
 
 
 def fressian(value):
-    """One object."""
+    """Return one object as Fressian."""
     writer = Writer()
     writer.write(value)
     return bytes(writer.out)
 
 
 def stream(ops):
-    """The operations of a chunk."""
+    """Return the operations of a chunk as Fressian."""
     writer = Writer()
     for op in ops:
         writer.op(*op)
@@ -124,7 +124,7 @@ def stream(ops):
 
 
 class File:
-    """Blocks behind each other, and an index whenever one is asked for."""
+    """Builds a file block by block, with an index wherever one is requested."""
 
     def __init__(self):
         self.data, self.places = bytearray(b"JEPSEN" + struct.pack(">IQ", 1, 0)), {}
@@ -142,12 +142,12 @@ class File:
         self.data[10:18] = struct.pack(">Q", at)
 
     def vector(self, number, chunks):
-        """chunks: (index of the first element, block)."""
+        """Add a vector block. `chunks` holds (index of the first element, block number)."""
         self.block(number, BIG_VECTOR, struct.pack(">Q", 0) + b"".join(struct.pack(">QI", *chunk) for chunk in chunks))
 
 
 def run(ops, chunk, crashed=False):
-    """A run's file: the test's map, then chunk after chunk, each with an index behind it; a crashed run's last one is not finished."""
+    """Return a run's file: the test's map, then the chunks, each followed by an index. A crashed run's last chunk is unfinished."""
     file = File()
     file.block(1, FRESSIAN, fressian(None))
     file.block(2, FRESSIAN, fressian({"name": "a run", "nodes": ["n1", "n2"], "history": Ref(1)}))

@@ -1,4 +1,4 @@
-"""The rules of the schema by which Jenkins's xUnit plugin checks files of tests (junit-10.xsd), as far as our files can break them."""
+"""The rules of the schema that Jenkins's xUnit plugin applies to test reports (junit-10.xsd), as far as ours could break them."""
 
 import re
 from xml.etree import ElementTree
@@ -26,7 +26,7 @@ WITH_TEXT = {"system-out", "system-err", "failure", "error", "skipped"}
 
 
 def broken_rules(path):
-    """What a file does that the schema forbids."""
+    """Return the file's violations of the schema."""
     root = ElementTree.parse(path).getroot()
     return ([] if root.tag in ("testsuites", "testsuite") else [f"begins with {root.tag}"]) + [*_of(root)]
 

@@ -23,7 +23,7 @@ NODES = [Node(f"n{i + 1}", i) for i in range(3)]
 
 
 class Store:
-    """What was added. A third node follows: it shows what the others have from `in_s` after it was asked about first; n1 lost `lost`."""
+    """A set on three nodes. n3 lags, and catches up `in_s` seconds after it is first asked. No node has the elements in `lost`."""
 
     def __init__(self, in_s, lost=()):
         self.added, self.lost, self.in_s, self.asked = [], set(lost), in_s, None
@@ -65,7 +65,7 @@ class Plain(Target):
 
 
 def run(folder, target, store, final_wait=30.0, **planned):
-    """(verdict, what was told of the final reads, the ops of the final phase) of a whole run's end, without faults."""
+    """Run without faults. Return (the verdict, the event `final-reads`, the ok ops of the final phase, the printed lines)."""
 
     async def whole():
         events, options = EventLog(folder / "events.jsonl"), {"ready_timeout": 0.2, "T": None, "store": store}

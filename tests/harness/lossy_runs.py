@@ -12,9 +12,9 @@ NODES = ["n1", "n2", "n3"]
 
 
 def run(*faults):
-    """A set of 200 elements that n1 acknowledged before 20 s, of which it has 50 at the end; faults: (kind, nodes, from_s, to_s).
+    """Return a history in which n1 acknowledges 200 adds before 20 s, of which 50 remain at the end.
 
-    A fifth value is when its heal was done, if that took a while.
+    Each fault is (kind, value, from_s, to_s), optionally followed by the time at which a slow heal completed.
     """
     lines = [(element / 10, element, "add", element, element) for element in range(200)]
     lines += [(21, 900, "read", None, list(range(200))), (25, 901, "read", None, list(range(50)))]

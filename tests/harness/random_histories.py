@@ -4,7 +4,7 @@ ERRORS = [None, None, "late", ["no", 3], {"code": 7, "at": [1.5, "a b"]}, 12, 's
 
 
 def drawn(rng, txns, count=40):
-    """Ops of clients that now and then read what is not there, and of a nemesis; each is a map of fields."""
+    """Return random ops as dicts: of clients, whose reads are sometimes stale, and of a nemesis."""
     ops, open_, store, processes = [], {}, {}, [0, 1, 2]
     for number in range(1, count):
         if rng.random() < 0.15:

@@ -1,4 +1,4 @@
-"""Short real runs through the command line, for tests: what a user types, what comes back, what is stored."""
+"""Helpers that start short real runs through the command line, and inspect their output and folders."""
 
 import os
 import subprocess
@@ -16,7 +16,7 @@ def command(*arguments):
 
 
 def splitbrain(*arguments, cwd=None, env=None, timeout=120):
-    """Run the command: the finished process; nothing of ours may ever show a traceback."""
+    """Run the command and return the finished process. Assert that it printed no traceback."""
     done = subprocess.run(command(*arguments), cwd=cwd, capture_output=True, text=True, timeout=timeout, env={**os.environ, **(env or {})})
     assert "Traceback" not in done.stdout + done.stderr, done.stderr
     return done
@@ -30,7 +30,7 @@ def begin(*arguments, env=None):
 
 
 def folder_of(store):
-    """The one run in a store."""
+    """Return the folder of the only run in a store."""
     (found,) = [path for path in Path(store).iterdir() if not path.is_symlink()]
     return found
 
@@ -40,7 +40,7 @@ def phases(folder):
 
 
 def until_phase(store, phase, limit_s=60.0):
-    """Wait until the run in a store has reached a phase; its folder."""
+    """Wait until the run in a store has reached a phase, and return its folder."""
     end = time.monotonic() + limit_s
     while time.monotonic() < end:
         if Path(store).is_dir() and any(not path.is_symlink() for path in Path(store).iterdir()):
@@ -52,7 +52,7 @@ def until_phase(store, phase, limit_s=60.0):
 
 
 def processes_of(mark):
-    """Pids whose environment holds a text (runs mark their nodes)."""
+    """Return the pids whose environment contains this text. Runs mark their nodes that way."""
     found = []
     for path in Path("/proc").glob("[0-9]*/environ"):
         try:
@@ -64,7 +64,7 @@ def processes_of(mark):
 
 
 def gone(condition, seconds):
-    """True as soon as the condition no longer holds; False if it still does after so long."""
+    """Return True as soon as the condition is false, or False if it still holds after this many seconds."""
     end = time.monotonic() + seconds
     while condition():
         if time.monotonic() > end:

@@ -1,11 +1,11 @@
-"""What the tests of generators share: simulated histories written short enough to be asserted whole."""
+"""Helpers for the tests of generators: they simulate a generator and return its history in a form short enough to assert in full."""
 
 from splitbrain.harness.generators.simulate import SECOND, perfect, quick, simulate
 from splitbrain.harness.op import INVOKE, Op
 
 
 def done_after(ns, type_="ok"):
-    """A client whose ops all take so many ns."""
+    """Return a function that completes every op after this many ns."""
 
     def complete(op):
         return Op(-1, op.time + ns, op.process, type_, op.f, op.value, None, op.node, op.ext)
@@ -14,11 +14,12 @@ def done_after(ns, type_="ok"):
 
 
 def a(f="a", value=None, **more):
+    """Return the mapping for an op."""
     return {"f": f, "value": value, **more}
 
 
 def numbered(f="a"):
-    """An endless function generator would give the same value again: this one counts, as a lazy iterable."""
+    """Yield ops with the values 0, 1, 2, ... forever."""
     n = 0
     while True:
         yield {"f": f, "value": n}
@@ -26,22 +27,22 @@ def numbered(f="a"):
 
 
 def invocations(generator, complete=perfect, **more):
-    """(time, process, f) of each invocation."""
+    """Return (time, process, f) of each invocation."""
     return [(op.time, op.process, op.f) for op in simulate(generator, complete, **more) if op.type == INVOKE]
 
 
 def values(generator, complete=perfect, **more):
-    """(f, value) of each invocation."""
+    """Return (f, value) of each invocation."""
     return [(op.f, op.value) for op in simulate(generator, complete, **more) if op.type == INVOKE]
 
 
 def fs(generator, complete=perfect, **more):
-    """f of each invocation, as one string: every f in these tests is a letter."""
+    """Return the f of all invocations as one string. Every f in these tests is a single letter."""
     return "".join(op.f for op in simulate(generator, complete, **more) if op.type == INVOKE)
 
 
 def lines(generator, complete=perfect, **more):
-    """(time, process, type, f) of everything."""
+    """Return (time, process, type, f) of each invocation and completion."""
     return [(op.time, op.process, op.type, op.f) for op in simulate(generator, complete, **more)]
 
 

@@ -1,4 +1,4 @@
-"""Stored runs that are written op by op, for tests of what a verdict says."""
+"""Builds stored runs op by op, for tests of the text of verdicts."""
 
 import json
 
@@ -67,7 +67,7 @@ class Script:
 
 
 def lossy_set(kept=10, **plan):
-    """Twenty adds from 3 s on, one a second; the final reads have the first `kept`."""
+    """Build a run with twenty adds, one per second from 3 s on. The final reads have only the first `kept`."""
     script = Script("set", **plan)
     for element in range(20):
         script.op(3 + element, element % 3, "add", element)
@@ -77,12 +77,12 @@ def lossy_set(kept=10, **plan):
 
 
 def command(capsys, *arguments):
-    """(exit code, stdout, stderr) of a command; wrapped lines are joined."""
+    """Run a command in this process. Return (exit code, stdout with wrapped lines joined, stderr)."""
     code = guarded([str(argument) for argument in arguments])
     out, err = capsys.readouterr()
     return code, out.replace("\n" + " " * 16, " "), err
 
 
 def line(text, label):
-    """The text behind a label of a verdict; "" if it has no such line."""
+    """Return the text after a label in a verdict, or "" if it has no such line."""
     return next((each[16:] for each in text.splitlines() if each.startswith(f"  {label} ")), "")

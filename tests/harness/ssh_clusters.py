@@ -8,7 +8,7 @@ ALL = "n1,n2,n3"
 
 
 def why_not():
-    """Why there is no Docker here; "" if there is."""
+    """Return why Docker is unavailable, or "" if it is available."""
     try:
         docker.from_env(timeout=5).close()
     except Exception as error:
@@ -17,7 +17,7 @@ def why_not():
 
 
 def said_by(hosts, *arguments, **env):
-    """What `doctor` says of hosts, on one line; its exit code."""
+    """Run `doctor` on the hosts. Return (its output on one line, its exit code)."""
     done = splitbrain("doctor", *arguments, env={**hosts.env, "COLUMNS": "1000", **env})
     return " ".join((done.stdout + done.stderr).split()), done.returncode
 

@@ -1,6 +1,6 @@
-"""sshd on loopback, with keys and a HOME of its own: what the user's ssh does with the same files can be compared.
+"""Starts sshd on loopback with its own keys and HOME, so that Splitbrain's logins can be compared with those of the real ssh.
 
-Nothing of whoever runs the tests is read: keys, configuration and known hosts are made here.
+Nothing of the user who runs the tests is read: keys, configuration and known hosts are all created here.
 """
 
 import contextlib
@@ -18,13 +18,13 @@ PASSPHRASE = "open sesame"
 
 
 def why_not():
-    """What is missing here for such a host; "" if nothing is."""
+    """Return why no sshd can be started here, or "" if one can."""
     missing = [name for name in ("ssh", "ssh-keygen", "ssh-agent", "ssh-add") if shutil.which(name) is None]
     return ", ".join([*missing, *([] if PROGRAM else ["sshd"])]) and "no openssh-server and openssh-client here"
 
 
 def free_port():
-    """A port of loopback that nobody has now."""
+    """Return a loopback port that is currently unused."""
     with socket.create_server(("127.0.0.1", 0)) as server:
         return server.getsockname()[1]
 
@@ -44,7 +44,7 @@ def answers(port, address="127.0.0.1"):
 
 
 class Lab:
-    """A folder with keys, the daemons and agents that were started, and both ways to reach a host."""
+    """A folder with keys and a HOME, and the sshd and ssh-agent processes that were started for it."""
 
     def __init__(self, folder):
         self.folder, self.home = Path(folder), Path(folder) / "home"
@@ -53,27 +53,27 @@ class Lab:
         self._processes = []
 
     def key(self, name, *options, passphrase="", kind="ed25519"):
-        """A new key pair; its path."""
+        """Create a key pair if it does not exist, and return its path."""
         path = self.folder / name
         if not path.exists():
             self.run("ssh-keygen", "-q", "-t", kind, "-N", passphrase, "-C", name, "-f", path, *options)
         return path
 
     def public(self, name):
-        """Type and key, as files of known hosts and authorized keys have them."""
+        """Return a public key's type and data, as in known_hosts and authorized_keys."""
         return " ".join((self.folder / f"{name}.pub").read_text().split()[:2])
 
     def run(self, *argv, **options):
-        """A program to its end."""
+        """Run a program, assert that it succeeds, and return its stdout."""
         words = [str(word) for word in argv]
         done = subprocess.run(words, capture_output=True, text=True, timeout=LIMIT_S, stdin=subprocess.DEVNULL, check=False, **options)
         assert done.returncode == 0, (words, done.stdout, done.stderr)
         return done.stdout
 
     def sshd(self, *lines, host_keys=("host",), lets_in=("id",), address="127.0.0.1"):
-        """Start a daemon; its port."""
+        """Start a daemon and return its port."""
         if os.geteuid() == 0:
-            Path("/run/sshd").mkdir(mode=0o755, exist_ok=True)  # where it locks itself up
+            Path("/run/sshd").mkdir(mode=0o755, exist_ok=True)  # its privilege separation directory
         port = free_port()
         authorized = self.folder / f"authorized-{port}"
         authorized.write_text("".join(f"{self.public(name)}\n" for name in lets_in))
@@ -96,7 +96,7 @@ class Lab:
         return port
 
     def agent(self, *names):
-        """Start an agent that holds keys; its socket."""
+        """Start an agent that holds these keys, and return its socket."""
         path, asked = self.folder / f"agent-{len(self._processes)}", self.folder / "askpass"
         asked.write_text(f"#!/bin/sh\necho '{PASSPHRASE}'\n")
         asked.chmod(0o700)
@@ -108,16 +108,16 @@ class Lab:
         return path
 
     def write(self, config="", known=""):
-        """The user's files."""
+        """Write the user's ssh configuration and known hosts."""
         (self.home / ".ssh" / "config").write_text(config)
         (self.home / ".ssh" / "known_hosts").write_text(known)
 
     def env(self, agent=""):
-        """For a program that runs as this user."""
+        """Return the environment for a program that runs as this user."""
         return {**os.environ, "HOME": str(self.home), "SSH_AUTH_SOCK": str(agent)}
 
     def by_ssh(self, host, agent=""):
-        """What the real ssh says: "" when it got there."""
+        """Connect with the real ssh. Return "" on success, else its error output."""
         argv = ["ssh", "-F", self.home / ".ssh" / "config", "-o", "BatchMode=yes", host, "true"]
         done = subprocess.run(
             argv, env=self.env(agent), capture_output=True, text=True, timeout=LIMIT_S, stdin=subprocess.DEVNULL, check=False

@@ -1,4 +1,4 @@
-"""Compose projects as people write them: who is a node, who is left out and why, and by which names all of them go. No Engine."""
+"""Attaching to compose projects: which containers become nodes, which are excluded and why, and their names. Docker is faked."""
 
 import pytest
 
@@ -41,9 +41,10 @@ def test_what_does_not_run_is_left_out_by_name_and_the_rest_goes_on():
 @pytest.mark.parametrize(
     ("stopped", "restart"),
     [
-        (container("redis", 4, "Exited (0) 1 second ago", command="other"), {}),  # its service goes on elsewhere
-        (container("cache", 1, "Exited (0) 1 second ago"), {}),  # so does its program
-        (container("db", 1, "Exited (0) 1 second ago", command="db"), {"db": "unless-stopped"}),  # it was to run always
+        (container("redis", 4, "Exited (0) 1 second ago", command="other"), {}),  # other containers of its service still run
+        (container("cache", 1, "Exited (0) 1 second ago"), {}),  # other containers run the same program
+        # its restart policy says that it should run
+        (container("db", 1, "Exited (0) 1 second ago", command="db"), {"db": "unless-stopped"}),
     ],
 )
 def test_a_node_that_was_stopped_is_no_finished_job(stopped, restart):
@@ -62,7 +63,7 @@ def test_where_nothing_runs_the_way_out_is_one_that_helps():
 
 
 def test_what_ended_when_the_project_was_stopped_was_no_job():
-    """A Redis that was told to end has code 0, as a job has."""
+    """A Redis that was stopped exits with code 0, like a finished job."""
     ends = {"redis": "2026-01-02T10:00:01.123456789Z", "web": "2026-01-02T10:00:09Z", "fill": "2026-01-02T09:00:00Z"}
     stopped = [
         container(name, status=f"Exited ({137 * (name == 'web')}) 1 hour ago", command=name, ended=end) for name, end in ends.items()

@@ -1,4 +1,4 @@
-"""A checker that raises, hangs in C, dies or eats memory is `unknown` with the reason, and the others keep their verdicts."""
+"""A checker that raises, hangs in C, dies or runs out of memory gives `unknown` with the reason; the others keep their verdicts."""
 
 import os
 import time

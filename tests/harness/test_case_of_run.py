@@ -1,4 +1,4 @@
-"""A stored run is judged by the workload that it had, with the names that its keys had then."""
+"""A stored run is checked with the workload and the key names that it had when it ran."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""Final reads wait for replicas that still follow: as long as these come closer, not for ever, and never so that a loss is hidden."""
+"""Final reads wait for lagging replicas while these make progress, but not forever, and never in a way that hides a loss."""
 
 import asyncio
 from typing import ClassVar
@@ -29,7 +29,7 @@ class Dumps(Plain):
 
 
 class Large(Client):
-    """Its set takes long to read, and a client gives up when its own limit is over."""
+    """A client whose set is slow to read. It records the timeouts that it was given."""
 
     limits: ClassVar[list[float]] = []
 

@@ -1,4 +1,4 @@
-"""Which faults matter to an anomaly: all nodes down at once first, those near it next, and no fault silently left out."""
+"""Ranking the faults around an anomaly: all nodes down at once first, then those on its nodes, and none silently omitted."""
 
 import random
 
@@ -17,7 +17,7 @@ NODES = {"n1": "node", "n2": "node", "n3": "node"}
 
 
 def run(*rows):
-    """A history of faults. rows: (kind, nodes, from_s, to_s or None), each struck and healed at once; to_s == "over": within its own op."""
+    """Return a history of faults (kind, nodes, from_s, to_s). to_s may be None (never healed) or "over" (ends within its own op)."""
     events = []
     for number, (kind, nodes, begin, end, *more) in enumerate(rows):
         process, value = f"nemesis:{number}", {"nodes": list(nodes), **(more[0] if more else {})}

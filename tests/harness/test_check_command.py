@@ -1,4 +1,4 @@
-"""`splitbrain check` as a user calls it: exit codes, JSON, results.json's fields, and paths that are no history."""
+"""`splitbrain check` as a user calls it: exit codes, JSON output, the fields of results.json, and paths that are not histories."""
 
 import json
 import subprocess
@@ -27,7 +27,7 @@ def splitbrain(*arguments):
 
 @pytest.fixture
 def files(tmp_path):
-    """One file of each outcome by name."""
+    """Return one history file for each outcome, by name."""
 
     def write(name, ops):
         path = tmp_path / f"{name}.jsonl"
@@ -108,7 +108,7 @@ def test_what_cannot_be_told_from_the_ops_asks_for_a_name(tmp_path, files):
     ended = splitbrain("check", path)
     assert ended.returncode == 254 and "--as" in ended.stderr
     assert splitbrain("check", files["valid"], "--as", "nonsense").returncode == 254
-    assert splitbrain("check", files["valid"], "--as", "set").returncode == 2  # a write is no set's op
+    assert splitbrain("check", files["valid"], "--as", "set").returncode == 2  # sets have no op `write`
 
 
 def test_a_weaker_model_tolerates_a_stale_element_and_says_so(tmp_path):
@@ -118,7 +118,7 @@ def test_a_weaker_model_tolerates_a_stale_element_and_says_so(tmp_path):
     assert splitbrain("check", path).returncode == 1
     weak = splitbrain("check", path, "--consistency", "sequential")
     assert weak.returncode == 0 and "stale-read ×1" in weak.stdout
-    own = path.with_name("own.jsonl")  # a client that misses its own add is stale under no weaker model
+    own = path.with_name("own.jsonl")  # the weaker model still forbids a client to miss its own add
     ops = [*LOST, (0, "invoke", "read", None), (0, "ok", "read", [1])]
     own.write_text("".join(json.dumps({"process": p, "type": t, "f": f, "value": v}) + "\n" for p, t, f, v in ops))
     assert splitbrain("check", own, "--consistency", "sequential").returncode == 1

@@ -1,4 +1,4 @@
-"""Whatever is wrong with a command line: exit 254, one clear sentence with the way out, no traceback, and nothing is started."""
+"""Any invalid command line gives exit 254 and one clear sentence with a hint, shows no traceback, and starts nothing."""
 
 import os
 import subprocess
@@ -22,7 +22,7 @@ def splitbrain(folder, *words, **env):
 
 @pytest.fixture(scope="module")
 def place(tmp_path_factory):
-    """A folder with files that are wrong in all ways."""
+    """Return a folder with all kinds of invalid files."""
     folder = tmp_path_factory.mktemp("user")
     files = {
         "torn.toml": "nodes = [",
@@ -126,7 +126,7 @@ BAD = {  # command line -> what the sentence must name
 
 @pytest.fixture(scope="module")
 def answers(place):
-    """What each command line came to; two at a time, for most of it is the start of Python."""
+    """Run every bad command line, two at a time since Python's start-up dominates, and return the finished processes."""
     before = sorted(path.name for path in place.iterdir())
     with ThreadPoolExecutor(2) as pool:
         done = dict(zip(BAD, pool.map(lambda line: splitbrain(place, *line.split()), BAD), strict=True))

@@ -1,4 +1,4 @@
-"""Columns say what the ordinary reader says of the same lines, or nothing at all."""
+"""Columns match what the general reader gives for the same lines, or else there are no columns."""
 
 import json
 import random
@@ -105,7 +105,7 @@ def test_one_byte_lost_or_changed_anywhere_gives_no_columns_or_what_the_ordinary
                 kept += 1
                 read = (_read_all if write is as_edn else _read_lines)(tmp_path, broken).ops
                 assert columns.ops(np.arange(len(columns.kind))) == read, broken
-    assert kept > 20  # other numbers, other names
+    assert kept > 20  # some changes only alter a number or a name
 
 
 def test_ops_that_do_not_pair_have_no_partners():
@@ -121,7 +121,7 @@ def test_ops_that_do_not_pair_have_no_partners():
 
 
 def test_keys_in_some_lines_alone_are_left_to_who_refuses_them():
-    """Without its key an op would be judged as one of another object."""
+    """An op without its key would be checked as part of another object."""
     line = '{"index":%d,"time":0,"process":0,"type":"%s","f":"write","value":%s}\n'
     keyed, plain = '{"key":"a","value":1}', "1"
     for values, usual in (([keyed] * 4, True), ([plain] * 4, True), ([keyed, keyed, plain, plain], False)):

@@ -1,4 +1,4 @@
-"""What is written is read back as the same operations, in both formats; what a format cannot hold is refused."""
+"""A written history reads back as the same operations in every format, and one that a format cannot express is rejected."""
 
 import json
 import tempfile
@@ -51,7 +51,7 @@ def test_what_is_written_is_read_as_the_same(ops, format):
 @settings(max_examples=300, deadline=None)
 @given(histories(), st.booleans())
 def test_compiled_code_writes_the_same_edn(ops, keyed):
-    """Large histories go through a kernel; what is rare in them, line by line, the ordinary way."""
+    """Large histories are written by a kernel, which leaves unusual lines to Python."""
     if keyed:
         ops = [msgspec.structs.replace(op, f="read" if op.index % 2 else "write", value={"key": op.value, "value": op.time}) for op in ops]
     compiled, plain = write_edn._rewritten(ops, keyed), (write_edn._line(op, keyed) for op in ops)
@@ -59,12 +59,12 @@ def test_compiled_code_writes_the_same_edn(ops, keyed):
 
 
 def test_the_kernel_is_made_beforehand():
-    """`splitbrain prepare --kernels`, for this one."""
+    """This is the writer's part of `splitbrain prepare --kernels`."""
     write_edn.compile_kernels()
 
 
 def test_keys_of_registers_are_tuples_in_edn_and_the_verdict_stays(tmp_path, capsys):
-    """Jepsen's independent keys; a stale read of key b stays one."""
+    """Keys become Jepsen's independent keys, and the stale read of b is still found."""
     lines, index = [], 0
     for f, key, value, seen in [("write", "a", 1, 1), ("write", "b", 2, 2), ("read", "a", None, 1), ("read", "b", None, None)]:
         for type_, shown in (("invoke", value), ("ok", seen)):
@@ -79,7 +79,7 @@ def test_keys_of_registers_are_tuples_in_edn_and_the_verdict_stays(tmp_path, cap
 
 
 def test_edn_has_keywords_where_jepsen_and_elle_compare_them(tmp_path, capsys):
-    """Transactions that never said their f, a nemesis, a bank's accounts: nothing of it may be a string."""
+    """Micro-ops, the nemesis and a bank's accounts must not be written as strings."""
     source = tmp_path / "in.edn"
     lines = [
         "{:type :invoke, :process 0, :value [[:append 1 2] [:r 1 nil]]}",
@@ -99,7 +99,7 @@ def test_edn_has_keywords_where_jepsen_and_elle_compare_them(tmp_path, capsys):
 
 
 def test_an_array_is_what_elle_cli_reads(tmp_path):
-    """One array, in which transactions have their f or none; what only a header can say stays in our own lines."""
+    """An empty f is omitted. A history that needs a header is written as JSON lines instead."""
     history = History([Op(0, 5, 0, "invoke", "", [["w", "x", 1]]), Op(1, 6, 0, "ok", "txn", [["w", "x", 1]])])
     assert write_history(history, tmp_path / "h.json") == "json"
     first, second = json.loads((tmp_path / "h.json").read_text())
@@ -109,7 +109,7 @@ def test_an_array_is_what_elle_cli_reads(tmp_path):
 
 
 def test_keys_and_values_are_what_porcupine_reads(tmp_path):
-    """Its parser is a regular expression a line: nothing else may stand in it."""
+    """Porcupine parses each line with a regular expression, so no other field may appear."""
     text = """{:process 1, :type :invoke, :f :put, :key "a", :value "x \\\"1\\\" y"}
 {:process 2, :type :invoke, :f :get, :key "a", :value nil}
 {:process 1, :type :ok, :f :put, :key "a", :value "x \\\"1\\\" y"}
@@ -121,7 +121,7 @@ def test_keys_and_values_are_what_porcupine_reads(tmp_path):
 
 
 def test_what_the_operations_do_not_tell_is_said_in_a_comment(tmp_path, capsys):
-    """Of increments and decrements nobody can tell whether they count or lock."""
+    """The operations alone do not always identify the model."""
     history = History([Op(0, 0, 0, "invoke", "acquire"), Op(1, 0, 0, "ok", "acquire")], {"model": "mutex"})
     write_history(history, tmp_path / "lock.edn")
     assert (tmp_path / "lock.edn").read_text().startswith('; splitbrain {"model":"mutex"}\n{:index 0')

@@ -1,4 +1,4 @@
-"""What the README and the pages under docs/ point to is there: pages, headings, and the files that docs/design.md names."""
+"""Everything that the README and the docs refer to exists: pages, headings, and the files that docs/design.md names."""
 
 import re
 from pathlib import Path
@@ -11,7 +11,7 @@ CODE = re.compile(r"^```.*?^```", re.DOTALL | re.MULTILINE)
 
 
 def headings(page):
-    """The anchors of a page, as GitHub makes them."""
+    """Return the anchors of a page, as GitHub generates them."""
     titles = re.findall(r"^#+ (.*)$", CODE.sub("", page.read_text()), re.MULTILINE)
     return {re.sub(r"[^\w\- ]", "", title.strip().lower()).replace(" ", "-") for title in titles}
 

@@ -1,4 +1,4 @@
-"""The end of a run's load: the heal is whole and settling keeps its time, also when the run is interrupted in the middle of either."""
+"""The end of a run's load: the heal completes and settling takes its full time, even if the run is interrupted during either."""
 
 import asyncio
 from types import SimpleNamespace
@@ -78,7 +78,7 @@ class Nodes:
 
 
 def drive(folder, heals, stop_when=None, up=True, **options):
-    """(plane, ops, events, when the final read began), of a run that is interrupted as soon as stop_when(run) holds."""
+    """Run until `stop_when(run)` interrupts it. Return (fault backend, ops, events, the start time of the final phase)."""
 
     async def whole():
         plane, stop, events = Plane(heals), asyncio.Event(), EventLog(folder / "events.jsonl")

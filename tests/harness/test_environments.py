@@ -1,4 +1,4 @@
-"""Ordinary set-ups: other Pythons and installers, no /proc, an old pytest, a checkout without links, a command that is ended."""
+"""Splitbrain in other environments: other Pythons and installers, no /proc, an old pytest, a checkout without links, a killed command."""
 
 import ast
 import asyncio

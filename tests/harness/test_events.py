@@ -1,4 +1,4 @@
-"""Events as they are read again: whole, torn at the end, damaged in the middle."""
+"""Reading events back from a file that is complete, truncated, or damaged in the middle."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The commands on the pages about extending do what the pages say, in this order, in a folder with the examples."""
+"""The commands on the pages about extending Splitbrain work as documented, run in order in a folder with the examples."""
 
 import os
 import subprocess

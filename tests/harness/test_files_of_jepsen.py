@@ -1,4 +1,4 @@
-"""Large files as other tools really write them are read as arrays, with the ops, notes, figures and verdicts of the general reader."""
+"""Large files as other tools write them are read as arrays, with the same ops, notes, statistics and verdicts as by the general reader."""
 
 import json
 import random
@@ -34,7 +34,7 @@ def edn(value, words=True):
 
 
 def written(rng, ops, how):
-    """The file's lines: with or without indices and times, with more fields, in any order."""
+    """Format the ops as lines, randomly with or without indices, times and extra fields, and with the fields in random order."""
     indexed, unit, order = rng.random() < 0.7, rng.choice([None, 1000, 1000, 0.25]), rng.random()
     lines = []
     for index, op in enumerate(ops):
@@ -62,7 +62,7 @@ def by_the_parser(format, data):
 
 
 def has_arrays(data, how):
-    """Whether the compiled readers take it; if so, everything is as the general reader has it."""
+    """Return whether the array readers accept the data. If so, assert that they agree with the general reader."""
     format = jsonl if how == "json" else jepsen_edn
     large = format.read_large(Path("h"), data)
     if large is None:
@@ -166,13 +166,13 @@ def test_our_own_files_keep_what_they_leave_out_unless_they_are_torn(txns):
 
 
 def lines_of(*ops, indexed=True):
-    """Of (process, type, f, value)."""
+    """Encode (process, type, f, value) tuples as JSON lines."""
     maps = [dict(zip(("process", "type", "f", "value"), op, strict=True)) for op in ops]
     return "".join(json.dumps({"index": index, **op} if indexed else op) + "\n" for index, op in enumerate(maps)).encode()
 
 
 def held(data):
-    """The micro-ops that count, of each transaction; None without arrays."""
+    """Return the micro-ops of each transaction, or None if the data has no arrays."""
     history = jsonl.read_large(Path("h"), data)
     return history and [mops for *_, mops in decoded(history.txns)]
 

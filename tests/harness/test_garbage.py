@@ -1,4 +1,4 @@
-"""Bad input, the seeded small part of bench/prove_garbage.py: a verdict or a sentence with a way out, never a traceback."""
+"""A small, seeded part of the validation with garbage input: every file gives a verdict or a clear error, never a traceback."""
 
 import importlib.util
 import itertools

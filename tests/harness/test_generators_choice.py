@@ -88,7 +88,7 @@ def test_updates_reach_all_children_so_that_a_barrier_opens():
 
 
 class Listener(gen.Generator):
-    """Gives x for ever, and notes the events that reach it."""
+    """Yields x forever, and records the events that reach it."""
 
     def __init__(self, seen):
         self.seen = seen
@@ -153,7 +153,7 @@ def test_process_limit_ends_before_a_process_too_many_takes_part():
         2,
         3,
         4,
-    ]  # when 5 becomes possible it is over, for 4's thread too
+    ]  # it ends for all threads as soon as process 5 could take part
     steady = gen.clients(gen.limit(7, gen.process_limit(2, gen.repeat(a("x")))))
     assert fs(steady) == "x" * 7
 

@@ -1,4 +1,4 @@
-"""Independent keys, and the laws that hold whatever crashes: one open op a process, retired processes, keys that never mix."""
+"""Independent keys, and invariants that hold under any crashes: one pending op per process, retired processes, keys that never mix."""
 
 import itertools
 from collections import defaultdict
@@ -43,7 +43,7 @@ def test_concurrent_keys_give_each_group_a_key_and_the_next_unused_one():
     owners = defaultdict(set)
     for process, key, _, _ in ops:
         owners[key].add(process // 2)
-    # a group takes its next key when the last op of its key is out: group 0 takes k2 at 10; at 30 both are so far, group 1 first
+    # a group takes its next key when the last op of its key is out: group 0 takes k2 at 10; at 30 both need a new key, and group 1 is first
     assert owners == {"k0": {0}, "k1": {1}, "k2": {0}, "k3": {1}, "k4": {0}}
     assert len(ops) == 20 and all([key for _, key, _, _ in ops].count(f"k{i}") == 4 for i in range(5))
 
@@ -105,7 +105,7 @@ def test_a_key_that_crashes_too_often_makes_way():
     assert all(len(processes) <= 4 for processes in per_key.values())
 
 
-# Any nesting of combinators, over keys or not, under any ends and latencies of its ops.
+# Building blocks for random nestings of combinators, which are run with or without keys, and with random outcomes and latencies.
 LEAVES = st.sampled_from([lambda: gen.repeat(a("x")), lambda: [a("x")] * 5, lambda: gen.Drawn(1, lambda dice, n: a("x", dice.below(9)))])
 WRAPS = {
     "any": lambda g: gen.any_of(g(), g()),

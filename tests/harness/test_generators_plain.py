@@ -1,6 +1,6 @@
-"""Plain things as generators: mappings, lists, functions, endless iterables; repeat, cycle, once, limit.
+"""Plain Python objects as generators (mappings, lists, functions, endless iterables), and repeat, cycle, once and limit.
 
-Two clients and a nemesis; ops take 10 ns.
+By default there are two clients and a nemesis, and ops take 10 ns.
 """
 
 import itertools
@@ -66,7 +66,7 @@ def test_a_function_is_called_again_until_it_gives_none():
         return gives[min(len(asked), 3) - 1]
 
     assert fs(call, clients=1, nemeses=()) == "xyz"
-    assert len(asked) == 3  # not while no thread is free, and not while what it gave lasts
+    assert len(asked) == 3  # it is not called while no thread is free, nor while its last result has ops
 
 
 def test_a_function_may_see_the_context():

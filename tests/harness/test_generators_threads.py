@@ -1,4 +1,4 @@
-"""Who runs what: thread filters, copies for each thread and process, reservations, barriers."""
+"""Assigning generators to threads: filters, copies per thread and process, reservations, and barriers."""
 
 from collections import Counter
 
@@ -81,7 +81,7 @@ def test_each_process_begins_anew_after_a_crash():
 
 
 def test_copies_see_completions_under_the_old_process():
-    # until_ok keeps a process by its number: told of the crash under the new one, it would remember a dead process for ever
+    # until_ok tracks processes by number: if a crash were reported under the new number, it would wait for the old one forever
     seen = []
 
     def note(child, ctx, event):
@@ -104,7 +104,7 @@ def test_reserve_draws_ties_by_number_of_threads():
     generator = gen.reserve(3, gen.repeat(a("x")), gen.repeat(a("y")))
     ctx = Context(0, frozenset(range(4)), (0, 1, 2, 3), {t: t for t in range(4)}, 4)
     counts = Counter()
-    for _ in range(4000):  # asked while all threads are free: every question is a tie of three threads against one
+    for _ in range(4000):  # all threads are free, so every call is a tie of three threads against one
         op, generator = generator.op(ctx)
         counts[op.f] += 1
     assert 2890 < counts["x"] < 3110  # 3000 ± 4 sigma

@@ -1,4 +1,4 @@
-"""Time in schedules: limits stop invocations only, rates are totals over all threads, final phases follow a fault that is open."""
+"""Time in generators: limits stop only invocations, rates are totals over all threads, and final phases follow an unhealed fault."""
 
 import itertools
 
@@ -103,7 +103,7 @@ def test_sleep_holds_only_its_own_thread():
 
 
 def test_load_that_ends_with_its_faults():
-    # as a run is driven, with an endless load. A child has ended when its last op is out: for load during a last sleep, something follows
+    # As in a real run. A child ends when its last op is dispatched, so the load lasts through a final sleep only if something follows it.
     def run(*last):
         timing = gen.nemesis([gen.sleep(50e-9), a("h"), gen.sleep(20e-9), *last], "nemesis")
         return invocations(gen.shortest_any(gen.clients(gen.delay(10e-9, gen.repeat(a("r")))), timing), quick, clients=2)

@@ -1,4 +1,4 @@
-"""A target's hooks may block or be async, and a bug in one is never taken for the state of a node."""
+"""A target's hooks may be blocking or async, and a bug in one is never mistaken for the state of a node."""
 
 import asyncio
 import threading

@@ -1,4 +1,4 @@
-"""The installed package: one import name, whatever folders a project has, and programs written for former versions."""
+"""The installed package has one import name, coexists with any folders of a project, and runs programs written for former versions."""
 
 import subprocess
 import sys
@@ -10,7 +10,7 @@ import pytest
 from tests.harness.wheel import TOP, wheel
 
 FORMER = TOP / "tests" / "former"
-# -S: this checkout's own editable installation is not in reach, only what the packages of the environment give
+# Run with -S, so that the checkout's editable installation is hidden and only the environment's other packages are added.
 START = """
 import site, sys
 site.addsitedir({installed!r})
@@ -20,7 +20,7 @@ sys.path.append({others!r})
 
 @pytest.fixture(scope="module")
 def installed(tmp_path_factory):
-    """A folder as pip makes it of the wheel."""
+    """Return a folder with the wheel unpacked, as pip would install it."""
     folder = tmp_path_factory.mktemp("installed")
     with zipfile.ZipFile(wheel()) as packed:
         packed.extractall(folder / "site")

@@ -1,4 +1,4 @@
-"""The interpreter on a real loop: what is recorded, in which order, and what a run does not wait for."""
+"""The interpreter on a real event loop: what is recorded, in which order, and what a run does not wait for."""
 
 import asyncio
 import itertools
@@ -40,7 +40,7 @@ def ended(op, type_=OK, value=None):
 
 
 class Run:
-    """An interpreter over a journal in a folder; `go` runs a generator to its end and gives the summary."""
+    """An interpreter with a journal in a folder. `go` runs a generator to its end and returns the summary."""
 
     def __init__(self, folder, workers, **options):
         self.path, self.seen = folder / "history.jsonl", []
@@ -127,7 +127,7 @@ def test_completions_are_taken_before_new_ops_are_asked_for(tmp_path):
             return self
 
     Run(tmp_path, {0: Scripted(ended), 1: Scripted(ended)}).go(gen.limit(20, Asked()))
-    # every inline op completes at once: its completion is told before the next question, so there is never a second op in flight
+    # every inline op completes at once: its completion is delivered before the next op is requested, so only one op is ever in flight
     assert events == ["ask", "invoke", "ok"] * 19 + ["ask"]
 
 
@@ -170,7 +170,7 @@ def test_a_call_that_outlives_its_deadline_is_info_at_once_and_keeps_its_value(t
     assert done == [
         (0, "info", "stuck", "timeout"),
         (1, "ok", "next", None),
-        (1, "fail", "stuck", "timeout"),  # it changes nothing: it certainly had no effect, and retires nobody
+        (1, "fail", "stuck", "timeout"),  # a read certainly had no effect, so its process is not retired
         (1, "ok", "next", None),
     ]
     assert summary.abandoned == 2

@@ -1,4 +1,4 @@
-"""The history on disk: a killed harness loses nothing that it had recorded; a full disk leaves whole lines."""
+"""The history on disk: a killed harness loses nothing that it recorded, and a full disk leaves only complete lines."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Compiled functions that several threads need at once are made once."""
+"""A kernel that several threads need at once is loaded only once."""
 
 import time
 from concurrent.futures import ThreadPoolExecutor

@@ -1,4 +1,4 @@
-"""A run is compared with the record of known findings: only settings, faults and anomalies together make one known."""
+"""A run matches a known finding only if its settings, faults and anomalies all match."""
 
 import pytest
 
@@ -19,8 +19,8 @@ def known(target, counts, faults=(), workload="set", nodes=3, **options):
     [
         (("redis", ["lost-write"], ["partition"]), {}, ("redis/abandoned-primary", {"wait": "1"})),
         (("redis", ["lost-write"], ["restart", "clock"]), {"persistence": "none"}, ("redis/no-persistence", {"persistence": "aof"})),
-        (("redis", ["lost-write"], ["restart"]), {}, None),  # persistence is what makes it known
-        (("redis", ["lost-write"], ["partition"]), {"wait": 1}, None),  # what would help is set already
+        (("redis", ["lost-write"], ["restart"]), {}, None),  # the finding requires persistence=none
+        (("redis", ["lost-write"], ["partition"]), {"wait": 1}, None),  # the safe setting is already used
         (("redis", ["duplicate-element"], ["partition"]), {}, None),
         (("etcd", ["lost-write"], []), {}, None),
         (("my.py:Db", ["lost-write"], ["partition"]), {}, None),

@@ -1,4 +1,4 @@
-"""What people look at: the live view and the verdict's words. Nothing is decided there; everything that was decided must be there."""
+"""The live view and the text of verdicts. They decide nothing, but must show everything that was decided."""
 
 import io
 import json
@@ -24,7 +24,7 @@ S = 1_000_000_000
 
 
 def case_of(folder):
-    """What was judged of a run's folder that has a history and events alone."""
+    """Return the case of a run folder that has only a history and events."""
     events = read_events(folder / "events.jsonl")
     return Case(str(folder), read_history(folder / "history.jsonl"), [], run_context(False, events, [], [], ""))
 

@@ -1,4 +1,4 @@
-"""What nodes wrote when something went wrong: found by its time among many lines, and chosen because it says something."""
+"""Log lines around an anomaly are found by their time, and selected by their relevance."""
 
 import time
 
@@ -63,7 +63,7 @@ def test_a_long_line_is_cut_around_what_it_tells():
 
 
 def written(folder, node, lines, since=12 * 3600):
-    """A log whose lines stand at these seconds after `since`, a second of the day."""
+    """Write a log with lines at these seconds after `since`, a second of the day."""
     (folder / node).mkdir(parents=True)
     stamps = (time.strftime("%H:%M:%S", time.gmtime((since + at) % 86400)) + f".{int(at * 1000) % 1000:03d}" for at, _ in lines)
     (folder / node / "service.log").write_text("".join(f"{stamp} {text}\n" for stamp, (_, text) in zip(stamps, lines)))
@@ -86,7 +86,8 @@ def test_what_has_no_time_is_left_out_and_little_is_read(tmp_path):
         file.write(b"no time\n" + b"\xff" * 200_000 + b"\n12:00:04.000 four\n12:0")
     start = {"event": "start", "time": 0, "wall_ns": 12 * 3600 * S}
     assert [line.text for line in ServiceLines(tmp_path, [start]).between(2 * S, 9 * S)] == ["two", "three", "four"]
-    assert not list(ServiceLines(tmp_path, [start, {"event": "phase", "time": 86400 * S}]).between(0, 9 * S))  # which day?
+    # in a run of a day or more, times of day are ambiguous
+    assert not list(ServiceLines(tmp_path, [start, {"event": "phase", "time": 86400 * S}]).between(0, 9 * S))
     assert not list(ServiceLines(tmp_path, []).between(0, 9 * S))
     lines = ServiceLines(tmp_path, [start])
     lines._left = dict.fromkeys(lines._left, 20)

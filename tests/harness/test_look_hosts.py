@@ -1,4 +1,4 @@
-"""What runs on ssh hosts, seen through a real sshd on loopback."""
+"""`splitbrain look` detects what runs on ssh hosts, through a real sshd on loopback."""
 
 import json
 import shutil
@@ -19,7 +19,7 @@ pytestmark = [
 
 @pytest.fixture
 def host(tmp_path):
-    """A host called `here`, on which a Redis listens on loopback alone: (what look says, its port)."""
+    """Start a host named `here` with a Redis that listens only on loopback. Yield (a function that runs `look`, the Redis port)."""
     lab, port = Lab(tmp_path), free_port()
     lab.key("id")
     sshd = lab.sshd()

@@ -1,4 +1,4 @@
-"""When lost data disappeared: against trying every moment, and from a history to the sentence that people read."""
+"""Finding when lost data disappeared: compared with brute force, and from a history to the text of the verdict."""
 
 import random
 from itertools import combinations
@@ -75,7 +75,7 @@ def test_a_fault_that_was_being_healed_was_not_in_place_throughout(heal_begins, 
     ("wrong_at_s", "told"),
     [
         ((2, 6), "; 1 of the 2 reported cases arose before the first fault, so none is needed"),
-        ((6, 12), "; 1 of the 2 reported cases arose with no fault in place"),  # perhaps what the healed fault left
+        ((6, 12), "; 1 of the 2 reported cases arose with no fault in place"),  # perhaps an after-effect of the healed fault
         ((6, 7), "; a pause fault was in place in each of the 2 reported cases"),
         ((12, 13), ""),
     ],
@@ -123,7 +123,7 @@ def test_of_old_reads_it_is_told_how_many_where_and_whether_a_fault_was_needed()
         "  for example   right until 13.6 s, wrong at 14.1 s (key r1)",
         "  meanwhile     no fault was in place",
         "  in all        249 of the 253 old reads were on n2; 177 during a partition fault, 76 without any (2 before the first)",
-        '  logged        n2 at 13.6 s: "n1 lost quorum"; shop_db_1 at 13.2 s: "n1 became leader"',  # theirs is not renamed
+        '  logged        n2 at 13.6 s: "n1 lost quorum"; shop_db_1 at 13.2 s: "n1 became leader"',  # quoted text keeps n1
     ]
 
 
@@ -143,7 +143,7 @@ def test_two_primaries_at_once_are_told_as_such(before, now, told):
 
 
 def test_what_nodes_held_tells_when_it_disappeared_if_no_read_does():
-    """A store that comes back empty: reads at the end alone do not tell which of two restarts did it."""
+    """A database restarts empty. The final reads alone do not show which of two restarts lost the data."""
     ops = [(at / 10, at, "add", at, at) for at in range(200)] + [(40 + n, 900 + n, "read", None, [199]) for n in range(3)]
     lines = [
         (t + later, p, type_, f, a if type_ == "invoke" else b) for t, p, f, a, b in ops for type_, later in (("invoke", 0), ("ok", 0.01))

@@ -1,4 +1,4 @@
-"""Runs that Maelstrom stored are judged by what their workload promises."""
+"""Maelstrom's stored runs are checked against the model that their workload promises."""
 
 import pytest
 

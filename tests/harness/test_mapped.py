@@ -1,4 +1,4 @@
-"""Large files are read from their pages, with the same history; one that changes meanwhile is told apart."""
+"""A memory-mapped file gives the same history as a copy, and a change of its size while it is read is noticed."""
 
 import subprocess
 import sys
@@ -24,7 +24,7 @@ def text_of(rounds):
 @pytest.fixture
 def ours(monkeypatch):
     monkeypatch.setattr(package, "own_process", True)
-    monkeypatch.setattr(mapped, "_catch_shortening", lambda path: None)  # the tests' process is not ours to end
+    monkeypatch.setattr(mapped, "_catch_shortening", lambda path: None)  # the SIGBUS handler would exit pytest
 
 
 @pytest.fixture

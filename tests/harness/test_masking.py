@@ -1,4 +1,4 @@
-"""Secrets are in nothing that is stored or printed, and masking them changes no verdict."""
+"""Secrets appear in nothing that is stored or printed, and masking them changes no verdict."""
 
 import io
 import json

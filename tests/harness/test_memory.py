@@ -1,4 +1,4 @@
-"""A history that needs more memory than there is is refused, with a way out that works; a checker that grows too large is stopped."""
+"""A history that needs too much memory is rejected with a hint that works, and a checker that grows too large is stopped."""
 
 import resource
 import subprocess
@@ -20,7 +20,7 @@ LINE = '{"index":%d,"time":0,"process":0,"type":"%s","f":"%s","value":%s,"error"
 
 
 def written(path, rounds):
-    """Writes and reads of one register."""
+    """Write a history of writes and reads of one register."""
     steps = [("invoke", "write", "%d"), ("ok", "write", "%d"), ("invoke", "read", "null"), ("ok", "read", "%d")]
     with path.open("w") as file:
         for i in range(rounds):
@@ -37,7 +37,7 @@ def numbers(folder, **texts):
 
 @pytest.fixture
 def machine(tmp_path):
-    """/proc and /sys/fs/cgroup of a machine with 8 GB, 6 of them free."""
+    """Return fake /proc and /sys/fs/cgroup folders of a machine with 8 GB, 6 of them free."""
     proc, groups = tmp_path / "proc", tmp_path / "cgroup"
     numbers(proc, meminfo=f"MemTotal: {8 << 20} kB\nMemAvailable: {6 << 20} kB\n", self__cgroup="0::/\n")
     groups.mkdir()
@@ -54,7 +54,7 @@ def test_free_memory_is_the_least_of_what_bounds_it(machine):
         **{"a__memory.max": str(2 * GB), "a__memory.current": str(GB), "a__b__memory.current": "5"},
     )
     numbers(proc, self__cgroup="0::/a/b\n")
-    assert memory.free(proc, groups) == (3 * GB // 2, "the control group's limit is 2.0 GB", False)  # of the group above
+    assert memory.free(proc, groups) == (3 * GB // 2, "the control group's limit is 2.0 GB", False)  # the parent group's
     numbers(groups, **{"memory__c__memory.limit_in_bytes": str(GB), "memory__c__memory.usage_in_bytes": str(GB // 2)})
     numbers(proc, self__cgroup="4:memory:/c\n0::/\n")
     assert memory.free(proc, groups).size == GB // 2
@@ -103,7 +103,7 @@ def test_every_command_refuses_and_the_beginning_fits(tmp_path, monkeypatch, cap
 
 
 def test_under_a_limit_of_its_own_a_process_says_so(tmp_path):
-    """ulimit -v, as batch systems set it."""
+    """The limit is `ulimit -v`, as batch systems set it."""
     path = written(tmp_path / "h.jsonl", 60_000)
 
     def limit():

@@ -1,4 +1,4 @@
-"""People read the names that they gave their nodes; n1 stays where it is no word of ours."""
+"""Messages show the user's names for nodes, but n1 stays in paths, keys, addresses and quoted output."""
 
 import pytest
 

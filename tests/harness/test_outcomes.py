@@ -1,4 +1,4 @@
-"""What answers and exceptions of clients prove: the client worker under the interpreter, with async and blocking clients."""
+"""How the results and exceptions of async and blocking clients become ok, fail or info, in the client worker under the interpreter."""
 
 import asyncio
 import threading
@@ -18,7 +18,7 @@ from splitbrain.harness.workload import Completion, Workload
 
 
 class Conflict(Exception):
-    """A definite error of this system's."""
+    """An error of the system that means that the operation had no effect."""
 
 
 class Registers(Workload):
@@ -32,7 +32,7 @@ class Registers(Workload):
 
 
 class Client:
-    """Does what `script` says, one entry a call: a value, an exception to raise, or a function to call."""
+    """Each call takes the next entry of `script`: a value to return, an exception to raise, or a function to call."""
 
     errors = ErrorTable((ConnectionRefusedError, Conflict))
     script, made, lock = [], [], threading.Lock()
@@ -85,7 +85,7 @@ def read():
 
 
 def run(folder, cls, script, ops, timeout_s=5.0, threads=1):
-    """(clients made, [(process, type, value, error)] of completions)."""
+    """Run the ops. Return (the clients that were created, (process, type, value, error) of each completion)."""
     kind = type("Kind", (cls,), {"script": list(script), "made": []})
     journal = Journal(folder / "history.jsonl", {"splitbrain": 1})
     start = time.monotonic_ns()
@@ -124,7 +124,7 @@ def test_what_an_exception_proves(tmp_path, cls, error, type_, says):
     made, done = run(tmp_path, cls, [error, 5], [write(7), write(8)])
     assert done[0] == (0, type_, 7, says)  # the value is kept
     assert done[1] == (1 if type_ == "info" else 0, "ok", 5, None)
-    kept = isinstance(error, Definite)  # the client said so itself: its connection is sound. Any other one is opened anew
+    kept = isinstance(error, Definite)  # after Definite the connection is sound; after any other error it is reopened
     assert [client.opened for client in made] == ([1] if kept else [1, 1])
     assert all(client.closed == 1 for client in made)
 
@@ -235,7 +235,7 @@ def test_an_op_whose_client_never_opened_certainly_had_no_effect(tmp_path, cls):
     ops = [write(1), gen.sleep(0.3), write(2)]
     made, done = run(tmp_path, Hanging, [], ops, timeout_s=0.1)
     assert done == [(0, "fail", 1, "no-client: timeout"), (0, "ok", 2, None)]
-    assert sent == [2]  # also when the connection stood, later
+    assert sent == [2]  # the first op is not sent even when its connection opens late
     assert [client.closed for client in made] == [1, 1]
 
 

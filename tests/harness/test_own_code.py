@@ -1,4 +1,4 @@
-"""Users' own files: found without naming a class, blamed by their line, found again from other folders."""
+"""Users' files: their class is found without being named, their errors are reported by line, and they are found from other folders."""
 
 import json
 import subprocess

@@ -1,4 +1,4 @@
-"""Formats that users write: from their operations to a history, and what is said where they or the file are wrong."""
+"""Users' history formats: how their operations become a history, and the errors for a wrong format or file."""
 
 from pathlib import Path
 

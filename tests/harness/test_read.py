@@ -1,4 +1,4 @@
-"""Histories of every format, recognised by their content, give the same operations; what is wrong is said in a sentence."""
+"""Histories of every format are recognised by content and give the same operations. Invalid ones give a one-line error."""
 
 import json
 
@@ -44,7 +44,7 @@ def test_only_the_plainest_edn_is_rewritten():
     mixed = (
         "{:time 1, :process 0, :type :ok, :f :txn}\n{:type :ok, :process 1, :time 2, :f :w}\n{:f :txn, :type :ok, :time 3, :process 2}\n"
     )
-    for text in (PLAIN_EDN, mixed):  # pieces of pieces: `, :process ` alone, and behind `, :type :ok`
+    for text in (PLAIN_EDN, mixed):  # in `mixed`, one fragment contains another
         assert [json.loads(line) for line in plain_to_json(text.encode()).splitlines()] == [value for _, value in forms(text.encode())]
     assert plain_to_json(RECORDS.encode()) is None
     assert plain_to_json(b'{:f :read, :value "a"}') == b'{"f":"read","value":"a"}'
@@ -229,7 +229,7 @@ def test_escapes_in_strings_of_edn_are_the_characters_that_they_stand_for():
 
 @pytest.mark.parametrize("edn", [False, True], ids=["json", "edn"])
 def test_a_client_whose_number_is_a_string_is_a_client(tmp_path, edn):
-    """Were it none, its ops would be left out, and with them what they show."""
+    """Otherwise its ops would be ignored, along with any anomaly that they show."""
     line = '{"index":%d,"time":0,"process":"%d","type":"%s","f":"txn","value":[["append","x",1]]}\n'
     if edn:
         line = '{:index %d, :time 0, :process "%d", :type :%s, :f :txn, :value [[:append "x" 1]]}\n'
@@ -248,7 +248,7 @@ def test_no_such_client_hides_in_a_large_file():
 
 
 def test_processes_in_quotes_are_clients_too(tmp_path):
-    """With an index and a time in each line nothing else needs to be filled in; taken for a nemesis's, the ops would prove nothing."""
+    """With an index and a time in each line, the fast path must not take these ops for the nemesis's."""
     quoted = [(str(process), *rest) for process, *rest in STALE]
     history = read_history(stored(tmp_path, lines(*quoted, index=range(4), time=range(4))))
     assert [op.process for op in history.ops] == [0, 0, 1, 1]
@@ -256,7 +256,7 @@ def test_processes_in_quotes_are_clients_too(tmp_path):
 
 @pytest.mark.parametrize("name", ["\u00b2", "client-1", "nemeses"])
 def test_only_the_nemesis_has_a_name(tmp_path, name):
-    """An op under another name would be passed over, and whoever read what it wrote accused."""
+    """An op under another name would be ignored, and a read of its write would look like an anomaly."""
     named = [(process or name, *rest) for process, *rest in STALE]
     for more in ({}, {"index": range(4), "time": range(4)}):
         with pytest.raises(HistoryError, match=f"operation 0: process '{name}'.*\n.*only allowed name is nemesis"):
@@ -266,7 +266,7 @@ def test_only_the_nemesis_has_a_name(tmp_path, name):
 
 
 def test_a_file_in_another_order_than_it_says_itself_is_refused(tmp_path):
-    """Two clients' logs one behind the other: in that order the read is stale; it had ended before the write began."""
+    """Two concatenated client logs: in file order the read is stale, but it ended before the write began."""
     with pytest.raises(HistoryError, match=r"operation 2: its index is 0, the previous one is 3.*\n.*sort it"):
         read_history(stored(tmp_path, lines(*STALE, index=[2, 3, 0, 1])))
     with pytest.raises(HistoryError, match=r"operation 3 comes after 0, but by its times it ended long before"):
@@ -277,12 +277,12 @@ def test_a_file_in_another_order_than_it_says_itself_is_refused(tmp_path):
     "more", [{"index": [0, 0, 0, 0]}, {"index": [3, 5, 8, 9]}, {"time": [500, 600, 599, 620]}, {"time": [9, 9, 5, None]}]
 )
 def test_an_order_that_nothing_contradicts_is_believed(tmp_path, more):
-    """Indices that say nothing, or of which some are left out; a line that was written a little late; times that are not all there."""
+    """The cases: equal indices, gaps in the indices, a line written slightly late, and a missing time."""
     assert [op.index for op in read_history(stored(tmp_path, lines(*STALE, **more))).ops] == [0, 1, 2, 3]
 
 
 def test_times_with_fractions_are_seconds(tmp_path):
-    """Were they taken for nanoseconds, a read that was seconds behind would keep any bound of seconds."""
+    """If they were taken for nanoseconds, a read that was seconds behind would meet any staleness bound."""
     assert [op.time for op in read_history(stored(tmp_path, lines(*STALE, time=[0.5, 1.0, 2.0, 2.25]))).ops] == [
         5 * 10**8,
         10**9,

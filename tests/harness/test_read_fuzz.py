@@ -1,4 +1,4 @@
-"""Files cut short, changed or full of garbage: a sentence, never another exception, and never an operation lost without a word."""
+"""Truncated, mutated or random files give a history or a clear error, never another exception, and lose no operation silently."""
 
 import json
 
@@ -46,7 +46,7 @@ def test_truncation(name, at):
     shared = min(len(history), len(whole))
     assert [op.f for op in history.ops] == [op.f for op in whole.ops[: len(history)]]
     complete = cut.count(b"\n") if name != "loose" else cut.replace(b"\n\n", b"\n").count(b"\n")
-    if name in LINES:  # every line that is whole is there; one that is torn is there only if what was left of it is an operation
+    if name in LINES:  # every complete line is kept; a truncated one only if its remainder is an operation
         assert shared >= complete
         assert shared == complete or shared == complete + 1
         if name in ("jsonl", "loose") and shared == complete and not cut.endswith(b"\n"):

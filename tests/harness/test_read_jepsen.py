@@ -1,4 +1,4 @@
-"""What Jepsen leaves of a run beside its EDN: history.txt, logs of all years, a folder; and values that are equal in Clojure."""
+"""Reading Jepsen's other outputs (history.txt, logs of all versions, a run's folder), and values that are equal in Clojure."""
 
 import json
 import random
@@ -87,7 +87,7 @@ def test_half_a_number_at_the_end_accuses_nobody(tmp_path):
     assert len(read_history(stored(tmp_path, text))) == 4 and read_history(stored(tmp_path, text)).notes == []
     cut = read_history(stored(tmp_path, text[:-1]))
     assert len(cut) == 3 and "a truncated number" in cut.notes[0]
-    assert len(read_history(stored(tmp_path, text[:-2] + "7"))) == 4  # a value that nobody wrote is what it is
+    assert len(read_history(stored(tmp_path, text[:-2] + "7"))) == 4  # 7 is no prefix of another value, so it is kept
 
 
 def test_a_jepsen_runs_folder(tmp_path):
@@ -173,7 +173,7 @@ def test_the_quick_parser_and_the_exact_one_agree(text):
     )
 )
 def test_strings_of_json_come_back_from_edn(value):  # fmt: skip
-    """Its keys are written as keywords, which hide none of its strings."""
+    """Map keys are written as keywords, but must not make equal strings count as ambiguous."""
     history = History([Op(0, 0, 0, "invoke", "write", value), Op(1, 0, 0, "ok", "write", value)])
     write_history(history, PATH.with_suffix(".edn"))
     assert [op.value for op in read_history(PATH.with_suffix(".edn")).ops] == [value] * 2
@@ -210,7 +210,7 @@ def test_reads_alone_accuse_nobody(tmp_path, f, asked, given, valid, says):
     results = judge_path(path, Question())
     assert results.valid == valid and says in results.reason, results
     if "--as " in says:
-        assert judge_path(path, Question(as_model=says.split()[1])).valid is False  # the way out is one
+        assert judge_path(path, Question(as_model=says.split()[1])).valid is False  # the hint works
 
 
 def test_what_is_written_into_something_and_read_as_a_whole_is_no_register(tmp_path):

@@ -1,4 +1,4 @@
-"""test.jepsen, the only file that a crashed run leaves: its history, as far as it goes, or a sentence."""
+"""Reading test.jepsen, the only file that a crashed run leaves: its history as far as it goes, or a clear error."""
 
 import pytest
 from hypothesis import given, settings
@@ -25,7 +25,7 @@ def test_a_run_that_ended(tmp_path, chunk):
 
 
 def test_a_run_that_crashed_keeps_what_was_written_before(tmp_path):
-    """Until a chunk of 16,384 operations is full, nothing in the file's index knows of them."""
+    """Operations are not in the file's index until their chunk of 16,384 is full."""
     whole, last = run(OPS, 4, crashed=True), stream(OPS[4:])
     history = read_history(stored(tmp_path, whole))
     assert rows(history) == WANTED and "its last 3 operations" in history.notes[0]
@@ -50,7 +50,7 @@ def test_files_of_other_years(tmp_path):
 
 
 def test_a_file_that_was_cleaned_up_has_its_index_first(tmp_path):
-    """`gc!` writes the blocks that are still needed behind the index; they are no crashed run's."""
+    """`gc!` writes the live blocks after the index; that must not look like a crash."""
     content = [(7, STREAM, stream(OPS)), (2, FRESSIAN, fressian({"history": Ref(7)}))]
     sizes, at = [28 + len(data) for _, _, data in content], 18 + 28 + 4 + 2 * 12
     file = File()

@@ -1,4 +1,4 @@
-"""Histories as editors, Windows, spreadsheets and archivers save them again: the same operations, or a sentence that names the cause."""
+"""Histories re-saved by editors, Windows, spreadsheets and archivers give the same operations, or an error that names the cause."""
 
 import bz2
 import gzip
@@ -78,7 +78,6 @@ LARGE = {"jsonl": JSONL, "register": REGISTER, "edn": PLAIN_EDN, "records": PLAI
 @pytest.mark.parametrize("saved", SAVED)
 @pytest.mark.parametrize("text", LARGE)
 def test_the_reader_of_large_files_finds_the_same(tmp_path, monkeypatch, text, saved):
-    """Whatever a file was saved as, and whichever road it takes."""
     path = stored(tmp_path, SAVED[saved](LARGE[text]))
     usual = read_history(path)
     for module, names in ((jsonl, ("LARGE", "LARGE_TXNS")), (jepsen_edn, ("LARGE", "LARGE_COLUMNS"))):
@@ -190,7 +189,7 @@ def test_half_a_last_operation_is_dropped_with_a_word(tmp_path, name):
     last = max(text.rfind(begin) for begin in ("{:index", "#jepsen", '{"index"', '{\n "index"'))
     for end in range(last + 1, len(text) - 3):
         if text[end - 1] == "\n" and name == "broken lines":
-            continue  # a whole line is wrong, as far as anybody can tell
+            continue  # this looks like a complete but invalid line
         history = read_history(stored(tmp_path, text[:end]))
         assert rows(history) == WANTED[:6], text[last:end]
         assert len(history.notes) == 1 and "incomplete" in history.notes[0]

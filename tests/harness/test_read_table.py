@@ -18,7 +18,7 @@ NAMES = ["index", "time", "process", "type", "f", "value"]
 
 
 def table(cells=json.dumps, delimiter=",", names=NAMES, above=""):
-    """WANTED as a table; cells: how lists stand there."""
+    """Format the sample operations as a table. `cells` formats the lists in the column `value`."""
     file = io.StringIO()
     writer = csv.writer(file, delimiter=delimiter)
     writer.writerow(names)
@@ -53,7 +53,7 @@ def test_a_table(tmp_path, text):
 
 
 def test_numbers_that_a_data_frame_gave_a_point(tmp_path):
-    """Its column of 1, nothing, 2 becomes 1.0, nothing, 2.0; within lists the numbers stay whole."""
+    """A data frame turns the column 1, null, 2 into 1.0, null, 2.0, but leaves numbers in lists alone."""
     text = "process,type,f,value\n0,invoke,write,1.0\n0,ok,write,1.0\n"
     text += '0,invoke,cas,"[1, 2]"\n0,ok,cas,"[1, 2]"\n1,invoke,read,\n1,ok,read,2.0\n'
     assert judge_path(stored(tmp_path, text), Question()).valid is True
@@ -105,7 +105,7 @@ def test_words_in_capitals_are_those_of_the_model(tmp_path):
     for odd in (text.replace('"write"', '"WRITE"').replace('"read"', '"Read"'), text.replace('"read"', '":read"')):
         assert judge_path(stored(tmp_path, odd), Question()).valid is False
         assert judge_path(stored(tmp_path, odd), Question(as_model="register")).valid is False
-        assert [op.f for op in read_history(stored(tmp_path, odd)).ops] != [op[2] for op in STALE]  # the file's own words stay in it
+        assert [op.f for op in read_history(stored(tmp_path, odd)).ops] != [op[2] for op in STALE]  # reading alone keeps the spelling
 
 
 def test_operations_that_do_not_say_what_was_asked(tmp_path):

@@ -1,4 +1,4 @@
-"""A node is called not recovered only if it does not serve when the time is up."""
+"""A node counts as not recovered only if it does not serve when the time is up."""
 
 import asyncio
 import time
@@ -26,7 +26,7 @@ def test_a_question_that_a_node_never_answers_does_not_hide_its_return(back_s, s
 
         async def ready(access):
             if time.monotonic() < back:
-                await asyncio.Event().wait()  # this question is never answered
+                await asyncio.Event().wait()  # this probe never returns
 
         target = SimpleNamespace(opt={"ready_timeout": timeout_s}, ready=ready)
         events = SimpleNamespace(emit=lambda kind, fields: told.append(fields["node"]))

@@ -1,4 +1,4 @@
-"""What another package registers is known like what is our own: one file, one line."""
+"""Checkers, formats and panels that another package registers by an entry point work like built-in ones."""
 
 import json
 import os
@@ -37,7 +37,7 @@ class OneTicketEach(sb.Invariant):
 
 @pytest.fixture
 def site(tmp_path):
-    """A folder of installed packages with one of somebody else's."""
+    """Return a site-packages folder with one third-party package."""
     (tmp_path / "tickets.py").write_text(CHECKER)
     (tmp_path / "tickets-1.dist-info").mkdir()
     (tmp_path / "tickets-1.dist-info" / "METADATA").write_text("Name: tickets\nVersion: 1\n")
@@ -46,7 +46,7 @@ def site(tmp_path):
 
 
 def register(site, group, line):
-    """One more line of registration."""
+    """Add an entry point to the package."""
     with (site / "tickets-1.dist-info" / "entry_points.txt").open("a") as file:
         file.write(f"[splitbrain.{group}]\n{line}\n")
 

@@ -1,4 +1,4 @@
-"""The formats of sessions: Cobra, Plume, dbcop, AWDIT. What is whole is read, what is torn is refused with the place."""
+"""The session formats Cobra, Plume, dbcop and AWDIT: valid files are read, and damaged ones are rejected with the position."""
 
 import random
 import re
@@ -21,7 +21,7 @@ INITIAL, NULL = 0xBEBEEBEE, 0xDEADBEEF
 
 
 def txns(history):
-    """(process, outcome, micro-ops that count) of each transaction."""
+    """Return (process, outcome, micro-ops) of each transaction."""
     return [
         (call.invoke.process, call.outcome, (call.completion if call.outcome == "ok" else call.invoke).value) for call in history.calls()
     ]
@@ -129,7 +129,7 @@ def test_awdit_refused(tmp_path, data, where):
 
 
 def records(*parts):
-    """S txn, C txn, W id key value, R writer id key value."""
+    """Encode records: S txn, C txn, W id key value, R writer id key value."""
     return b"".join(part[0].encode() + pack(f">{len(part) - 1}Q", *part[1:]) for part in parts)
 
 
@@ -199,7 +199,7 @@ def test_a_folder_without_logs_is_no_cobra_history(tmp_path):
 
 
 def dbcop(*sessions, info=b"made"):
-    """Sessions of (events, success), events of (write, key, value, success)."""
+    """Encode sessions, which are lists of (events, success). An event is (write, key, value, success)."""
     date = b"2024-05-06T07:08:09+00:00"
     texts = b"".join(pack("<Q", len(text)) + text for text in (info, date, date))
     data = pack("<5Q", 0, len(sessions), 1, 1, 1) + texts + pack("<Q", len(sessions))
@@ -221,7 +221,7 @@ def test_dbcop(tmp_path):
         (0, "ok", [["w", 1, 5], ["r", 2, None]]),  # nobody wrote 0
         (0, "fail", [["w", 1, 6], ["w", 1, 7]]),
         (1, "ok", [["r", 1, 5]]),
-        (1, "fail", [["w", 2, 8]]),  # a write without success inside a transaction that has it
+        (1, "fail", [["w", 2, 8]]),  # an unsuccessful write inside a successful transaction
     ]
     assert txns(read(tmp_path, dbcop([([(True, 1, 0, True)], True)], [([(False, 1, 0, True)], True)])))[1][2] == [["r", 1, 0]]
 
@@ -306,7 +306,7 @@ def test_the_compiled_reader_of_cobra_agrees_with_the_ordinary_one(tmp_path):
 
 
 def test_many_sessions_and_transactions_are_grouped(monkeypatch, tmp_path):
-    """More of them than the first tables of the compiled reader hold, their lines mixed."""
+    """Their lines are interleaved, and there are more than the kernel's hash tables hold at first."""
     rng = random.Random(3)
     lines = [f"w({k},1,{rng.randrange(700)},{k})\nr({k},0,{k % 600},{10**6 + k % 3000})\n" for k in range(6000)]
     data = "".join(lines).encode()

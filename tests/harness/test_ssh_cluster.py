@@ -1,4 +1,4 @@
-"""The ssh cluster on real hosts: who is trusted, what runs there, which faults are made, and that nothing stays, however a run ends."""
+"""The ssh cluster on real hosts: host keys and logins, running nodes, faults, and that nothing is left however a run ends."""
 
 import asyncio
 import json
@@ -46,7 +46,7 @@ def hosts(tmp_path_factory):
 
 
 def home_with(hosts, tmp_path, known="", key=True):
-    """Another HOME with the same keys and other known hosts."""
+    """Create another HOME with the same keys and different known hosts."""
     ssh = tmp_path / ".ssh"
     ssh.mkdir()
     for name in ("config", *(["id_ed25519"] if key else [])):
@@ -123,7 +123,7 @@ def test_a_run_is_valid_with_every_fault_in_place_and_exercised_and_leaves_nothi
 
 
 def running(hosts, store, seed="3"):
-    """A run in its fault phase, with a fault in place and more to come."""
+    """Start a run, and return it once a fault is in effect and more are to come."""
     faults = [
         "--nemesis",
         "partition,pause,clock",
@@ -159,7 +159,7 @@ def test_a_lost_connection_ends_the_run_with_a_sentence_and_nothing_stays(hosts,
 
 def test_a_killed_harness_leaves_nothing_and_where_all_of_ours_were_killed_too_heal_finds_it(hosts, tmp_path):
     process, _ = running(hosts, tmp_path / "store")
-    for _ in range(4):  # n3 is reached through n1: while the run's own cut lies between them, nobody new gets through
+    for _ in range(4):  # n3 is reached through n1, so new connections fail while the run partitions them
         done = splitbrain("heal", "--ssh-hosts", ALL, env=hosts.env)
         assert "ssh, n1: run" not in done.stdout, done.stdout  # a living run is left alone
         if done.returncode == 0:
@@ -218,7 +218,7 @@ async def cluster(hosts, tmp_path_factory):
 
 
 async def answers(cluster, node, seconds=10):
-    """What a node says, as soon as it does."""
+    """Return a node's state as soon as it responds."""
     deadline = time.monotonic() + seconds
     while True:
         try:

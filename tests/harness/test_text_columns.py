@@ -1,4 +1,4 @@
-"""Large files of fastlin give the operations that the ordinary reader reads, or nothing."""
+"""Large files in fastlin's format give the same operations as the general reader, or no columns."""
 
 import random
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Texts that are read in pieces, side by side, give the operations that they give line by line."""
+"""Texts that are parsed in parallel pieces give the same operations as when they are read line by line."""
 
 import random
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The tutorial, typed by somebody who has only the wheel: all its files and commands, with the verdicts that it promises."""
+"""The tutorial works for a user who has only the wheel: all its files and commands, with the verdicts that it promises."""
 
 import shutil
 import subprocess

@@ -1,4 +1,4 @@
-"""Columns of transactions are what the ordinary reader reads, or there are none: on ordinary, odd and mutated files, JSON and EDN."""
+"""Transaction columns match the general reader, or else there are none: on normal, unusual and mutated files, in JSON and EDN."""
 
 import json
 import random
@@ -18,7 +18,7 @@ HEADER = b'{"splitbrain":1}\n'
 
 
 def text_of(rng, *, edn, registers=False, ours=False, count=60):
-    """Lines of a small history with fails, infos, strings, nemesis ops, errors."""
+    """Return the lines of a small random history with fails, infos, strings, nemesis ops and errors."""
     lines, store, open_ = [], {}, {}
     blank, null = (" ", "nil") if edn else (",", "null")
 
@@ -84,7 +84,7 @@ def text_of(rng, *, edn, registers=False, ours=False, count=60):
 
 
 def ordinary(data, edn):
-    """What the ordinary reader says: the history, or None if it refuses."""
+    """Return the history from the general reader, or None if it rejects the data."""
     try:
         return jepsen_edn._read_all(Path("h"), data) if edn else jsonl._read_lines(Path("h"), data)
     except (HistoryError, UnicodeDecodeError, RecursionError):
@@ -118,7 +118,7 @@ def expected(history, registers):
 
 
 def normal(txns):
-    """The empty list as null: an unread list is either."""
+    """Replace empty lists by null, since the read of an unwritten key may be either."""
     return [(*txn[:4], [(f, k, None if v == [] else v) for f, k, v in txn[4]]) for txn in txns]
 
 
@@ -182,7 +182,7 @@ def test_a_mutated_file_is_read_the_same_or_left_to_the_ordinary_reader(edn):
 
 
 def foreign(data, rng):
-    """The same lines as another tool writes them: blanks, another order, more fields, with or without an index."""
+    """Rewrite the lines as another tool would: with spaces, another field order, more fields, and perhaps no index."""
     more = {"host": "db-1", "latencyMs": 1.25, "tags": ["a", {"b": None}]} if rng.random() < 0.5 else {}
     indexed, order = rng.random() < 0.6, rng.random()
     lines = []

@@ -1,4 +1,4 @@
-"""Numbers in sentences."""
+"""Formatting counts and percentages for messages."""
 
 from splitbrain.harness.words import counted, share, times
 

@@ -1,4 +1,4 @@
-"""Splitbrain as its users have it: a wheel, installed outside the checkout."""
+"""Builds Splitbrain as its users get it: a wheel, to be installed outside the checkout."""
 
 import os
 import subprocess
@@ -18,7 +18,7 @@ def _place():
 
 @cache
 def wheel():
-    """The file, built once."""
+    """Build the wheel once, and return its path."""
     command = [sys.executable, "-m", "pip", "wheel", "-q", "--disable-pip-version-check", "--no-deps", "-w", _place().name, str(TOP)]
     subprocess.run(command, check=True, timeout=300)
     return next(Path(_place().name).glob("*.whl"))
@@ -30,7 +30,7 @@ PYTHON = """#!/bin/sh
 
 
 def others(folder):
-    """Variables for a shell whose new virtual environments have this one's packages, without Splitbrain: pip need not fetch them."""
+    """Return an environment in which new virtualenvs see this one's packages except Splitbrain, so that pip need not fetch them."""
     (folder / "others").mkdir()
     for path in Path(sysconfig.get_path("purelib")).iterdir():
         if "splitbrain" not in path.name and path.suffix != ".pth":
