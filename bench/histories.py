@@ -1,6 +1,11 @@
 """Generates large histories for benchmarks, like those used for other tools: many concurrent clients, a few hot keys, some failures.
 
 The same arguments give the same bytes. The formats are JSON lines with six fields, EDN as Jepsen writes it, and Plume's text.
+
+In `generate_transactions`, `kind` is "append" for lists or "rw" for registers. A transaction has 1 to 4 micro-ops on `live` keys, each key
+half as likely as the one before; a key is replaced after `most` writes. Each transaction takes effect at one moment between its two events.
+2 % fail, and 0.2 % have an unknown outcome. The history is strictly serializable, unless `anomaly` is "si" (snapshot isolation, with write
+skew) or "stale" (a share `rate` of the transactions reads stale values).
 """
 
 from __future__ import annotations
@@ -16,13 +21,7 @@ Event = tuple[str, int, list[list[Any]]]  # type, process, micro-ops
 def transactions(
     kind: str, count: int, clients: int = 20, live: int = 10, most: int = 32, anomaly: str = "", rate: float = 0.0, seed: int = 1
 ) -> Iterator[Event]:
-    """Yield invocations and completions in order. Each transaction takes effect at one moment between its two events.
-
-    `kind` is "append" for lists or "rw" for registers. A transaction has 1 to 4 micro-ops on `live` keys, each half as likely as the one
-    before; a key is replaced after `most` writes. 2 % of the transactions fail, and 0.2 % have an unknown outcome. The history is strictly
-    serializable, unless `anomaly` is "si" (snapshot isolation, with write skew) or "stale" (a share `rate` of the transactions reads stale
-    values).
-    """
+    """Yield invocations and completions in order. The module's docstring describes the arguments."""
     rng = random.Random(seed)
     write = "append" if kind == "append" else "w"
     active, next_key, writes = list(range(live)), live, dict[int, int]()
@@ -66,8 +65,7 @@ def transactions(
     started = running = 0
     while started < count or running:
         client = rng.randrange(clients)
-        # Each client steps through: idle (None), invoked (no outcome yet), took effect (outcome set).
-        call = state[client]
+        call = state[client]  # None while idle; else (micro-ops, snapshot, outcome), with the outcome "" until it takes effect
         if call is None:
             if started < count:
                 started, running = started + 1, running + 1
@@ -78,8 +76,7 @@ def transactions(
         elif not call[2]:
             mops, seen, _ = call
             fate = rng.choices(("ok", "fail", "info"), (0.978, 0.02, 0.002))[0]
-            # Under snapshot isolation, the first committer wins a write conflict.
-            lost = seen is not None and any(f != "r" and seen[key] != store.get(key) for f, key, _ in mops)
+            lost = seen is not None and any(f != "r" and seen[key] != store.get(key) for f, key, _ in mops)  # first committer wins
             if fate == "fail" or lost or (fate == "info" and rng.random() < 0.5):
                 state[client] = (mops, seen, "fail" if lost else fate)
             else:

@@ -202,7 +202,7 @@ def _disks(pids: list[int]) -> list[str]:
 
 
 def remains(run: str) -> list[str]:
-    """Return the resources that a run may leave until `splitbrain heal`: containers, networks, volumes, nft tables, loop devices, cgroups."""
+    """Return what a run may leave until `splitbrain heal`: containers, networks, volumes, nft tables, loop devices and cgroups."""
     label = f"label=splitbrain.run={run}"
     found = [
         f"{kind}: {each}"
