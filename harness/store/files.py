@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
@@ -65,7 +66,16 @@ def mask_files(folder: Path) -> None:
             with path.open("rb") as file:
                 changed = any(file.read(len(block)) != block for block in masked_blocks(path))
             if changed:
-                replace_file(path, masked_blocks(path))
+                _mask_or_remove(path)
+
+
+def _mask_or_remove(path: Path) -> None:
+    """Replace a file by its masked copy. If that cannot be written, remove the file, since run folders get shared."""
+    try:
+        replace_file(path, masked_blocks(path))
+    except OSError as error:
+        path.unlink()
+        print(f"{path} contained a secret that could not be masked ({error.strerror}), so it was removed", file=sys.stderr)
 
 
 def write_schedule(path: Path, text: str) -> None:
