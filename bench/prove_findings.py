@@ -15,7 +15,8 @@ from proof import FIGURES, Proof
 
 from splitbrain.harness.errors import EXIT_INTERRUPTED
 from splitbrain.harness.experiments.figure_rows import add_row
-from splitbrain.harness.experiments.track import SIDES, Finding, findings_of, try_side
+from splitbrain.harness.experiments.track import try_side
+from splitbrain.harness.judge.findings import SIDES, Finding, findings_of
 from splitbrain.targets import FINDINGS
 
 SEEDS = "1,2,3"

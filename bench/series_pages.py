@@ -18,8 +18,9 @@ from proof import FIGURES, TOP
 from prove_search import FINDINGS as SEARCHED
 from prove_search import SIDES
 
-from splitbrain.harness.experiments.track import findings_of, stored
+from splitbrain.harness.experiments.track import stored
 from splitbrain.harness.experiments.track_table import page
+from splitbrain.harness.judge.findings import findings_of
 from splitbrain.harness.words import counted
 from splitbrain.targets import FINDINGS
 

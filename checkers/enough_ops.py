@@ -10,7 +10,8 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from splitbrain.checkers.exercised import MORE_LOAD, NEVER, Gap, has_fixed_load, nodes_without_final
-from splitbrain.harness.checker import CheckContext, Require
+from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.checker_spec import Require
 from splitbrain.harness.conditions import Declared
 from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.intervals import FaultInterval

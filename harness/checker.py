@@ -12,6 +12,7 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 
 import msgspec
 
+from splitbrain.harness.checker_spec import CheckerSpec, Require
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.seen import Seen
 from splitbrain.harness.registry import find, names
@@ -23,17 +24,6 @@ class Otherwise(NamedTuple):
 
     options: Mapping[str, Any]
     says: str
-
-
-class CheckerSpec(msgspec.Struct):
-    """The name and JSON options of a checker, stored in the plan so that the run can be checked again.
-
-    informs  if True, the checker only contributes statistics (its facts); its verdict is ignored
-    """
-
-    name: str
-    options: dict[str, Any] = {}
-    informs: bool = False
 
 
 class Model(msgspec.Struct):
@@ -91,19 +81,6 @@ class Phase(msgspec.Struct):
     name: str
     start: int
     end: int
-
-
-class Require(msgspec.Struct):
-    """The minimum number of successes of the operation `f`. With fewer, the verdict is unknown.
-
-    where  "load": `min_ok` successes in the fault phase and as many outside it;
-           "final": `per_node` successes on every node in the final phase
-    """
-
-    f: str
-    where: str = "load"
-    min_ok: int = 20
-    per_node: int = 1
 
 
 class CheckContext(msgspec.Struct):

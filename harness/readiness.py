@@ -7,22 +7,27 @@ the cluster tells whether its service still runs.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 from splitbrain.harness.busy import Deadline, stretch
 from splitbrain.harness.cluster import Cluster
 from splitbrain.harness.errors import LostError, SetupError
 from splitbrain.harness.last_output import quote_log
 from splitbrain.harness.serving import apart
-from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.target import BASE_OPTIONS, Access, Target
 from splitbrain.harness.user_code import CERTAIN, asked, mistake
 
 ASK_EVERY_S = 0.1
 LAST_TRY_S = 2.0
 ANSWER_LIMIT_S = 5.0  # timeout of one attempt, since a paused or isolated node does not answer
+
+
+class EventSink(Protocol):
+    """Records a run's events; the store's `EventLog` is one."""
+
+    def emit(self, event: str, fields: Mapping[str, Any], /) -> object: ...
 
 
 async def await_ready(target: Target, cluster: Cluster, access: Callable[[str], Access], folder: Path) -> None:
@@ -47,7 +52,7 @@ async def await_node(target: Target, cluster: Cluster, access: Access, limit_s: 
 
 
 async def recovered(
-    target: Target, cluster: Cluster, access: Callable[[str], Access], events: EventLog, logs: Path | None = None
+    target: Target, cluster: Cluster, access: Callable[[str], Access], events: EventSink, logs: Path | None = None
 ) -> list[dict[str, Any]]:
     """Wait for all nodes after the heal. For each that is not ready, emit and return a `not-recovered` event with its last log line."""
     deadline = _start_ready_timeout(target)

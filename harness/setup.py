@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.capabilities import (
@@ -25,22 +25,13 @@ from splitbrain.harness.masking import MASK, passwords_in, remember
 from splitbrain.harness.options import read_options
 from splitbrain.harness.promise import OBJECTS
 from splitbrain.harness.registry import find, names
-from splitbrain.harness.store.plan import Plan, resolve_secrets
-from splitbrain.harness.target import Target, declared_options
-from splitbrain.harness.user_code import refuse_async_hooks
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.target import Target
+from splitbrain.harness.target_loading import target_class, target_options
 from splitbrain.harness.workload import Workload, WorkloadContext
 
 TRANSACTIONAL = (Transactions, RegisterTransactions, InteractiveTransactions, Bank, PredicateInserts)
 NO_METHODS = "give its client the methods of a capability: docs/write-a-target.md"
-
-
-def target_class(name: str) -> type[Target]:
-    """Return the target's class, given its registered name, file or module."""
-    found = find("targets", name, accept=lambda value: isinstance(value, type) and issubclass(value, Target) and hasattr(value, "name"))
-    if not (isinstance(found, type) and issubclass(found, Target)):
-        raise UsageError(f"{name} is not a target", way_out="a target is a class on splitbrain.Target; see examples/")
-    refuse_async_hooks(found, Target)
-    return found
 
 
 def make_target(plan: Plan) -> Target:
@@ -51,31 +42,6 @@ def make_target(plan: Plan) -> Target:
     target = cls(target_options(cls, plan.target_options))
     target.variables = {name: value for name, value in plan.target_options.items() if str(value).startswith("env:")}
     return target
-
-
-def target_options(cls: type[Target], given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a target's options with defaults filled in and `env:NAME` resolved. Raise UsageError for a plain-text secret."""
-    declared = declared_options(cls)
-    for name, value in given.items():
-        if name in declared and declared[name].secret and value and not str(value).startswith("env:"):
-            raise UsageError(f"-o {name}=… in plain text would be stored with the run", way_out=f"export NAME=…; -o {name}=env:NAME")
-    resolved = resolve_secrets(dict(given))
-    values = {**{name: option.default for name, option in declared.items()}, **resolved}
-    remember_secrets(cls, values, [name for name, value in given.items() if str(value).startswith("env:")])
-    return read_options(declared, resolved, f"target {cls.name}")
-
-
-def remember_secrets(cls: type[Target], values: Mapping[str, Any], from_environment: Collection[str] = ()) -> None:
-    """Register for masking: secret options, free text from the environment, and passwords inside any option.
-
-    A password that equals the target's name or another option, such as the user name, cannot be hidden and is skipped.
-    """
-    declared = declared_options(cls)
-    texts = {name: str(value) for name, value in values.items() if name in declared and value}
-    free = {name for name, option in declared.items() if option.shape() in ("str", "NoneType")}
-    secret = {name for name in texts if declared[name].secret or (name in from_environment and name in free)}
-    public = {getattr(cls, "name", ""), *(text for name, text in texts.items() if name not in secret)}
-    remember({*(texts[name] for name in secret), *(password for text in texts.values() for password in passwords_in(text))} - public)
 
 
 def _refuse_masked(plan: Plan) -> None:

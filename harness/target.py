@@ -15,7 +15,7 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 import msgspec
 
 from splitbrain.harness.capabilities import Client
-from splitbrain.harness.checker import CheckerSpec
+from splitbrain.harness.checker_spec import CheckerSpec
 from splitbrain.harness.options import Option
 from splitbrain.harness.promise import TRANSACTIONS, Promise, select_promise
 from splitbrain.harness.systems.facts import Container, Instance, Survey

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.checker import CheckerSpec, Require
+from splitbrain.harness.checker_spec import CheckerSpec, Require
 from splitbrain.harness.conditions import WorkloadCondition
 from splitbrain.harness.op import OK, Op
 from splitbrain.harness.options import Option

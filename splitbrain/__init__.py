@@ -22,6 +22,8 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from splitbrain import forwarding
+
 if TYPE_CHECKING:
     from splitbrain.checkers.acts import Act as Act
     from splitbrain.checkers.invariant import Invariant as Invariant
@@ -32,9 +34,9 @@ if TYPE_CHECKING:
     from splitbrain.harness.capabilities import Result as Result
     from splitbrain.harness.checker import CheckContext as CheckContext
     from splitbrain.harness.checker import Checker as Checker
-    from splitbrain.harness.checker import CheckerSpec as CheckerSpec
     from splitbrain.harness.checker import Model as Model
-    from splitbrain.harness.checker import Require as Require
+    from splitbrain.harness.checker_spec import CheckerSpec as CheckerSpec
+    from splitbrain.harness.checker_spec import Require as Require
     from splitbrain.harness.conditions import Failover as Failover
     from splitbrain.harness.conditions import FinalRead as FinalRead
     from splitbrain.harness.conditions import Interruption as Interruption
@@ -154,3 +156,6 @@ def __getattr__(name: str) -> Any:
 
 def __dir__() -> list[str]:
     return __all__
+
+
+forwarding.install()

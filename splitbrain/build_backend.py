@@ -23,7 +23,7 @@ ROOMS = ("harness", "checkers", "nemeses", "workloads", "targets", "specs")
 # This finder comes last, so a module of that name in the user's own project wins, and nothing of Splitbrain is loaded until it is needed.
 HOOK = (
     "import sys; sys.meta_path.append(type('SplitbrainFormerNames', (), {'find_spec': staticmethod(lambda name, path=None, target=None: "
-    f"__import__('splitbrain.former_names', fromlist=['found']).found(name) if name in {ROOMS!r} else None)}}))\n"
+    f"__import__('splitbrain.forwarding', fromlist=['*']).find_top_level(name) if name in {ROOMS!r} else None)}}))\n"
 )
 
 

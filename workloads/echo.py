@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from splitbrain.harness.capabilities import Echo
-from splitbrain.harness.checker import CheckerSpec, Require
+from splitbrain.harness.checker_spec import CheckerSpec, Require
 from splitbrain.harness.conditions import WorkloadCondition
 from splitbrain.harness.generators import PENDING, Context, Generator
 from splitbrain.harness.op import INVOKE, Op

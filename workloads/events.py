@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.harness.capabilities import Counter
-from splitbrain.harness.checker import CheckerSpec, Require
+from splitbrain.harness.checker_spec import CheckerSpec, Require
 from splitbrain.harness.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.generators import PENDING, Context, Dice, Generator
 from splitbrain.harness.op import INVOKE, OK, Op

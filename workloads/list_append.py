@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.harness.capabilities import InteractiveTransactions, Transactions
-from splitbrain.harness.checker import CheckerSpec, Require
+from splitbrain.harness.checker_spec import CheckerSpec, Require
 from splitbrain.harness.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.generators import PENDING, Context, Dice, Generator
 from splitbrain.harness.op import INVOKE, OK, Op

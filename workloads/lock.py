@@ -16,7 +16,7 @@ from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from splitbrain.harness.capabilities import GuardedLock, LeasedLock
-from splitbrain.harness.checker import CheckerSpec, Require
+from splitbrain.harness.checker_spec import CheckerSpec, Require
 from splitbrain.harness.conditions import Overlap, WorkloadCondition
 from splitbrain.harness.generators import PENDING, Context, Dice, Generator, concurrent_keys, on_threads
 from splitbrain.harness.op import FAIL, INFO, INVOKE, OK, Op

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.checker import CheckerSpec, Require
+from splitbrain.harness.checker_spec import CheckerSpec, Require
 from splitbrain.harness.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.generators import PENDING, Context, Generator
 from splitbrain.harness.op import INVOKE, Op

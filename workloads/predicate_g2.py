@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from splitbrain.harness.capabilities import PredicateInserts
-from splitbrain.harness.checker import CheckerSpec, Require
+from splitbrain.harness.checker_spec import CheckerSpec, Require
 from splitbrain.harness.conditions import Overlap, WorkloadCondition
 from splitbrain.harness.generators import Dice
 from splitbrain.harness.generators.basic import Drawn

@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from splitbrain.harness.capabilities import Queue
-from splitbrain.harness.checker import CheckerSpec, Require
+from splitbrain.harness.checker_spec import CheckerSpec, Require
 from splitbrain.harness.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.generators import PENDING, Context, Dice, Generator, concurrent_keys, lift, on_threads
 from splitbrain.harness.op import INFO, INVOKE, OK, Op

@@ -20,7 +20,7 @@ from collections.abc import Mapping
 from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.harness.capabilities import CasRegister, Register
-from splitbrain.harness.checker import CheckerSpec, Require
+from splitbrain.harness.checker_spec import CheckerSpec, Require
 from splitbrain.harness.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.errors import UsageError
 from splitbrain.harness.generators import PENDING, Context, Dice, Generator, concurrent_keys, on_threads

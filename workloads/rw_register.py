@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import ClassVar
 
 from splitbrain.harness.capabilities import RegisterTransactions
-from splitbrain.harness.checker import CheckerSpec
+from splitbrain.harness.checker_spec import CheckerSpec
 from splitbrain.workloads.list_append import ListAppendWorkload
 
 INTERACTIVE = ListAppendWorkload.options["interactive"]

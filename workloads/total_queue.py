@@ -18,7 +18,7 @@ from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from splitbrain.harness.capabilities import AckQueue, Queue, Result
-from splitbrain.harness.checker import CheckerSpec, Require
+from splitbrain.harness.checker_spec import CheckerSpec, Require
 from splitbrain.harness.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.errors import Indefinite
 from splitbrain.harness.generators import PENDING, Context, Dice, Generator, any_of, on_threads, phases

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from splitbrain.harness.capabilities import UniqueIds
-from splitbrain.harness.checker import CheckerSpec, Require
+from splitbrain.harness.checker_spec import CheckerSpec, Require
 from splitbrain.harness.conditions import Overlap, WorkloadCondition
 from splitbrain.harness.generators import repeat
 from splitbrain.harness.op import Op

@@ -19,7 +19,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.harness.capabilities import Result, WatchedKeys
-from splitbrain.harness.checker import CheckerSpec, Require
+from splitbrain.harness.checker_spec import CheckerSpec, Require
 from splitbrain.harness.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.errors import Compacted
 from splitbrain.harness.generators import PENDING, Context, Dice, Generator, limit, phases, until_ok

@@ -14,7 +14,8 @@ Source: Jepsen's bank workload.
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 from splitbrain.harness.history.seen import Seen
 
 

@@ -17,7 +17,8 @@ Source: Jepsen's causal register (FaunaDB, MongoDB), which assumes that crashed 
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 MEANS = {
     "causal-link": "an operation took effect without the one that it was based on",

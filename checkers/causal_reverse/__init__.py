@@ -13,7 +13,8 @@ Source: Jepsen's causal-reverse (YugabyteDB, CockroachDB).
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 MODELS = {
     "causal-reverse": Model(

@@ -20,7 +20,8 @@ Source: Jepsen's counter, which supports no decrements and does not compare read
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 MEANS = {
     "counter-out-of-bounds": "a counter showed a value that its changes cannot give",

@@ -9,7 +9,8 @@ Source: Maelstrom's echo workload.
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 MODELS = {"echo": Model("linearizable", [CheckerSpec("echo")], own=frozenset({"echo"}), reads=frozenset({"echo"}), reads_alone=True)}
 MEANS = {"wrong-echo": "a node sent back something else than it was sent"}

@@ -15,7 +15,8 @@ A *crashed* operation is one with an unknown outcome: it may take effect at any 
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 from splitbrain.harness.history.seen import Seen
 
 

@@ -20,7 +20,8 @@ unknown outcome) and region.py.
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 MODELS = {
     "list-append": Model(

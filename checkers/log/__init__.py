@@ -22,7 +22,8 @@ Source: Jepsen's Kafka workload (Redpanda, Kafka, Bufstream).
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 MODELS = {
     "log": Model(

@@ -16,7 +16,8 @@ Sources: Henzinger, Sezgin & Vafeiadis 2013; Lee & Mathur 2025. Our own extensio
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 MODELS = {
     "queue": Model(

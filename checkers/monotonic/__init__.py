@@ -15,7 +15,8 @@ Source: Jepsen's monotonic tests (CockroachDB, FaunaDB).
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 from splitbrain.harness.history.seen import Seen
 from splitbrain.harness.op import INVOKE, OK
 

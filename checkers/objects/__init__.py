@@ -14,7 +14,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 
 def _object(model: str, *words: str, own: Iterable[str] = (), reads: Iterable[str] = (), never_guessed: bool = False) -> Model:

@@ -20,7 +20,8 @@ nothing was read.
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 MODELS = {"orders": Model("linearizable", [CheckerSpec("orders")])}
 MEANS = {

@@ -13,7 +13,8 @@ Source: Jepsen's adya G2 test; Adya, Weak Consistency, 1999.
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 MODELS = {"predicate-g2": Model("strict-serializable", [CheckerSpec("predicate-g2")], fits=lambda seen: seen.fs == {"insert"})}
 

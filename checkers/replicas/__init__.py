@@ -13,7 +13,8 @@ Source: Jepsen's final comparisons of replicas (the convergence checks for etcd 
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 MODELS = {"replicas": Model("linearizable", [CheckerSpec("replicas")], own=frozenset({"dump"}), reads=frozenset({"dump"}))}
 

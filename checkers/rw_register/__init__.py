@@ -20,7 +20,8 @@ versions.py (observed writers with unknown outcome) and phenomena.py (future-rea
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 _SESSIONS = [CheckerSpec("weak-isolation"), CheckerSpec("serial")]  # if only the order within sessions is known
 MODELS = {

@@ -23,7 +23,8 @@ Sources: Papadimitriou 1979 (polygraphs); Tan et al., Cobra, OSDI 2020; Huang et
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 MODELS = {"serial": Model("strict-serializable", [CheckerSpec("serial")], "serializable")}
 

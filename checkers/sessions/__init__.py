@@ -10,7 +10,8 @@ Source: Terry et al., Session guarantees for weakly consistent replicated data, 
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 MODELS = {"sessions": Model("", [CheckerSpec("sessions")])}
 

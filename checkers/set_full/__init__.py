@@ -19,7 +19,8 @@ and elements that were never added.
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 MODELS = {
     "set": Model("linearizable", [CheckerSpec("set-full", {"mode": "set"})]),

@@ -18,7 +18,8 @@ Source: Jepsen's total-queue, which also calls an element lost if a crashed dequ
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 MODELS = {"total-queue": Model("linearizable", [CheckerSpec("total-queue")], own=frozenset({"drain"}), reads=frozenset({"drain"}))}
 

@@ -9,7 +9,8 @@ Source: Jepsen's unique-ids.
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 MODELS = {"unique-ids": Model("linearizable", [CheckerSpec("unique-ids")], own=frozenset({"generate"}), reads=frozenset({"generate"}))}
 

@@ -26,7 +26,8 @@ Source: the nine guarantees that etcd's robustness tests check.
 from __future__ import annotations
 
 from splitbrain.checkers import late
-from splitbrain.harness.checker import CheckerSpec, Model
+from splitbrain.harness.checker import Model
+from splitbrain.harness.checker_spec import CheckerSpec
 
 MEANS = {
     "watch-unordered": "a watcher was told of changes in a wrong order",

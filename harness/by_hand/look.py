@@ -20,9 +20,10 @@ from splitbrain.harness.clusters.ssh.look import Hosts, hosts
 from splitbrain.harness.errors import Definite, Indefinite, SetupError, SplitbrainError, UsageError
 from splitbrain.harness.planes.disks import OWN_VOLUME
 from splitbrain.harness.registry import find, names
-from splitbrain.harness.setup import fits, target_class, target_options
+from splitbrain.harness.setup import fits
 from splitbrain.harness.systems.facts import Container, Survey
 from splitbrain.harness.target import declared_options
+from splitbrain.harness.target_loading import target_class, target_options
 from splitbrain.harness.user_code import asked, mistake
 
 BROKEN, REPAIR = "it is broken already: ", "repair it first, or name a target to test it as it is"

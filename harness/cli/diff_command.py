@@ -24,10 +24,11 @@ from splitbrain.harness.errors import EXIT_INTERRUPTED, UsageError
 from splitbrain.harness.registry import Untrusted
 from splitbrain.harness.replicas.compare import Comparison, compare, summary, table
 from splitbrain.harness.replicas.differences import dumps_replicas
-from splitbrain.harness.setup import make_target, target_class
+from splitbrain.harness.setup import make_target
 from splitbrain.harness.store.plan import Plan, check_attach, locate_files, read_plan
 from splitbrain.harness.store.runs import run_folder
 from splitbrain.harness.target import Node, Target
+from splitbrain.harness.target_loading import target_class
 
 Site = AbstractAsyncContextManager[Reached]
 WHERE = "HOST,HOST,..., --run RUN, --compose PROJECT, --label key=value or --containers a,b,c"

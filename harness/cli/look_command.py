@@ -19,10 +19,10 @@ from splitbrain.harness.called import in_short
 from splitbrain.harness.clusters.ssh.hosts import parse_hosts
 from splitbrain.harness.errors import SetupError, SplitbrainError, UsageError
 from splitbrain.harness.masking import mask_option
-from splitbrain.harness.setup import target_class
 from splitbrain.harness.store.plan import Plan, check_attach
 from splitbrain.harness.systems.draft import write
 from splitbrain.harness.target import Target, declared_options
+from splitbrain.harness.target_loading import target_class
 from splitbrain.harness.words import printable
 
 MIXES = frozenset({"default", "all"})  # values of --nemesis that mean a mix of all faults

@@ -77,8 +77,9 @@ def _shown(level: Any) -> dict[str, Any]:
 def _prepared(asked: Asked) -> tuple[dict[str, Plan], Path]:
     """Build and validate the plans of all levels before any runs. Return them with the folder for the page and the schedule."""
     from splitbrain.harness.pacelc.level import DEADLINE_S, check_time, schedule
-    from splitbrain.harness.setup import check_fit, make_target, target_class, workload_class
+    from splitbrain.harness.setup import check_fit, make_target, workload_class
     from splitbrain.harness.target import failover_time
+    from splitbrain.harness.target_loading import target_class
 
     found = target_class(asked.target)
     if asked.cluster not in CLUSTERS:

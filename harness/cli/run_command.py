@@ -75,7 +75,7 @@ def _is_replay(plan: Plan, target: str) -> bool:
 def _take_measured(plan: Plan) -> None:
     """Add the failover time T that `prepare --measure` saved to the plan's target options, unless T is given."""
     from splitbrain.harness.experiments.failover import remembered
-    from splitbrain.harness.setup import target_class
+    from splitbrain.harness.target_loading import target_class
 
     found = None if "T" in plan.target_options else remembered(target_class(plan.target).name, plan.cluster, plan.target_options)
     if found is not None:

@@ -97,8 +97,9 @@ def _show_fault(cls: Any) -> int:
 
 def _show_target(name: str) -> int:
     from splitbrain.harness.cli.target_promises import format_promises
-    from splitbrain.harness.setup import served, target_class, target_options
+    from splitbrain.harness.setup import served
     from splitbrain.harness.target import declared_options
+    from splitbrain.harness.target_loading import target_class, target_options
 
     cls = target_class(name)
     code = _show_options(cls, "target", "-o", declared_options(cls))

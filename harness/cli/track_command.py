@@ -15,8 +15,9 @@ from typing import NamedTuple
 from splitbrain.harness.errors import EXIT_INTERRUPTED, SetupError, UsageError
 from splitbrain.harness.experiments.batch import ended_together
 from splitbrain.harness.experiments.figure_rows import add_row
-from splitbrain.harness.experiments.track import RISKY, SAFE, SIDES, Finding, Tried, findings_of, missed, stored, try_side
+from splitbrain.harness.experiments.track import Tried, missed, stored, try_side
 from splitbrain.harness.experiments.track_table import conditions, page, told
+from splitbrain.harness.judge.findings import RISKY, SAFE, SIDES, Finding, findings_of
 from splitbrain.harness.store.runs import written
 from splitbrain.harness.words import counted
 

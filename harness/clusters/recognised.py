@@ -13,9 +13,9 @@ import msgspec
 
 from splitbrain.harness.errors import UsageError
 from splitbrain.harness.registry import names
-from splitbrain.harness.setup import remember_secrets, target_class
 from splitbrain.harness.systems.facts import Container, Instance
 from splitbrain.harness.target import Target, declared_options
+from splitbrain.harness.target_loading import remember_secrets, target_class
 
 PROXIES = ("haproxy", "pgbouncer", "pgpool", "odyssey", "pgcat", "proxysql", "maxscale", "mysqlrouter", "nutcracker", "envoy")
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from splitbrain.harness.errors import UsageError
 from splitbrain.harness.options import read_options
-from splitbrain.harness.setup import target_class
 from splitbrain.harness.target import declared_options
+from splitbrain.harness.target_loading import target_class
 
 TARGET = '''"""{target} with one line of {file} changed, written by `splitbrain matrix`: its anomaly must come back."""
 

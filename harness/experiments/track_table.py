@@ -11,7 +11,8 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
 from splitbrain.harness.experiments.key_facts import NODES
-from splitbrain.harness.experiments.track import RISKY, SAFE, Finding, Tried
+from splitbrain.harness.experiments.track import Tried
+from splitbrain.harness.judge.findings import RISKY, SAFE, Finding
 from splitbrain.harness.words import counted
 
 COLUMNS = ("finding", "system", "setting, fault", "anomaly", "found", "first after", "control", "source", "command")

@@ -11,7 +11,8 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, NamedTuple, NoReturn
 
-from splitbrain.harness.checker import CheckContext, CheckerSpec, Model, Phase, Require, known_models
+from splitbrain.harness.checker import CheckContext, Model, Phase, known_models
+from splitbrain.harness.checker_spec import CheckerSpec, Require
 from splitbrain.harness.errors import UsageError
 from splitbrain.harness.history.history import History
 from splitbrain.harness.registry import ALLOW_CODE, declared, describe_code, find, is_registered, split_file

@@ -15,7 +15,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.checker import Checker, CheckerSpec, Otherwise
+from splitbrain.harness.checker import Checker, Otherwise
+from splitbrain.harness.checker_spec import CheckerSpec
 from splitbrain.harness.errors import SplitbrainError
 from splitbrain.harness.judge.budget import Job, run_jobs
 from splitbrain.harness.judge.case import Case, Question, is_ours

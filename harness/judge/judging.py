@@ -11,7 +11,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.checker import CheckContext, Checker, CheckerSpec
+from splitbrain.harness.checker import CheckContext, Checker
+from splitbrain.harness.checker_spec import CheckerSpec
 from splitbrain.harness.errors import SplitbrainError, UsageError, short
 from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.budget import Job, run_jobs

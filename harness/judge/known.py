@@ -21,7 +21,7 @@ from splitbrain.harness.store.results import Results
 from splitbrain.harness.verdict import Known
 
 if TYPE_CHECKING:
-    from splitbrain.harness.experiments.track import Finding
+    from splitbrain.harness.judge.findings import Finding
 
 SPAN_THEIR_CAUSE = ("lost-write", "nonlinearizable")  # anomalies whose ops begin before their cause and end after it
 AMONG_SEVERAL = ("some", "replica")  # key facts that a single node cannot show
@@ -31,7 +31,7 @@ def known_of(plan: Plan, results: Results) -> Known | None:
     """Return the known finding that matches the most settings of this run, or None."""
     if plan.attach:  # the plan does not have the settings of an attached system
         return None
-    from splitbrain.harness.experiments.track import findings_of  # lazy, since most verdicts are valid
+    from splitbrain.harness.judge.findings import findings_of  # lazy, since most verdicts are valid
 
     exercised: set[str] = {kind for kind, facts in (results.coverage.get("faults") or {}).items() if facts["exercised"]}
     best: tuple[int, Known] | None = None
@@ -119,8 +119,8 @@ def _is_off(value: Any) -> bool:
 
 def _default(target: str, option: str) -> str:
     """Return the default of a target's option as text, or "" if it is unknown."""
-    from splitbrain.harness.setup import target_class
     from splitbrain.harness.target import declared_options
+    from splitbrain.harness.target_loading import target_class
 
     try:
         declared = declared_options(target_class(target))

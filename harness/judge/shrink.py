@@ -15,7 +15,7 @@ from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from typing import NamedTuple, Protocol
 
-from splitbrain.harness.checker import CheckerSpec
+from splitbrain.harness.checker_spec import CheckerSpec
 from splitbrain.harness.errors import UsageError
 from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.budget import Job, run_jobs

@@ -14,14 +14,14 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.checker import CheckerSpec
+from splitbrain.harness.checker_spec import CheckerSpec
 from splitbrain.harness.errors import SplitbrainError, UsageError
 from splitbrain.harness.masking import mask_option
 from splitbrain.harness.registry import NeedsCode, Untrusted, find, is_registered, split_file
-from splitbrain.harness.setup import target_class
 from splitbrain.harness.store.files import read_plain, replace_file
 from splitbrain.harness.store.plan import Plan, locate_name
 from splitbrain.harness.store.provenance import relative_name
+from splitbrain.harness.target_loading import target_class
 
 FILE = "checks.json"
 

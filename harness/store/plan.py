@@ -106,19 +106,6 @@ def check_attach(plan: Plan) -> None:
         raise UsageError("--service chooses among the services of a compose project", way_out="--compose PROJECT --service db")
 
 
-def resolve_secrets(options: dict[str, Any]) -> dict[str, Any]:
-    """Return the options with each `env:NAME` replaced by that variable's value. Raise UsageError if it is not set."""
-    resolved = {}
-    for key, value in options.items():
-        if isinstance(value, str) and value.startswith("env:"):
-            name = value[4:]
-            if name not in os.environ:
-                raise UsageError(f"option {key} needs the environment variable {name}, which is not set", way_out=f"export {name}=…")
-            value = os.environ[name]
-        resolved[key] = value
-    return resolved
-
-
 def plan_from_mapping(mapping: dict[str, Any], source: str) -> Plan:
     """Convert TOML data to a plan. Raise UsageError, naming the key, if it is invalid."""
     given = dict(mapping)

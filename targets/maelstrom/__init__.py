@@ -20,7 +20,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.checker import CheckerSpec
+from splitbrain.harness.checker_spec import CheckerSpec
 from splitbrain.harness.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.messages import launch
 from splitbrain.harness.messages.caller import Caller, Net

@@ -1,7 +1,8 @@
 """Builds small runs and checks their fault coverage."""
 
 from splitbrain.checkers.coverage import Coverage
-from splitbrain.harness.checker import CheckContext, Phase, Require
+from splitbrain.harness.checker import CheckContext, Phase
+from splitbrain.harness.checker_spec import Require
 from splitbrain.harness.history.history import History
 from splitbrain.harness.op import Op
 

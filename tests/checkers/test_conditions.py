@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.exercised import find_overlaps
-from splitbrain.harness.checker import Require
+from splitbrain.harness.checker_spec import Require
 from splitbrain.harness.conditions import Declared, Failover, FinalRead, Interruption, Overlap, Progress, ReadAfterWrite, Recovery
 from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.overlap_note import note_file_gaps

@@ -6,7 +6,8 @@ from splitbrain.checkers.coverage import Coverage
 from splitbrain.checkers.not_recovered import NotRecovered
 from splitbrain.checkers.stats import Stats
 from splitbrain.checkers.unexpected_exit import UnexpectedExit
-from splitbrain.harness.checker import CheckContext, Require
+from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.checker_spec import Require
 from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.intervals import fault_intervals
 from splitbrain.harness.op import Op

@@ -13,7 +13,8 @@ from splitbrain.checkers.list_append.ends import appends_at_end
 from splitbrain.checkers.not_recovered import NotRecovered
 from splitbrain.checkers.set_full.checker import SetFull
 from splitbrain.checkers.stats import Stats
-from splitbrain.harness.checker import CheckContext, Phase, Require
+from splitbrain.harness.checker import CheckContext, Phase
+from splitbrain.harness.checker_spec import Require
 from splitbrain.harness.errors import HistoryError
 from splitbrain.harness.history import pieces
 from splitbrain.harness.history.formats import jsonl

@@ -8,7 +8,8 @@ from splitbrain.checkers.linearizable import LinearizableRegister
 from splitbrain.checkers.list_append import ListAppend
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.checkers.shrink import objects, transactions
-from splitbrain.harness.checker import CheckContext, CheckerSpec
+from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.checker_spec import CheckerSpec
 from splitbrain.harness.errors import UsageError
 from splitbrain.harness.history.history import History
 from splitbrain.harness.judge.case import Budget, Case, Question

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.checker import CheckerSpec
+from splitbrain.harness.checker_spec import CheckerSpec
 from splitbrain.harness.cli.maelstrom_explore import Found, _told_none
 from splitbrain.harness.judge.verify import REJECTED
 from splitbrain.harness.messages.explore import judge

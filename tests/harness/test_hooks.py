@@ -7,9 +7,9 @@ import pytest
 
 from splitbrain.harness.errors import UsageError
 from splitbrain.harness.run.final_wait import ask_nodes
-from splitbrain.harness.setup import target_class
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.target import Access
+from splitbrain.harness.target_loading import target_class
 from splitbrain.harness.user_code import asked
 from tests.harness.lagging_store import NODES, Plain, Store, run
 

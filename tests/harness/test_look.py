@@ -14,11 +14,12 @@ from splitbrain.harness.clusters.docker.facts import _in_files, listening
 from splitbrain.harness.clusters.recognised import adopt, carried, instances_of, no_instance, systems
 from splitbrain.harness.errors import Definite, SetupError, UsageError
 from splitbrain.harness.registry import find
-from splitbrain.harness.setup import check_fit, fits, make_target, served, target_options
+from splitbrain.harness.setup import check_fit, fits, make_target, served
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.systems.draft import write
 from splitbrain.harness.systems.facts import Container, Instance, Survey
 from splitbrain.harness.target import Node
+from splitbrain.harness.target_loading import target_options
 from splitbrain.targets.redis import Redis
 
 SECRET = "s3cret of the stall"

@@ -8,9 +8,10 @@ import pytest
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.options import key_values
 from splitbrain.harness.cli.run_command import plan_from_options
+from splitbrain.harness.env_options import resolve_secrets
 from splitbrain.harness.errors import UsageError
 from splitbrain.harness.options import Option, read_options
-from splitbrain.harness.store.plan import Plan, locate_files, plan_from_mapping, read_plan, resolve_secrets, write_plan
+from splitbrain.harness.store.plan import Plan, locate_files, plan_from_mapping, read_plan, write_plan
 from splitbrain.harness.store.runs import new_run, run_folder
 
 DECLARED = {

@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.harness.cli import run_command
 from splitbrain.harness.cli.app import main
-from splitbrain.harness.experiments.track import findings_of
+from splitbrain.harness.judge.findings import findings_of
 from splitbrain.harness.judge.known import Asked, known_of
 from splitbrain.harness.options import read_options
 from splitbrain.harness.registry import find

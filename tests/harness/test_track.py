@@ -10,8 +10,9 @@ from splitbrain.harness.errors import UsageError
 from splitbrain.harness.experiments.batch import Ended
 from splitbrain.harness.experiments.figure_rows import add_row
 from splitbrain.harness.experiments.key_facts import place_of
-from splitbrain.harness.experiments.track import SIDES, findings_of, missed, stored, tried
+from splitbrain.harness.experiments.track import missed, stored, tried
 from splitbrain.harness.experiments.track_table import page, told
+from splitbrain.harness.judge.findings import SIDES, findings_of
 from splitbrain.harness.registry import find
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.workload import WorkloadContext

@@ -10,10 +10,11 @@ from splitbrain.harness.clusters.docker import leftover_data, written
 from splitbrain.harness.clusters.docker.leftover_data import remove_later
 from splitbrain.harness.errors import Definite
 from splitbrain.harness.options import Option
-from splitbrain.harness.setup import make_target, target_class
+from splitbrain.harness.setup import make_target
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.systems.facts import Container
 from splitbrain.harness.target import Node, Target
+from splitbrain.harness.target_loading import target_class
 from splitbrain.targets.redis import Redis
 
 

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pymysql
 
-from splitbrain.harness.setup import target_options
 from splitbrain.harness.target import Access, Node
+from splitbrain.harness.target_loading import target_options
 from splitbrain.targets.mariadb import Mariadb
 
 GROUP = {

@@ -11,9 +11,10 @@ import pytest
 from splitbrain.harness.clusters.recognised import adopt, systems
 from splitbrain.harness.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.registry import find
-from splitbrain.harness.setup import promised, target_options
+from splitbrain.harness.setup import promised
 from splitbrain.harness.systems.facts import Container
 from splitbrain.harness.target import Access, Node
+from splitbrain.harness.target_loading import target_options
 from splitbrain.targets.mariadb import Mariadb, start, survey, wire
 from splitbrain.targets.mariadb.client import MariadbClient
 from splitbrain.targets.mariadb.recognise import FOUNDER

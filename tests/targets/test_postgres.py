@@ -11,9 +11,10 @@ import pytest
 
 from splitbrain.harness.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.registry import find
-from splitbrain.harness.setup import promised, target_options
+from splitbrain.harness.setup import promised
 from splitbrain.harness.systems.facts import Container
 from splitbrain.harness.target import Access, Node
+from splitbrain.harness.target_loading import target_options
 from splitbrain.targets.postgres import Postgres, survey
 from splitbrain.targets.postgres.client import PostgresClient
 from splitbrain.targets.postgres.patroni import failover_s, rewinds

@@ -12,9 +12,10 @@ from splitbrain.harness.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.registry import find, names
 from splitbrain.harness.run.promised import update_promise
 from splitbrain.harness.run.setup import set_up
-from splitbrain.harness.setup import promised, target_options
+from splitbrain.harness.setup import promised
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.target import Target
+from splitbrain.harness.target_loading import target_options
 
 SHIPPED = [name for name in names("targets") if find("targets", name).__module__.startswith("splitbrain.targets.")]
 STORES = ("etcd", "nats", "rabbitmq", "redis", "zookeeper")

@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.harness.cli import run_command
 from splitbrain.harness.cli.app import main
-from splitbrain.harness.experiments.track import SIDES, findings_of
+from splitbrain.harness.judge.findings import SIDES, findings_of
 from splitbrain.harness.registry import find
 from splitbrain.harness.run.setup import set_up
 

@@ -2,7 +2,8 @@
 
 import pytest
 
-from splitbrain.harness.experiments.track import findings_of, stored
+from splitbrain.harness.experiments.track import stored
+from splitbrain.harness.judge.findings import findings_of
 from splitbrain.targets import FINDINGS
 from testkit.harness.docker_clusters import why_not
 from tests.ci.retries import WrongVerdict

@@ -20,7 +20,7 @@ from splitbrain.harness.clusters.docker.project import project
 from splitbrain.harness.clusters.docker.written import WROTE, prefix, remove
 from splitbrain.harness.clusters.recognised import adopt, find_listening, instances_of
 from splitbrain.harness.errors import SetupError, SplitbrainError
-from splitbrain.harness.setup import target_class, target_options
+from splitbrain.harness.target_loading import target_class, target_options
 from splitbrain.harness.words import counted
 
 

@@ -1,0 +1,166 @@
+"""Moves modules and renames module-level names, updates every reference, and records the old names in the forwarding table.
+
+    ./dev move OLD NEW [OLD NEW ...]
+    ./dev move FILE                     one pair on each line
+
+    ./dev move harness.run.live harness.run.progress        a module, or a package with all that is in it
+    ./dev move harness.run.live:Live ProgressView           a function, class or constant
+
+Names are written as they are before the change. Imports, references, entry points, and dotted names and file paths in any text file are
+updated. A name that the code builds at run time is not: run `./dev types` and the tests afterwards.
+"""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from tools.references import Renamer, Source
+
+SHIPPED = ("harness", "checkers", "nemeses", "workloads", "targets")
+TABLE = Path("splitbrain/forwarding.tsv")
+KEEP_OLD_NAMES = (TABLE, Path("tests/harness/test_forwarding.py"), Path("tests/tools/test_move.py"), Path("tools/move.py"))
+DOTTED_NAME = re.compile(r"(?<![\w./])(?:splitbrain|tests|testkit)(?:\.\w+)+(?::\w+)?")
+FILE_PATH = re.compile(rf"(?<![\w.-])(?:{'|'.join(SHIPPED)}|tests|testkit)(?:/\w+)+(?:\.py(?:::\w+)?)?")
+
+
+def qualify(name: str) -> str:
+    """Return the importable form of a name: shipped packages are below `splitbrain`."""
+    return f"splitbrain.{name}" if re.split("[.:]", name)[0] in SHIPPED else name
+
+
+def get_path(module: str) -> str:
+    """Return a module's path in the repository, without `.py`."""
+    short = module.removeprefix("splitbrain.")
+    return (short if qualify(short) == module else module).replace(".", "/")
+
+
+def get_module(path: Path) -> str:
+    """Return the name by which a file is imported. The scripts in bench/ import each other without a package."""
+    return qualify(".".join(path.with_suffix("").parts).removesuffix(".__init__").removeprefix("bench."))
+
+
+def plan_renames(sources: Mapping[str, Source], pairs: Sequence[tuple[str, str]]) -> Renamer:
+    """Return the renamer for these pairs. Exit with an error if one cannot be applied."""
+    names = {qualify(old): new for old, new in pairs if ":" in old}
+    requested = {qualify(old): qualify(new) for old, new in pairs if ":" not in old}
+    errors = [f"there is no module {old}" for old in requested if old not in sources]
+    errors += [
+        f"{new} is not a valid name" for old, new in pairs if not all(map(str.isidentifier, [new] if ":" in old else new.split(".")))
+    ]
+    modules: dict[str, str] = {}
+    for module in sorted(sources):  # packages come before their contents, which follow them unless they are named themselves
+        parent, _, base = module.rpartition(".")
+        if new := requested.get(module) or (parent in modules and f"{modules[parent]}.{base}"):
+            modules[module] = new
+    taken = {*sources, *(qualify(old) for old, _ in read_table())}
+    for new in modules.values():
+        errors += [f"{new} is or was the name of another module"] if new in taken else []
+        taken.add(new)
+    for symbol in names:
+        module, _, name = symbol.partition(":")
+        if module not in sources or name not in sources[module].root.bound or (sources[module].root, name) in sources[module].imports:
+            errors.append(f"{module} does not define {name}")
+        elif names[symbol] in sources[module].root.bound or qualify(f"{module}:{names[symbol]}") in taken:
+            errors.append(f"{symbol}: {names[symbol]} is or was the name of something else in that module")
+    renamer = Renamer(sources, modules, names)
+    for source in sources.values():
+        for old, new in sorted(set(renamer.find_conflicts(source))):
+            if any(name == old for _, name in source.imports):
+                renamer.aliased.append(f"{source.module}:{old}")
+            else:
+                errors.append(f"{source.module}:{old}: {new} is already used in that module")
+    if errors:
+        raise SystemExit("".join(f"error: {error}\n" for error in errors) + "hint: correct these names; nothing was changed")
+    return renamer
+
+
+def update_text(text: str, renamer: Renamer) -> str:
+    """Return a text with the new dotted names (`a.b`, `a.b:name`, `a.b.name`) and file paths (`a/b.py`, `a/b.py::test`)."""
+
+    def update_dotted(match: re.Match[str]) -> str:
+        parts = re.split("([.:])", match[0])
+        end = max((end for end in range(1, len(parts) + 1, 2) if "".join(parts[:end]) in renamer.sources), default=0)
+        module, rest = "".join(parts[:end]), parts[end:]
+        if module and rest:
+            rest[1] = renamer.get_new_name(f"{module}:{rest[1]}")
+        return renamer.modules.get(module, module) + "".join(rest)
+
+    def update_path(match: re.Match[str]) -> str:
+        path, separator, name = match[0].partition("::")
+        parts, suffix = path.removesuffix(".py").split("/"), ".py" if path.endswith(".py") else ""
+        for end in range(len(parts), 1, -1):
+            source = renamer.sources.get(module := qualify(".".join(parts[:end])))
+            if source and (source.module == source.package or (suffix and end == len(parts))):
+                name = name and renamer.get_new_name(f"{module}:{name}")
+                return "/".join([get_path(renamer.modules.get(module, module)), *parts[end:]]) + suffix + separator + name
+        return match[0]
+
+    return FILE_PATH.sub(update_path, DOTTED_NAME.sub(update_dotted, text))
+
+
+def read_table() -> list[tuple[str, str]]:
+    """Return the rows of the forwarding table."""
+    return [(old, new) for old, _, new in (line.partition("\t") for line in TABLE.read_text().splitlines() if not line.startswith("#"))]
+
+
+def update_table(renamer: Renamer) -> None:
+    """Add a row for each shipped name that changes, and point the existing rows at the new names."""
+
+    def follow(symbol: str, rename: bool) -> str:
+        module, separator, name = symbol.partition(":")
+        name = renamer.names.get(symbol, name) if rename else name
+        return renamer.modules.get(module, module) + separator + name
+
+    # Renamed names are filed under their module's current path, so their left side moves with the module.
+    rows = [(f"splitbrain.{old}", f"splitbrain.{new}") for old, new in read_table()]
+    rows += [(old, old) for old in (*renamer.modules, *renamer.names) if old.startswith("splitbrain.")]
+    pairs = {(follow(old, False) if ":" in old else old, follow(new, True)) for old, new in rows}
+    header = [line for line in TABLE.read_text().splitlines() if line.startswith("#")]
+    lines = ["\t".join(name.removeprefix("splitbrain.") for name in pair) for pair in sorted(pairs)]
+    TABLE.write_text("\n".join([*header, *lines, ""]))
+
+
+def find_destination(path: Path, renamer: Renamer) -> Path:
+    """Return a file's new path. Data files follow the package that they are in."""
+    if path.suffix == ".py" and (new := renamer.modules.get(get_module(path))):
+        return Path(get_path(new) + ("/__init__.py" if path.name == "__init__.py" else ".py"))
+    for folder in path.parents[:-1]:
+        if new := renamer.modules.get(get_module(folder)):
+            return get_path(new) / path.relative_to(folder)
+    return path
+
+
+def main(arguments: Sequence[str]) -> None:
+    """Apply the renames to the repository in the current directory."""
+    words = Path(arguments[0]).read_text().split() if len(arguments) == 1 and Path(arguments[0]).is_file() else arguments
+    if not words or len(words) % 2:
+        raise SystemExit(__doc__)
+    listed = subprocess.check_output(["git", "ls-files", "-z", "-co", "--exclude-standard"], text=True).split("\0")
+    paths = [path for path in map(Path, listed) if path.is_file() and not path.is_symlink()]
+    sources = {get_module(path): Source(path, get_module(path)) for path in paths if path.suffix == ".py"}
+    renamer = plan_renames(sources, list(zip(words[::2], words[1::2])))
+    # Compute everything before writing anything, so that an error leaves the tree as it was.
+    contents = {}
+    for path in paths:
+        content = path.read_bytes()
+        if path not in KEEP_OLD_NAMES and b"\0" not in content:
+            content = renamer.rewrite(sources[get_module(path)]) if path.suffix == ".py" else content
+            content = update_text(content.decode(errors="surrogateescape"), renamer).encode(errors="surrogateescape")
+        contents[path] = content
+    for path, content in contents.items():
+        if content != path.read_bytes():
+            path.write_bytes(content)
+        if (destination := find_destination(path, renamer)) != path:
+            destination.parent.mkdir(parents=True, exist_ok=True)
+            path.rename(destination)
+    update_table(renamer)
+    for symbol in renamer.aliased:
+        print(f"note: {symbol} is imported under its old name, because the new one is taken in that file")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
