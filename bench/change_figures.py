@@ -22,13 +22,13 @@ def main() -> int:
         for row in found:
             measured, after = row["measured"], row["after_heal"]
             if row["fault"] == "upgrade":
-                words = f"the members say that they run {', '.join(measured['during'])}; before: {', '.join(measured['before'])}"
+                during = f"the members say that they run {', '.join(measured['during'])}; before: {', '.join(measured['before'])}"
                 kept = f"{', '.join(after['versions'])}; {sum(after['kept'])} of {len(after['kept'])} hold what was written before"
             else:
                 answers = "answers" if measured["answers"] else "does not answer"
-                words = f"members are {', '.join(measured['during'])}; before: {', '.join(measured['before'])}; the third {answers}"
+                during = f"members are {', '.join(measured['during'])}; before: {', '.join(measured['before'])}; the third {answers}"
                 kept = f"{', '.join(after['members'])}; the new one {'holds' if after['kept'] else 'lacks'} what was written before"
-            add(row["fault"], row["cluster"], row["mechanism"], words, kept)
+            add(row["fault"], row["cluster"], row["mechanism"], during, kept)
         failed += code != 0
     return 1 if failed else 0
 

@@ -188,13 +188,13 @@ def check_set_full(_: str, seed: int, number: int) -> Outcome:
     return Outcome(compared.differences, {"ops": compared.calls, "crashed": compared.crashed, **verdicts}, compared.types)
 
 
-def check_serial(path: str, seed: int, number: int) -> Outcome:
+def check_serial(code_path: str, seed: int, number: int) -> Outcome:
     """Compare all six models with executing the transactions in every order.
 
     `path` says whether pairs of chains are resolved in plain Python, with numpy, or by the search. Each order found is executed again.
     Each witness must be accepted, and rejected once one of its cycles is removed.
     """
-    compared = compare_serial.compare(oracle_serial.random_history(Random(seed * SEED_STRIDE + number)), path)
+    compared = compare_serial.compare(oracle_serial.random_history(Random(seed * SEED_STRIDE + number)), code_path)
     invalid = {f"invalid {model}": not holds for model, holds in compared.verdicts.items()}
     return Outcome(compared.differences, {**_pick(compared, "txns", "crashed", "searched"), **invalid}, compared.types)
 
@@ -327,7 +327,7 @@ def main() -> int:
     """Run the validation that the command line names. Without a known name, list all validations, including the prove_*.py scripts."""
     name, *arguments = sys.argv[1:] or [""]
     if name not in VALIDATIONS:
-        scripts = [path.stem.removeprefix("prove_") for path in Path(__file__).parent.glob("prove_*.py")]
+        scripts = [code_path.stem.removeprefix("prove_") for code_path in Path(__file__).parent.glob("prove_*.py")]
         print("usage: ./dev prove NAME; there are:", *sorted([*VALIDATIONS, *scripts]), sep="\n  ", file=sys.stderr)
         return 254
     numbers = [int(word) for word in arguments if word.isdigit()]
@@ -343,7 +343,7 @@ def main() -> int:
         sys.exit(f"no case of {name} matches {' '.join(arguments)!r}")
     validation = Proof(name)
     for label, run in cases.items():
-        validation.case(label, run)
+        validation.run_case(label, run)
     return validation.finish()
 
 

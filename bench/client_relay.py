@@ -79,20 +79,20 @@ async def measure(site: Site, seconds: float) -> None:
     direct, relayed = site.endpoint(NODE, 1), side.site(site, "n1").endpoint(NODE, 1)
     try:
         for clients in (1, 16):
-            found = {"directly": await rate(direct, clients, seconds), "through the relay": await rate(relayed, clients, seconds)}
+            rates = {"directly": await rate(direct, clients, seconds), "through the relay": await rate(relayed, clients, seconds)}
             if shutil.which("nft"):
                 nft(MARKS)
-                found["with marks"] = await rate(direct, clients, seconds)
+                rates["with marks"] = await rate(direct, clients, seconds)
                 nft("delete table inet marks")
-            for name, per_s in found.items():
+            for name, per_s in rates.items():
                 print(f"{clients:2} clients {name:18} {per_s:8,.0f} requests/s, {1e6 * clients / per_s:6.0f} µs each", flush=True)
     finally:
         await side.close()
 
 
 def main() -> int:
-    with IPRoute() as here:
-        here.link("set", index=1, state="up")
+    with IPRoute() as netlink:
+        netlink.link("set", index=1, state="up")
     with subprocess.Popen([sys.executable, "-c", SERVER], stdout=subprocess.PIPE, text=True) as server:
         assert server.stdout is not None
         try:

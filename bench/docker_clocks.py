@@ -54,16 +54,16 @@ def programs(folder: Path) -> dict[str, tuple[list[str], str]]:
     if not found["java"][1]:
         (folder / "Clock.java").write_text(languages.JAVA)
         subprocess.run(["javac", "Clock.java"], cwd=folder, check=True)
-    ways = {"static C": ("c", STATIC, ["gcc", "-static", "-O2"]), "static Go": ("go", languages.GO, ["go", "build"])}
-    for label, (ending, text, compiler) in ways.items():
-        name, tag = label.split()[1].lower(), f"splitbrain-bench-{ending}"
+    builds = {"static C": ("c", STATIC, ["gcc", "-static", "-O2"]), "static Go": ("go", languages.GO, ["go", "build"])}
+    for label, (suffix, text, compiler) in builds.items():
+        name, tag = label.split()[1].lower(), f"splitbrain-bench-{suffix}"
         full = f"{label}, FROM scratch, no root, read-only, no capability"
         if shutil.which(compiler[0]) is None:
             found[full] = ([], f"{compiler[0]} is not installed")
             continue
-        (folder / f"clock.{ending}").write_text(text)
+        (folder / f"clock.{suffix}").write_text(text)
         env = {**os.environ, "CGO_ENABLED": "0"}
-        subprocess.run([*compiler, "-o", name, f"clock.{ending}"], cwd=folder, check=True, env=env)
+        subprocess.run([*compiler, "-o", name, f"clock.{suffix}"], cwd=folder, check=True, env=env)
         (folder / "Dockerfile").write_text(f'FROM scratch\nCOPY {name} /clock\nENTRYPOINT ["/clock"]\n')
         subprocess.run(["docker", "build", "-q", "-t", tag, str(folder)], check=True, stdout=subprocess.DEVNULL)
         found[full] = ([*STRICT, tag], "")
@@ -110,7 +110,7 @@ class Said:
             raise ValueError(f"{self.name} has no address")
         return self._address
 
-    def apart(self) -> float:
+    def measure_offset(self) -> float:
         """Return the program's clock offset in seconds: the median of five samples, each compared with the midpoint of its request."""
         found = []
         for _ in range(5):
@@ -138,21 +138,21 @@ async def clock(label: str, said: Said, folder: Path) -> None:
 
         for offset in (3600, -5.25):
             await skew(ClockChange(offset_ns=round(offset * S)))
-            shown.append(f"{offset:+g} s: {said.apart():+.4f} s")
+            shown.append(f"{offset:+g} s: {said.measure_offset():+.4f} s")
             await plane.undo("1")
         await skew(ClockChange(rate=3.0))
-        first, start = said.apart(), time.monotonic()
+        first, start = said.measure_offset(), time.monotonic()
         await asyncio.sleep(1)
-        rate = 1 + (said.apart() - first) / (time.monotonic() - start)
+        rate = 1 + (said.measure_offset() - first) / (time.monotonic() - start)
         await plane.undo("1")
         await skew(ClockChange(strobe_ns=10 * S, strobe_period_ns=S // 5))
-        both = set()
+        offsets = set()
         for _ in range(40):
-            both.add(round(said.now() - time.time()))
+            offsets.add(round(said.now() - time.time()))
             await asyncio.sleep(0.017)
         await plane.undo("1")
-        measured = f"{', '.join(shown)}; rate 3: {rate:.2f}; strobe of 10 s shows {sorted(both)} s"
-        add(f"clock ({label})", "docker", "vDSO patch", measured, f"{said.apart():+.4f} s")
+        measured = f"{', '.join(shown)}; rate 3: {rate:.2f}; strobe of 10 s shows {sorted(offsets)} s"
+        add(f"clock ({label})", "docker", "vDSO patch", measured, f"{said.measure_offset():+.4f} s")
     finally:
         await cluster.down()
 
@@ -179,8 +179,8 @@ def forget() -> None:
 
 async def measure(only: list[str]) -> None:
     """Measure the requested programs, building them in a temporary folder."""
-    with tempfile.TemporaryDirectory() as made:
-        folder = Path(made)
+    with tempfile.TemporaryDirectory() as temporary:
+        folder = Path(temporary)
         folder.chmod(0o755)  # containers that run as another user must read it
         try:
             await clocks(folder, only)

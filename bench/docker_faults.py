@@ -74,9 +74,9 @@ async def links(cluster: DockerCluster) -> None:
         pairs = [(a, b) for a in ("n1", "n2", "n3") for b in ("n1", "n2", "n3") if a != b]
         found = await plane.cut("1", pairs)
         took = f"applied in {found['took_ms']:.1f} ms"
-        await rows.row("partition, all links of 3 nodes", found, 100, lambda s: f"{s['came']} of 100 datagrams; {took}")
-        await rows.worse()
-        await broken_connections(cluster, near, rows.whole)
+        await rows.measure_fault("partition, all links of 3 nodes", found, 100, lambda s: f"{s['came']} of 100 datagrams; {took}")
+        await rows.measure_degraded_links()
+        await broken_connections(cluster, near, rows.describe_link)
     await names(cluster)
 
 
@@ -84,30 +84,30 @@ async def broken_connections(cluster: DockerCluster, near: list[str], whole: Any
     """Reset 20 idle connections of n1, and measure how soon they fail. `whole()` describes the healed link."""
     talk = TALK.format(cluster.address(cluster.nodes[1]), PORT)
     argv = [*near, sys.executable, "-I", "-c", talk]
-    talkers = [await asyncio.create_subprocess_exec(*argv, stdout=asyncio.subprocess.PIPE) for _ in range(20)]
-    for talker in talkers:
-        assert talker.stdout is not None
-        await talker.stdout.readline()
+    clients = [await asyncio.create_subprocess_exec(*argv, stdout=asyncio.subprocess.PIPE) for _ in range(20)]
+    for client in clients:
+        assert client.stdout is not None
+        await client.stdout.readline()
     start = time.monotonic()
     found = await cluster.plane.reset("1", BOTH)
-    said = {(await talker.communicate())[0].strip() for talker in talkers}
+    errors = {(await client.communicate())[0].strip() for client in clients}
     late_ms = (time.monotonic() - start) * 1e3
-    assert found["in_place"] and said == {b"ConnectionResetError"}, (found, said)
+    assert found["in_place"] and errors == {b"ConnectionResetError"}, (found, errors)
     add("reset", "docker", found["mechanism"], f"20 idle connections: ECONNRESET within {late_ms:.0f} ms", await whole())
 
 
 async def names(cluster: DockerCluster) -> None:
     """Measure the DNS fault against Docker's own resolver."""
 
-    async def resolves() -> str:
+    async def resolve() -> str:
         done = await cluster.exec("n1", ["python3", "-c", RESOLVE])
         return "an answer" if done.stdout.strip() == "True" else done.stdout.strip()
 
     found = await cluster.plane.dns("1", ["n1"])
     assert found["in_place"], found
-    measured = await resolves()
+    measured = await resolve()
     assert measured == "TimeoutError" and (await cluster.plane.undo("1"))["in_place"]
-    add("dns", "docker", found["mechanism"], f"a container's name: {measured}", f"the same question: {await resolves()}")
+    add("dns", "docker", found["mechanism"], f"a container's name: {measured}", f"the same question: {await resolve()}")
 
 
 async def updates(cluster: DockerCluster) -> None:
@@ -116,8 +116,8 @@ async def updates(cluster: DockerCluster) -> None:
     await plane.skew("0", {"n1": ClockChange(offset_ns=S)})
     took = [(await plane.skew("1", {"n1": ClockChange(offset_ns=i * S)}))["took_ms"] for i in range(UPDATES)]
     seen = (await answers(cluster, node))["skew_ns"] / S
-    for token in ("1", "0"):
-        await plane.undo(token)
+    for fault_id in ("1", "0"):
+        await plane.undo(fault_id)
     figures = f"median {median(took):.2f} ms, at most {max(took):.2f} ms"
     measured = f"{UPDATES} updates of a node: {figures}; the last shows {seen:.3f} s of {UPDATES} s"
     add("clock (update)", "docker", "vDSO patch", measured, f"{(await answers(cluster, node))['skew_ns'] / S:.4f} s")
@@ -125,8 +125,8 @@ async def updates(cluster: DockerCluster) -> None:
 
 async def measure(parts: list[str]) -> None:
     """Run the requested parts."""
-    with tempfile.TemporaryDirectory() as made:
-        folder = Path(made)
+    with tempfile.TemporaryDirectory() as temporary:
+        folder = Path(temporary)
         folder.chmod(0o755)  # containers that run as another user must read it
         chosen = [each for each in (links, updates) if each.__name__ in parts]
         if chosen:

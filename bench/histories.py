@@ -29,7 +29,7 @@ def transactions(
     processes, next_process = list(range(clients)), clients
     state: list[Any] = [None] * clients
 
-    def drawn() -> list[list[Any]]:
+    def sample_mops() -> list[list[Any]]:
         nonlocal next_key
         mops: list[list[Any]] = []
         for _ in range(rng.randint(1, 4)):
@@ -47,17 +47,17 @@ def transactions(
             mops.append([write, key, writes[key]])
         return mops
 
-    def acted(mops: list[list[Any]], seen: dict[int, Any] | None) -> list[list[Any]]:
+    def execute(mops: list[list[Any]], snapshot: dict[int, Any] | None) -> list[list[Any]]:
         done, own = [], dict[int, Any]()
         stale = anomaly == "stale" and rng.random() < rate
         for f, key, value in mops:
             if f == "r":
-                now = own.get(key, (seen if seen is not None else store).get(key))
+                now = own.get(key, (snapshot if snapshot is not None else store).get(key))
                 if stale and key not in own and now:
                     now = (now[:-1] if kind == "append" else now - 1) or None
                 done.append(["r", key, now])
                 continue
-            own[key] = [*(own.get(key, (seen if seen is not None else store).get(key)) or []), value] if kind == "append" else value
+            own[key] = [*(own.get(key, (snapshot if snapshot is not None else store).get(key)) or []), value] if kind == "append" else value
             done.append([f, key, value])
         store.update(own)
         return done
@@ -69,19 +69,19 @@ def transactions(
         if call is None:
             if started < count:
                 started, running = started + 1, running + 1
-                mops = drawn()
+                mops = sample_mops()
                 yield "invoke", processes[client], mops
-                seen = {key: store.get(key) for _, key, _ in mops} if anomaly == "si" else None
-                state[client] = (mops, seen, "")
+                snapshot = {key: store.get(key) for _, key, _ in mops} if anomaly == "si" else None
+                state[client] = (mops, snapshot, "")
         elif not call[2]:
-            mops, seen, _ = call
-            fate = rng.choices(("ok", "fail", "info"), (0.978, 0.02, 0.002))[0]
-            lost = seen is not None and any(f != "r" and seen[key] != store.get(key) for f, key, _ in mops)  # first committer wins
-            if fate == "fail" or lost or (fate == "info" and rng.random() < 0.5):
-                state[client] = (mops, seen, "fail" if lost else fate)
+            mops, snapshot, _ = call
+            outcome = rng.choices(("ok", "fail", "info"), (0.978, 0.02, 0.002))[0]
+            lost = snapshot is not None and any(f != "r" and snapshot[key] != store.get(key) for f, key, _ in mops)  # first committer wins
+            if outcome == "fail" or lost or (outcome == "info" and rng.random() < 0.5):
+                state[client] = (mops, snapshot, "fail" if lost else outcome)
             else:
-                done = acted(mops, seen)
-                state[client] = (done if fate == "ok" else mops, seen, fate)
+                done = execute(mops, snapshot)
+                state[client] = (done if outcome == "ok" else mops, snapshot, outcome)
         else:
             yield call[2], processes[client], call[0]
             running -= 1
@@ -104,13 +104,13 @@ def _line(format: str, index: int, type_: str, process: int, f: str, value: str)
 
 
 def _mops(mops: list[list[Any]], format: str) -> str:
-    between, nil = (" ", "nil") if format == "edn" else (",", "null")
+    separator, nil = (" ", "nil") if format == "edn" else (",", "null")
     texts = []
     for f, key, value in mops:
         name = f":{f}" if format == "edn" else f'"{f}"'
-        shown = nil if value is None else f"[{between.join(map(str, value))}]" if isinstance(value, list) else str(value)
-        texts.append(f"[{name}{between}{key}{between}{shown}]")
-    return f"[{between.join(texts)}]"
+        shown = nil if value is None else f"[{separator.join(map(str, value))}]" if isinstance(value, list) else str(value)
+        texts.append(f"[{name}{separator}{key}{separator}{shown}]")
+    return f"[{separator.join(texts)}]"
 
 
 def write_kv(path: Path, count: int, keys: int, clients: int = 20, format: str = "jsonl", seed: int = 1) -> None:
@@ -119,7 +119,7 @@ def write_kv(path: Path, count: int, keys: int, clients: int = 20, format: str =
     store: dict[int, int] = {}
     state: list[Any] = [None] * clients
     started = running = index = written = 0
-    between, nil = (" ", "nil") if format == "edn" else (",", "null")
+    separator, nil = (" ", "nil") if format == "edn" else (",", "null")
     with path.open("w", buffering=1 << 20) as file:
         while started < count or running:
             client = rng.randrange(clients)
@@ -142,7 +142,7 @@ def write_kv(path: Path, count: int, keys: int, clients: int = 20, format: str =
             else:
                 f, key, value, _ = call
                 state[client], type_, running = None, "ok", running - 1
-            file.write(_line(format, index, type_, client, f, f"[{key}{between}{nil if value is None else value}]"))
+            file.write(_line(format, index, type_, client, f, f"[{key}{separator}{nil if value is None else value}]"))
             index += 1
 
 

@@ -102,10 +102,10 @@ SEARCHES = {
 
 def published(name: str, seed: int) -> dict[str, Any]:
     """Run one attempt to reproduce a published finding, and return its figures."""
-    code, said, _ = splitbrain("run", *shlex.split(PUBLISHED[name][2]), "--seed", str(seed), "--quiet", "--json", timeout_s=1200)
-    results = json.loads(next((line for line in said.splitlines() if line.startswith("{")), "{}"))
+    code, output, _ = splitbrain("run", *shlex.split(PUBLISHED[name][2]), "--seed", str(seed), "--quiet", "--json", timeout_s=1200)
+    results = json.loads(next((line for line in output.splitlines() if line.startswith("{")), "{}"))
     if not results:
-        return {"passed": False, "exit": code, "said": said.splitlines()[-3:]}
+        return {"passed": False, "exit": code, "said": output.splitlines()[-3:]}
     figures = {"passed": True, "published": name, "line": PUBLISHED[name][2], "seed": seed, "run": Path(results["path"]).name}
     return {**figures, **{key: results[key] for key in ("valid", "broken", "reason")}}
 
@@ -113,25 +113,29 @@ def published(name: str, seed: int) -> dict[str, Any]:
 def search(name: str, limit_s: int) -> dict[str, Any]:
     """Start or continue a search, and return the figures of all its runs so far."""
     words = [*shlex.split(SEARCHES[name]), "--for", f"{limit_s}s", "--name", name, "--no-shrink"]
-    code, said, _ = splitbrain("search", *words, timeout_s=limit_s + 1200)
-    print(said, flush=True)
-    book = Book(TOP / "store" / f"search-{name}" / "runs.jsonl")
-    if code not in (0, 1) or not book.runs:
-        return {"passed": False, "said": said.splitlines()[-3:]}
-    figures = {"passed": True, "search": name, "line": SEARCHES[name], "runs": len(book.runs), "searched_s": book.runs[-1].at_s}
-    figures |= {"unknown": sum(run.valid not in (True, False) for run in book.runs), "behaviours": len(book.seen)}
-    return {**figures, "unseen": round(book.unseen, 3), "anomalies": {kind: len(runs) for kind, runs in book.anomalies().items()}}
+    code, output, _ = splitbrain("search", *words, timeout_s=limit_s + 1200)
+    print(output, flush=True)
+    corpus = Book(TOP / "store" / f"search-{name}" / "runs.jsonl")
+    if code not in (0, 1) or not corpus.runs:
+        return {"passed": False, "said": output.splitlines()[-3:]}
+    figures = {"passed": True, "search": name, "line": SEARCHES[name], "runs": len(corpus.runs), "searched_s": corpus.runs[-1].at_s}
+    figures |= {"unknown": sum(run.valid not in (True, False) for run in corpus.runs), "behaviours": len(corpus.seen)}
+    return {
+        **figures,
+        "unseen": round(corpus.novelty_rate, 3),
+        "anomalies": {kind: len(runs) for kind, runs in corpus.group_by_anomaly().items()},
+    }
 
 
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
-    proof, names, jobs, limit_s = Proof("hunt"), named([*PUBLISHED, *SEARCHES]), number("jobs", 1), number("for", 600)
+    validation, names, jobs, limit_s = Proof("hunt"), named([*PUBLISHED, *SEARCHES]), number("jobs", 1), number("for", 600)
     seeds = range(1, number("runs", 3) + 1)
     cases = {f"search {name}, {limit_s} s": partial(search, name, limit_s) for name in names if name in SEARCHES}
     cases |= {f"{name}, seed {seed}": partial(published, name, seed) for seed in seeds for name in names if name in PUBLISHED}
     with ThreadPoolExecutor(jobs) as pool:
-        list(pool.map(proof.case, cases, cases.values()))
-    return proof.finish()
+        list(pool.map(validation.run_case, cases, cases.values()))
+    return validation.finish()
 
 
 if __name__ == "__main__":

@@ -56,8 +56,10 @@ def nodes(run: str) -> list[int]:
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             group = (folder / "cgroup").read_text()
-            marks = (folder / "environ").read_bytes()
-            if any(each in group for each in ids) or (f"SPLITBRAIN_RUN={run}".encode() in marks and b"SPLITBRAIN_NODE=" in marks):
+            environment = (folder / "environ").read_bytes()
+            if any(each in group for each in ids) or (
+                f"SPLITBRAIN_RUN={run}".encode() in environment and b"SPLITBRAIN_NODE=" in environment
+            ):
                 found.append(int(folder.name))
     return found
 
@@ -114,12 +116,12 @@ def kinds(found: list[str]) -> set[str]:
 
 
 def _network(run: str, pids: list[int]) -> list[str]:
-    places: dict[str, int] = {}
+    namespaces: dict[str, int] = {}
     for pid in pids:
         with contextlib.suppress(OSError):
-            places.setdefault(os.readlink(f"/proc/{pid}/ns/net"), pid)
+            namespaces.setdefault(os.readlink(f"/proc/{pid}/ns/net"), pid)
     found = []
-    for pid in places.values():
+    for pid in namespaces.values():
         enter = ("nsenter", f"--net=/proc/{pid}/ns/net")
         table = ""
         for line in said(*enter, "nft", "list", "ruleset").splitlines():

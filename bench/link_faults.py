@@ -54,9 +54,9 @@ while True:
 def spawn(lab: Lab, node: str, program: str, *arguments: str) -> subprocess.Popen[str]:
     """Start a Python program in a node's namespace, and return its process once it has printed its first line."""
     command = ["nsenter", "--net=" + lab.netns(node), sys.executable, "-I", "-c", program, *arguments]
-    made = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
-    assert made.stdout is not None and made.stdout.readline()
-    return made
+    process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
+    assert process.stdout is not None and process.stdout.readline()
+    return process
 
 
 async def quality(lab: Lab, plane: AgentPlane) -> None:
@@ -66,18 +66,18 @@ async def quality(lab: Lab, plane: AgentPlane) -> None:
     def udp(number: int = 300) -> dict[str, Any]:
         return ask(near, TWO, "udp", number)
 
-    def healed() -> str:
+    def describe_healed() -> str:
         seen = udp(100)
         clean = not (seen["copies"] or seen["broken"] or seen["overtaken"])
         return f"{seen['came']} of 100 datagrams, round trip {seen['rtt_ms']:.2f} ms" + ("" if clean else f", but {seen}")
 
-    async def row(fault: str, pairs: list[tuple[str, str]], told: Any, **asked: float) -> None:
-        found = await plane.shape("1", pairs, **asked)
+    async def row(fault: str, pairs: list[tuple[str, str]], describe: Any, **shaping: float) -> None:
+        found = await plane.shape("1", pairs, **shaping)
         assert found["in_place"], found
-        said = told()
+        measured = describe()
         figures = await plane.undo("1")
         assert figures["in_place"] and figures["exercised"], figures
-        add(fault, "local", found["mechanism"], said, healed())
+        add(fault, "local", found["mechanism"], measured, describe_healed())
 
     with Far(far, TWO):
         await row(
@@ -125,17 +125,17 @@ async def quality(lab: Lab, plane: AgentPlane) -> None:
 async def other_kinds(lab: Lab, plane: AgentPlane) -> None:
     """Add rows for connection resets and flapping links."""
     near, far = (["nsenter", "--net=" + lab.netns(name)] for name in ("n1", "n2"))
-    talk = "import socket, sys, time\ns = socket.create_connection((sys.argv[1], 9100))\nprint('on', flush=True)\n"
-    talk += "try: s.recv(1)\nexcept OSError as error: print(time.monotonic(), type(error).__name__, flush=True)"
+    script = "import socket, sys, time\ns = socket.create_connection((sys.argv[1], 9100))\nprint('on', flush=True)\n"
+    script += "try: s.recv(1)\nexcept OSError as error: print(time.monotonic(), type(error).__name__, flush=True)"
     with Far(far, TWO):
-        talkers = [spawn(lab, "n1", talk, TWO) for _ in range(20)]
+        clients = [spawn(lab, "n1", script, TWO) for _ in range(20)]
         begin = time.monotonic()
         found = await plane.reset("1", BOTH)
-        ends = [talker.stdout.readline().split() for talker in talkers if talker.stdout]
+        ends = [client.stdout.readline().split() for client in clients if client.stdout]
         late = max(float(end[0]) - begin for end in ends) * 1e3
         assert {end[1] for end in ends} == {"ConnectionResetError"} and found["in_place"]
-        for talker in talkers:
-            talker.wait()
+        for client in clients:
+            client.wait()
         again = ask(near, TWO, "tcp", 20)["rtt_ms"]
         add(
             "reset",
@@ -160,7 +160,7 @@ async def speed(lab: Lab, plane: AgentPlane) -> dict[str, Any]:
     """
     beats = {i: spawn(lab, "n" + i, BEATS, i, NET) for i in "123"}
 
-    def gaps() -> list[tuple[float, float]]:
+    def read_gaps() -> list[tuple[float, float]]:
         found = []
         for each in beats.values():
             each.stdin.write("?\n")
@@ -169,24 +169,24 @@ async def speed(lab: Lab, plane: AgentPlane) -> dict[str, Any]:
 
     pairs = [(f"n{a}", f"n{b}") for a in "123" for b in "123" if a != b]
     await asyncio.sleep(0.5)
-    gaps()
+    read_gaps()
     rows: dict[str, list[float]] = {name: [] for name in ("apply_ms", "heal_ms", "cut_apart_ms", "heal_apart_ms", "asked_to_silent_ms")}
     for number in range(CUTS):
-        asked = time.monotonic()
+        requested_at = time.monotonic()
         found = await plane.cut(str(number), pairs)
         assert found["in_place"], found
         await asyncio.sleep(0.1)
         figures = await plane.undo(str(number))
         assert figures["in_place"] and figures["exercised"], figures
         await asyncio.sleep(0.1)
-        silent = gaps()
+        silent = read_gaps()
         assert len(silent) == len(pairs), silent
         last, first = [gap[0] for gap in silent], [gap[1] for gap in silent]
         rows["apply_ms"].append(found["took_ms"])
         rows["heal_ms"].append(figures["took_ms"])
         rows["cut_apart_ms"].append((max(last) - min(last)) * 1e3)
         rows["heal_apart_ms"].append((max(first) - min(first)) * 1e3)
-        rows["asked_to_silent_ms"].append((max(last) - asked) * 1e3)
+        rows["asked_to_silent_ms"].append((max(last) - requested_at) * 1e3)
     for each in beats.values():
         each.kill()
         each.wait()
@@ -203,7 +203,7 @@ async def measure() -> None:
         print(f"  3-node cut, {CUTS} times: {figures}", flush=True)
         with (FIGURES / "faults_speed.jsonl").open("a") as file:
             file.write(json.dumps({"commit": commit(), "case": "3-node cut on a bridge", "cuts": CUTS, **figures}) + "\n")
-        said = (
+        measured = (
             "applied in {apply_ms[median]} ms (at most {apply_ms[max]}), all nodes within {cut_apart_ms[median]} ms ({cut_apart_ms[max]})"
         )
         after = "applied in {heal_ms[median]} ms (at most {heal_ms[max]}), all within {heal_apart_ms[median]} ms ({heal_apart_ms[max]})"
@@ -211,7 +211,7 @@ async def measure() -> None:
             "partition, all links of 3 nodes",
             "local",
             (await plane.mechanisms())["links"].name,
-            said.format(**figures),
+            measured.format(**figures),
             after.format(**figures),
         )
         await quality(lab, plane)

@@ -40,9 +40,11 @@ def take_over(target: str) -> None:
     }
     order = [row.pattern for row in rows]
     now = commit()
-    taken = Counter(commits.get(figure.run, now) for figure in found.values())
-    if len(taken) > 1:
-        print(f"{path.name} has figures of {len(taken)} commits: {', '.join(f'{times} of {name}' for name, times in taken.most_common())}")
+    per_commit = Counter(commits.get(figure.run, now) for figure in found.values())
+    if len(per_commit) > 1:
+        print(
+            f"{path.name} has figures of {len(per_commit)} commits: {', '.join(f'{times} of {name}' for name, times in per_commit.most_common())}"
+        )
     lines = [
         json.dumps({"commit": commits.get(figure.run, now), **msgspec.to_builtins(figure)}, ensure_ascii=False) + "\n"
         for figure in sorted(found.values(), key=lambda figure: order.index(figure.pattern))
@@ -75,16 +77,16 @@ def block(name: str) -> Iterator[str]:
         local = [figure for figure in figures if figure.cluster == "local"]
         yield from table(rows, local, lambda pattern: _linked(pattern, page_of.get(pattern)))
         for cluster in sorted({figure.cluster for figure in figures} - {"local"}):
-            there = [figure for figure in figures if figure.cluster == cluster]
+            on_cluster = [figure for figure in figures if figure.cluster == cluster]
             yield ""
-            yield from table([row for row in rows if any(figure.pattern == row.pattern for figure in there)], there)
+            yield from table([row for row in rows if any(figure.pattern == row.pattern for figure in on_cluster)], on_cluster)
         return
-    having = [(target, row, figures) for target, (rows, figures) in known.items() for row in rows if row.pattern == name]
-    if not having:
+    matches = [(target, row, figures) for target, (rows, figures) in known.items() for row in rows if row.pattern == name]
+    if not matches:
         raise KeyError(f"no target and no pattern is called {name!r}")
-    for target, row, figures in having:
-        if len(having) > 1:
-            yield f"{'' if target == having[0][0] else chr(10)}**{target}**\n"
+    for target, row, figures in matches:
+        if len(matches) > 1:
+            yield f"{'' if target == matches[0][0] else chr(10)}**{target}**\n"
         mine = of_pattern(row, figures)
         yield from shown(row, mine) if mine else ["No run yet."]
 

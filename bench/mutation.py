@@ -75,21 +75,21 @@ class Table:
         self.path = FIGURES / f"mutate_{list_name}.jsonl"
         lines = self.path.read_text().splitlines() if self.path.is_file() else []
         self.rows: list[dict[str, Any]] = [json.loads(line) for line in lines]
-        self.mine = {row["mutant"]: row for row in self.rows if row["part"] == part and "mutant" in row}
+        self.by_mutant = {row["mutant"]: row for row in self.rows if row["part"] == part and "mutant" in row}
 
-    def keep(self, row: dict[str, Any]) -> None:
+    def store(self, row: dict[str, Any]) -> None:
         """Store a row, replacing the earlier row of the same mutant or score, and rewrite the file."""
         name = row.get("mutant")
         self.rows = [other for other in self.rows if (other["part"], other.get("mutant")) != (self.part, name)]
         self.rows.append({"part": self.part, **row})
         if name is not None:
-            self.mine[name] = row
+            self.by_mutant[name] = row
         self._write()
 
-    def drop(self, names: set[str]) -> None:
+    def keep_only(self, names: set[str]) -> None:
         """Remove the rows of this part's mutants that are not in `names`."""
         self.rows = [row for row in self.rows if row["part"] != self.part or row.get("mutant", "") in {*names, ""}]
-        self.mine = {name: row for name, row in self.mine.items() if name in names}
+        self.by_mutant = {name: row for name, row in self.by_mutant.items() if name in names}
         self._write()
 
     def _write(self) -> None:
@@ -101,23 +101,33 @@ def score(list_name: str, part: Part) -> int:
     table, mutants = Table(list_name, part.name), part.mutants
     names = [_name(mutant) for mutant in mutants]
     assert len(set(names)) == len(names), "a mutant is there twice"
-    table.drop(set(names))
+    table.keep_only(set(names))
     only = {argument for argument in sys.argv[1:] if ":" in argument}
     if only and not only & set(names):
         return 0
-    with tempfile.TemporaryDirectory() as made:
-        copy = _copied(Path(made))
-        broken = [_broken(copy / part.folder, mutant) for mutant in mutants]
-        wanted = [name for name, (path, _) in zip(names, broken, strict=True) if _is_wanted(copy, path, table.mine.get(name), name, only)]
+    with tempfile.TemporaryDirectory() as temporary:
+        copy = _copied(Path(temporary))
+        mutated = [_broken(copy / part.folder, mutant) for mutant in mutants]
+        wanted = [
+            name for name, (path, _) in zip(names, mutated, strict=True) if _is_wanted(copy, path, table.by_mutant.get(name), name, only)
+        ]
         os.environ["NUMBA_DISABLE_JIT"] = "0" if part.jit else "1"
         if wanted:
-            trial = Trial(copy, part.tests, Counter(row["killer"] for row in table.mine.values()))
-        for name, (path, text) in zip(names, broken, strict=True):
+            runner = Trial(copy, part.tests, Counter(row["killer"] for row in table.by_mutant.values()))
+        for name, (path, text) in zip(names, mutated, strict=True):
             if name in wanted:
-                begun = _children_s()
-                killer = trial.killer(path, text, table.mine.get(name, {}).get("killer", ""))
-                of = _state(copy, path, killer)
-                table.keep({"mutant": name, "of": of, "killer": killer, "cpu_s": round(_children_s() - begun, 1), "commit": commit()})
+                cpu_before = _children_s()
+                killer = runner.find_killer(path, text, table.by_mutant.get(name, {}).get("killer", ""))
+                sources_hash = _state(copy, path, killer)
+                table.store(
+                    {
+                        "mutant": name,
+                        "of": sources_hash,
+                        "killer": killer,
+                        "cpu_s": round(_children_s() - cpu_before, 1),
+                        "commit": commit(),
+                    }
+                )
                 print(f"{part.name}: {name} {killer or 'SURVIVED'}", flush=True)
     return _told(table, dict(zip(names, mutants, strict=True)))
 
@@ -137,15 +147,15 @@ def _state(copy: Path, path: Path, killer: str) -> str:
 
 def _told(table: Table, mutants: dict[str, Mutant]) -> int:
     """Print and store the score. Return 0 if all mutants were killed."""
-    killed = [name for name in mutants if table.mine.get(name, {}).get("killer")]
-    alive = [name for name in mutants if name in table.mine and name not in killed]
-    for name in alive:
-        file, text, broken = mutants[name]
-        print(f"survived: {file}: {text!r} -> {broken!r}")
-    untried = len(mutants) - len(killed) - len(alive)
-    table.keep({"mutants": len(mutants), "killed": len(killed), "untried": untried, "survived": alive})
+    killed = [name for name in mutants if table.by_mutant.get(name, {}).get("killer")]
+    survivors = [name for name in mutants if name in table.by_mutant and name not in killed]
+    for name in survivors:
+        file, text, replacement = mutants[name]
+        print(f"survived: {file}: {text!r} -> {replacement!r}")
+    untried = len(mutants) - len(killed) - len(survivors)
+    table.store({"mutants": len(mutants), "killed": len(killed), "untried": untried, "survived": survivors})
     print(f"{table.part}: {len(killed)} of {len(mutants)} mutants killed" + (f", {untried} not tried" if untried else ""), flush=True)
-    return 1 if alive or untried else 0
+    return 1 if survivors or untried else 0
 
 
 def _children_s() -> float:
@@ -162,9 +172,9 @@ def _name(mutant: Mutant) -> str:
 
 def _copied(copy: Path) -> Path:
     """Copy the source, the tests and the compiled kernels into the folder `copy`, and return it."""
-    for room in (*sorted(ROOMS - {"tests", "__main__"}), "specs", "tests/checkers", "tests/harness"):
+    for folder in (*sorted(ROOMS - {"tests", "__main__"}), "specs", "tests/checkers", "tests/harness"):
         # splitbrain/ holds links to the other folders. Without a copy of it, the tests would import the unmutated checkers.
-        shutil.copytree(TOP / room, copy / room, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
+        shutil.copytree(TOP / folder, copy / folder, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
     if (TOP / KERNELS).is_dir():
         shutil.copytree(TOP / KERNELS, copy / KERNELS)  # cached by content, so only mutated kernels are compiled again
     (copy / "tests" / "__init__.py").touch()
@@ -172,13 +182,13 @@ def _copied(copy: Path) -> Path:
     return copy
 
 
-def _broken(room: Path, mutant: Mutant) -> tuple[Path, str]:
+def _broken(folder: Path, mutant: Mutant) -> tuple[Path, str]:
     """Return the mutant's file and its mutated source. Fail if the text is no longer in the file, or the result does not compile."""
-    file, text, broken = mutant
-    path = (room / file).resolve()
-    whole = path.read_text()
-    assert text in whole, f"{file} no longer has {text!r}: mend the list"
-    result = whole.replace(text, broken)
+    file, text, replacement = mutant
+    path = (folder / file).resolve()
+    original = path.read_text()
+    assert text in original, f"{file} no longer has {text!r}: mend the list"
+    result = original.replace(text, replacement)
     compile(result, f"{path}, {text!r}", "exec")
     return path, result
 
@@ -193,19 +203,19 @@ class Trial:
     def __init__(self, copy: Path, tests: Sequence[str], kills: Counter[str]) -> None:
         self.copy, self.tests, self.kills = copy, tests, kills
         self.seconds: dict[str, float] = {}
-        failed, said = self._run("")
+        failed, logged = self._run("")
         assert not failed, f"the tests must pass on the unbroken checker: {failed}"
-        self.seconds = {row["passed"]: row["s"] for row in said if "passed" in row}
-        _load([name for row in said for name in row.get("libraries", ())])
+        self.seconds = {row["passed"]: row["s"] for row in logged if "passed" in row}
+        _load([name for row in logged for name in row.get("libraries", ())])
 
-    def killer(self, path: Path, text: str, first: str) -> str:
+    def find_killer(self, path: Path, text: str, first: str) -> str:
         """Return the test that fails or hangs when the file has this text, or "" if none does. The test `first` runs first."""
-        whole, times = path.read_bytes(), path.stat()
+        original, times = path.read_bytes(), path.stat()
         path.write_text(text)
         try:
             killer = self._run(first)[0]
         finally:
-            path.write_bytes(whole)
+            path.write_bytes(original)
             os.utime(path, ns=(times.st_atime_ns, times.st_mtime_ns))  # makes the original file's cached bytecode valid again
         self.kills[killer] += 1
         return killer
@@ -218,19 +228,19 @@ class Trial:
         child = os.fork()
         if child == 0:
             try:
-                self._in_child(_Watch(log, first, self.seconds, self.kills))
+                self._run_in_child(_Watch(log, first, self.seconds, self.kills))
             finally:
                 os._exit(1)
         _, status = os.waitpid(child, 0)
-        said = [json.loads(line) for line in log.read_text().splitlines()] if log.is_file() else []
+        logged = [json.loads(line) for line in log.read_text().splitlines()] if log.is_file() else []
         if os.WIFEXITED(status) and os.WEXITSTATUS(status) == 0:
-            return "", said
-        return next((row["begun"] for row in reversed(said) if "begun" in row), "import"), said
+            return "", logged
+        return next((row["begun"] for row in reversed(logged) if "begun" in row), "import"), logged
 
-    def _in_child(self, watch: _Watch) -> None:
-        nothing = os.open(os.devnull, os.O_RDWR)
+    def _run_in_child(self, monitor: _Watch) -> None:
+        devnull = os.open(os.devnull, os.O_RDWR)
         for stream in (0, 1, 2):
-            os.dup2(nothing, stream)
+            os.dup2(devnull, stream)
         os.chdir(self.copy)
         os.environ["PYTHONPATH"] = str(self.copy)
         sys.path.insert(0, str(self.copy))
@@ -239,9 +249,9 @@ class Trial:
             sys.modules["numba"].config.reload_config()  # it reads the environment when it is loaded
         sys.dont_write_bytecode = bool(self.seconds)  # only the unmutated run may cache bytecode
         resource.setrlimit(resource.RLIMIT_DATA, (MEMORY, MEMORY))
-        code = pytest.main(["-x", "-q", "-p", "no:cacheprovider", *self.tests], plugins=[watch])
+        code = pytest.main(["-x", "-q", "-p", "no:cacheprovider", *self.tests], plugins=[monitor])
         if not self.seconds:
-            watch.say(libraries=[name for name, module in list(sys.modules.items()) if _is_library(name, module)])
+            monitor.write_row(libraries=[name for name, module in list(sys.modules.items()) if _is_library(name, module)])
         os._exit(code)
 
 
@@ -264,9 +274,9 @@ class _Watch:
 
     def __init__(self, log: Path, first: str, seconds: dict[str, float], kills: Counter[str]) -> None:
         self.log, self.first, self.seconds, self.kills = log, first, seconds, kills
-        self._begun = 0.0
+        self._started = 0.0
 
-    def say(self, **row: Any) -> None:
+    def write_row(self, **row: Any) -> None:
         with self.log.open("a") as file:
             file.write(json.dumps(row) + "\n")
 
@@ -275,14 +285,14 @@ class _Watch:
             items.sort(key=lambda item: (item.nodeid != self.first, self.seconds.get(item.nodeid, 0.0) / (1 + self.kills[item.nodeid])))
 
     def pytest_runtest_logstart(self, nodeid: str) -> None:
-        self.say(begun=nodeid)
-        self._begun = time.process_time()
+        self.write_row(begun=nodeid)
+        self._started = time.process_time()
         if self.seconds:
             signal.setitimer(signal.ITIMER_PROF, SPARE_S + 5 * self.seconds.get(nodeid, 0.0))  # SIGPROF kills the child
 
     def pytest_runtest_logfinish(self, nodeid: str) -> None:
         signal.setitimer(signal.ITIMER_PROF, 0)
-        self.say(passed=nodeid, s=round(time.process_time() - self._begun, 3))
+        self.write_row(passed=nodeid, s=round(time.process_time() - self._started, 3))
 
 
 def main() -> int:

@@ -23,7 +23,7 @@ class Store:
         self.heap: list[int] = []
         self.current: int | None = None
 
-    def new(self) -> int:
+    def new_value(self) -> int:
         """Return a value that has not been used before."""
         self.count += 1
         return self.rng.randrange(1 << 40) * 1000 + self.count % 1000 if self.name == "priority-queue" else self.count
@@ -45,7 +45,7 @@ class Store:
 def operations(name: str, count: int, clients: int, seed: int) -> Iterator[tuple[int, str, str, Any]]:
     """Yield (process, type, f, value) in order. Each operation takes effect at a moment between its invocation and its completion."""
     rng = random.Random(f"{name} {clients} {seed}")
-    store = Store(name, rng)
+    state = Store(name, rng)
     open_: list[tuple[str, Any, bool] | None] = [None] * clients
     started = live = 0
     while started < count or live:
@@ -55,35 +55,35 @@ def operations(name: str, count: int, clients: int, seed: int) -> Iterator[tuple
             if started == count:
                 continue
             started, live = started + 1, live + 1
-            f, value = _drawn(store)
+            f, value = _drawn(state)
             yield client, "invoke", f, value
             open_[client] = (f, value, False)
         elif not running[2]:
-            open_[client] = (running[0], _acted(store, *running[:2]), True)
+            open_[client] = (running[0], _acted(state, *running[:2]), True)
         else:
             yield client, "ok", running[0], running[1]
             open_[client], live = None, live - 1
 
 
-def _drawn(store: Store) -> tuple[str, Any]:
-    if store.name == "register":
-        return ("write", store.new()) if store.rng.random() < 0.5 else ("read", None)
-    add, remove = WORDS[store.name]
-    if store.name == "set-object" and store.items and store.rng.random() < 0.5:
-        return remove, store.items.popleft()
-    return (remove, None) if store.name != "set-object" and store.rng.random() < 0.5 else (add, store.new())
+def _drawn(state: Store) -> tuple[str, Any]:
+    if state.name == "register":
+        return ("write", state.new_value()) if state.rng.random() < 0.5 else ("read", None)
+    add, remove = WORDS[state.name]
+    if state.name == "set-object" and state.items and state.rng.random() < 0.5:
+        return remove, state.items.popleft()
+    return (remove, None) if state.name != "set-object" and state.rng.random() < 0.5 else (add, state.new_value())
 
 
-def _acted(store: Store, f: str, value: Any) -> Any:
-    if store.name == "register":
-        store.current = value if f == "write" else store.current
-        return store.current
-    add, _ = WORDS[store.name]
+def _acted(state: Store, f: str, value: Any) -> Any:
+    if state.name == "register":
+        state.current = value if f == "write" else state.current
+        return state.current
+    add, _ = WORDS[state.name]
     if f == add:
-        store.add(value)
-    if store.name == "set-object":
+        state.add(value)
+    if state.name == "set-object":
         return [value, True]
-    return value if f == add else store.remove()
+    return value if f == add else state.remove()
 
 
 def conflict(name: str) -> list[tuple[str, Any, Any]]:
@@ -104,8 +104,8 @@ def write_history(path: Path, name: str, count: int, clients: int, wrong: bool, 
         file.write('{"splitbrain":1}\n')
         for process, type_, f, value in operations(name, count, clients, seed):
             if wrong and index >= count:
-                for planted, asked, answered in conflict(name):
-                    for kind, what in (("invoke", asked), ("ok", answered)):
+                for planted, argument, result in conflict(name):
+                    for kind, what in (("invoke", argument), ("ok", result)):
                         file.write(LINE % (index, index * 1000, clients, kind, planted, json.dumps(what, separators=(",", ":")), 0))
                         index += 1
                 wrong = False

@@ -96,13 +96,13 @@ def process(pid: int, ident: str) -> dict[str, Any]:
     """Return a process's limits, priorities and cgroups, and whether it is stopped or its clock code is patched."""
     threads = [int(name) for name in os.listdir(f"/proc/{pid}/task")]
     priorities = {(os.sched_getscheduler(each), os.getpriority(os.PRIO_PROCESS, each), ioprio(each)) for each in threads}
-    rooms = {line.split(":", 2)[2].replace(ident, "ITS OWN") for line in Path(f"/proc/{pid}/cgroup").read_text().splitlines()}
+    cgroups = {line.split(":", 2)[2].replace(ident, "ITS OWN") for line in Path(f"/proc/{pid}/cgroup").read_text().splitlines()}
     states = {Path(f"/proc/{pid}/task/{each}/stat").read_text().rpartition(")")[2].split()[0] for each in threads}
     return {
         "limits": [re.sub(r"\s{2,}", "  ", line) for line in Path(f"/proc/{pid}/limits").read_text().splitlines()[1:]],
         "policy, nice, I/O priority": sorted(priorities),
         "stands still": bool(states & {"T", "t"}),
-        "groups": sorted(rooms),
+        "groups": sorted(cgroups),
         "clock code": "the kernel's own" if clock_code(pid) == clock_code(os.getpid()) else "changed",
     }
 
@@ -132,13 +132,15 @@ def network(pid: int) -> dict[str, Any]:
     """Return the addresses, routes, rules, queueing disciplines and nft tables of a process's network namespace."""
     inside = ("nsenter", "-t", str(pid), "-n")
     addresses = re.sub(r"^\d+: |@if\d+|\\ +valid_lft.*", "", says(*inside, "ip", "-o", "addr"), flags=re.M).splitlines()
-    ways = {f"ip {family} {what}": says(*inside, "ip", family, what).splitlines() for family in ("-4", "-6") for what in ("rule", "route")}
+    routing = {
+        f"ip {family} {what}": says(*inside, "ip", family, what).splitlines() for family in ("-4", "-6") for what in ("rule", "route")
+    }
     queues = re.sub(r"qdisc (\w+) \S+", r"\1", says(*inside, "tc", "qdisc", "show")).splitlines()
     tables = says(*inside, "nft", "-s", "list", "ruleset")
     tables = re.sub(r"(127\.0\.0\.11:|sport )\d+", r"\1PORT", tables)  # Docker's DNS server gets new ports at each start
     return {
         "addresses": sorted(addresses),
-        **ways,
+        **routing,
         "queues": sorted(queues),
         "nft": tables.splitlines(),
     }
@@ -150,7 +152,7 @@ def host() -> dict[str, Any]:
     veths = [link["ifname"] for link in links if link["ifname"].startswith("veth")]
     queues = [(each["dev"], each["kind"]) for each in json.loads(says("tc", "-j", "qdisc", "show"))]
     filters = [says("tc", "filter", "show", "dev", name, side) for name in veths for side in ("ingress", "egress")]
-    tops = [Path(row.split()[4]) for row in Path("/proc/self/mountinfo").read_text().splitlines() if " - cgroup" in row]
+    cgroup_roots = [Path(row.split()[4]) for row in Path("/proc/self/mountinfo").read_text().splitlines() if " - cgroup" in row]
     return {
         "interfaces": sorted(link["ifname"] for link in links if link["ifname"] not in veths),
         "veths": len(veths),
@@ -159,7 +161,7 @@ def host() -> dict[str, Any]:
         **{f"ip {family} rule": says("ip", family, "rule").splitlines() for family in ("-4", "-6")},
         "nft": says("nft", "-s", "list", "ruleset").splitlines(),
         "shared memory": sorted(os.listdir("/dev/shm")),
-        "groups": sorted({each.name for top in tops for each in top.iterdir() if each.is_dir()}),
+        "groups": sorted({each.name for top in cgroup_roots for each in top.iterdir() if each.is_dir()}),
     }
 
 
@@ -171,6 +173,6 @@ def differences(before: Any, after: Any, where: str = "") -> list[str]:
     if json.dumps(before, default=str) == json.dumps(after, default=str):
         return []
     if isinstance(before, list) and isinstance(after, list):
-        gone, come = ([each for each in one if each not in other] for one, other in ((before, after), (after, before)))
-        return [f"{where}: gone {gone}, come {come}" if gone or come else f"{where}: another order"]
+        gone, added = ([each for each in one if each not in other] for one, other in ((before, after), (after, before)))
+        return [f"{where}: gone {gone}, come {added}" if gone or added else f"{where}: another order"]
     return [f"{where}: {before!r} before, {after!r} after"]

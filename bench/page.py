@@ -198,40 +198,40 @@ def speed() -> Iterator[str]:
     newest = {row["case"]: row for row in rows("peers")}
     for name in [row.name for row in peer_rows() if row.name in newest]:
         row = newest[name]
-        own = f"{name} | {row['mb']:.0f} MB | {row['s']:.2f} s | {row['cpu_s']:.2f} s | {row['own_mb']} MB"
+        ours = f"{name} | {row['mb']:.0f} MB | {row['s']:.2f} s | {row['cpu_s']:.2f} s | {row['own_mb']} MB"
         if "peer" not in row:
-            yield f"{own} | | | | |"
+            yield f"{ours} | | | | |"
             continue
         tool = {"elle": "Elle", "porcupine": "Porcupine", "porcupine-logs": "Porcupine", "awdit": "AWDIT"}.get(row["peer"], row["peer"])
         other = f"{tool} | {row['peer_s']:.2f} s | {row['peer_cpu_s']:.2f} s | {row['peer_mb_peak']} MB"
-        yield f"{own} | {other} | {row['peer_s'] / row['s']:.1f}"
+        yield f"{ours} | {other} | {row['peer_s'] / row['s']:.1f}"
 
 
 def proofs() -> Iterator[str]:
     """Yield a table line for each checker validation: the number of histories since the last difference, summed over its cases."""
-    for name, judged in JUDGED.items():
+    for name, subject in JUDGED.items():
         cases: dict[str, int] = {}
         for row in rows(name):
             case = NUMBERS.sub("", row["case"]).strip(" ,:")
             differ = int(row.get("mismatches", row.get("differ", 0)))
             cases[case] = 0 if differ else cases.get(case, 0) + row.get("histories", 0)
-        yield f"{judged} | {sum(cases.values()):,} | `./dev prove {name}`"
+        yield f"{subject} | {sum(cases.values()):,} | `./dev prove {name}`"
 
 
 def mutants() -> Iterator[str]:
     """Yield a table line for each list of mutants."""
     for path in sorted(FIGURES.glob("mutate_*.jsonl")):
         newest = {row["part"]: row for row in rows(path.stem) if "mutants" in row}.values()
-        made, seen = (sum(row[key] for row in newest) for key in ("mutants", "killed"))
-        yield f"{path.stem.removeprefix('mutate_').replace('_', '-')} | {made} | {seen} | `./dev bench {path.stem}`"
+        total, killed = (sum(row[key] for row in newest) for key in ("mutants", "killed"))
+        yield f"{path.stem.removeprefix('mutate_').replace('_', '-')} | {total} | {killed} | `./dev bench {path.stem}`"
 
 
 def runs() -> Iterator[str]:
     """Yield a table line for each validation that makes whole runs: how many of its cases passed when they last ran."""
-    for name, holds in HOLDS.items():
+    for name, requirement in HOLDS.items():
         newest = {row["case"]: row["passed"] for row in rows(name) if RETIRED not in row["case"]}
         if newest:
-            yield f"{holds} | {len(newest)} | {sum(newest.values())} | `./dev prove {name}`"
+            yield f"{requirement} | {len(newest)} | {sum(newest.values())} | `./dev prove {name}`"
 
 
 def format_sweep() -> Iterator[str]:

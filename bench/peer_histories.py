@@ -24,9 +24,9 @@ def txns(kind: str, size: int, folder: Path, stale: float = 0.0, spelled: Spelli
 def _spelled(path: Path, spelled: Spelling | None) -> Files:
     if spelled is None:
         return [path], path
-    made = spelled(path)
+    rewritten = spelled(path)
     path.unlink()
-    return [made], None
+    return [rewritten], None
 
 
 def kv(size: int, folder: Path, stale: int = 0, spelled: Spelling | None = None, keys: int = 1000) -> Files:
@@ -50,15 +50,15 @@ def objects(name: str, size: int, folder: Path, conflicts: int = 0) -> Files:
     """Write a history of one object in fastlin's text format: method, value, start, end."""
     text = folder / "history.txt"
     methods = {"enqueue": "enq", "dequeue": "deq", "add": "insert"}
-    begun: dict[int, int] = {}
+    invoked_at: dict[int, int] = {}
     with text.open("w", buffering=1 << 20) as file:
         file.write(f"# {name.replace('-object', '').replace('-', '')}\n")
         for at, (process, type_, f, value) in enumerate(_with_conflicts(name, size, conflicts)):
             if type_ == "invoke":
-                begun[process] = at
+                invoked_at[process] = at
                 continue
             value = value[0] if isinstance(value, list) else value
-            file.write(f"{methods.get(f, f)} {-1 if value is None else value} {begun[process]} {at}\n")
+            file.write(f"{methods.get(f, f)} {-1 if value is None else value} {invoked_at[process]} {at}\n")
     return [text], text
 
 
@@ -68,8 +68,8 @@ def _with_conflicts(name: str, size: int, conflicts: int) -> Iterator[tuple[int,
     for at, op in enumerate(operations(name, size, 5, 1), 1):
         yield op
         if at % every == 0 and at // every <= conflicts:
-            for f, _, answered in conflict(name):
-                value = 10**16 + 10 * (at // every) + (answered[0] if isinstance(answered, list) else answered)
+            for f, _, result in conflict(name):
+                value = 10**16 + 10 * (at // every) + (result[0] if isinstance(result, list) else result)
                 yield from ((5, "invoke", f, value), (5, "ok", f, value))
 
 
@@ -78,7 +78,7 @@ def sessions(size: int, folder: Path, stale: int = 0) -> Files:
 
     `stale` is the number of transactions that read a version and then the previous one.
     """
-    path, own = folder / "history.txt", folder / "awdit.txt"
+    path, awdit_path = folder / "history.txt", folder / "awdit.txt"
     write_plume(path, size)
     with path.open("a") as file:
         for number in range(stale):
@@ -87,8 +87,8 @@ def sessions(size: int, folder: Path, stale: int = 0) -> Files:
         for number in range(stale):
             key, txn = 10**7 + number, 10 * size + 3 * number
             file.write(f"r({key},2,22,{txn + 2})\nr({key},1,22,{txn + 2})\n")
-    own.write_text("".join(line for line in path.open() if not line.endswith(",0,0,0)\n")))
-    return [path], own
+    awdit_path.write_text("".join(line for line in path.open() if not line.endswith(",0,0,0)\n")))
+    return [path], awdit_path
 
 
 def logs(there: Path, _: Path) -> Files:

@@ -73,12 +73,12 @@ class Row(NamedTuple):
 
 def rows() -> Iterator[Row]:
     """Yield the rows of the table, in order."""
-    spellings = {"by json.dumps": dumped, "by another tool": foreign, "by Jepsen": of_jepsen}
+    dialects = {"by json.dumps": dumped, "by another tool": foreign, "by Jepsen": of_jepsen}
     for size in (1000, 3000, 10_000, 100_000, MILLION):
         yield Row(f"list-append {size}", partial(txns, "append", size), (), "elle", ("append",))
     yield Row(f"list-append {MILLION}, a few stale reads", partial(txns, "append", MILLION, stale=FEW), want=1)
     yield Row(f"list-append {MILLION}, one stale read in 1000", partial(txns, "append", MILLION, stale=0.001), (), "elle", ("append",), 1)
-    yield from (Row(f"list-append {MILLION}, {by}", partial(txns, "append", MILLION, spelled=how)) for by, how in spellings.items())
+    yield from (Row(f"list-append {MILLION}, {by}", partial(txns, "append", MILLION, spelled=how)) for by, how in dialects.items())
     yield Row(f"list-append {10 * MILLION}", partial(txns, "append", 10 * MILLION))
     yield Row("list-append 100000, converted to EDN", partial(txns, "append", 100_000), to="edn")
     yield Row("list-append 100000, converted from Jepsen's EDN", partial(txns, "append", 100_000, spelled=of_jepsen), to="jsonl")
@@ -91,19 +91,19 @@ def rows() -> Iterator[Row]:
         yield Row(f"kv {size}", partial(kv, size), register, "porcupine")
     yield Row(f"kv {MILLION}, one stale read", partial(kv, MILLION, stale=1), register, "porcupine", (), 1)
     yield Row(f"kv {MILLION}, 1000 stale reads", partial(kv, MILLION, stale=1000), register, "porcupine", (), 1)
-    yield from (Row(f"kv {MILLION}, {by}", partial(kv, MILLION, spelled=how), register) for by, how in spellings.items())
+    yield from (Row(f"kv {MILLION}, {by}", partial(kv, MILLION, spelled=how), register) for by, how in dialects.items())
     yield Row(f"kv {10 * MILLION}", partial(kv, 10 * MILLION), register)
     yield Row(f"one register {MILLION}", partial(kv, MILLION, keys=1), register)
     yield Row(f"one register {MILLION}, 1000 stale reads", partial(kv, MILLION, stale=1000, keys=1), register, want=1)
     for name in ("queue", "stack", "priority-queue", "set-object"):
         yield Row(f"{name} {MILLION}", partial(objects, name, MILLION), ("--as", name), "fastlin")
-        for count, told in ((1, "one conflict"), (1000, "1000 conflicts")):
-            yield Row(f"{name} {MILLION}, {told}", partial(objects, name, MILLION, conflicts=count), ("--as", name), want=1)
+        for count, label in ((1, "one conflict"), (1000, "1000 conflicts")):
+            yield Row(f"{name} {MILLION}, {label}", partial(objects, name, MILLION, conflicts=count), ("--as", name), want=1)
     for level in ("read-committed", "read-atomic", "causal"):
         for size in (80_000, MILLION):
             yield Row(f"{level} {size}", partial(sessions, size), ("--consistency", level), "awdit", (level,))
-        for count, told in ((1, "one stale read"), (1000, "1000 stale reads")):
-            yield Row(f"{level} {MILLION}, {told}", partial(sessions, MILLION, stale=count), ("--consistency", level), want=1)
+        for count, label in ((1, "one stale read"), (1000, "1000 stale reads")):
+            yield Row(f"{level} {MILLION}, {label}", partial(sessions, MILLION, stale=count), ("--consistency", level), want=1)
     yield Row("102 logs of etcd", partial(logs, FOLDER / "etcd-logs"), (), "porcupine-logs", (), 1)
     yield Row("ten lines", ten_lines)
 
@@ -117,12 +117,12 @@ def run(command: list[str]) -> tuple[int, float, float, int]:
 
 def own_mb(command: list[str]) -> int:
     """Return the peak anonymous memory of a command's processes together, in MB. Sampling takes time, so this is not a timed run."""
-    most = 0
+    peak = 0
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=TOP) as process:
         while process.poll() is None:
-            most = max(most, _own_kib(process.pid))
+            peak = max(peak, _own_kib(process.pid))
             time.sleep(0.005)
-    return most >> 10
+    return peak >> 10
 
 
 def _own_kib(pid: int) -> int:
@@ -148,30 +148,30 @@ def written(row: Row, folder: Path) -> Files:
 def measured(row: Row, rounds: int) -> dict[str, Any] | None:
     """Return the figures of a row, or None if its history is not available."""
     peer = FOLDER / row.peer if row.peer and (FOLDER / row.peer).is_file() else None
-    with tempfile.TemporaryDirectory() as made:
-        ours, theirs = written(row, Path(os.environ.get("HISTORIES", made)))
+    with tempfile.TemporaryDirectory() as temporary:
+        ours, theirs = written(row, Path(os.environ.get("HISTORIES", temporary)))
         if not ours:
             return None
-        words = ["convert", str(ours[0]), f"{made}/converted.{row.to}"] if row.to else ["check", *row.options, *map(str, ours)]
+        words = ["convert", str(ours[0]), f"{temporary}/converted.{row.to}"] if row.to else ["check", *row.options, *map(str, ours)]
         tools = {"": [sys.executable, "-P", "-m", "splitbrain", *words]}
         if peer is not None:
             tools[row.peer] = [str(peer), *row.told, str(theirs)]
-        taken: dict[str, list[tuple[int, float, float, int]]] = {tool: [] for tool in tools}
+        timings: dict[str, list[tuple[int, float, float, int]]] = {tool: [] for tool in tools}
         run(tools[""])  # warms up the page cache and the compiled code
-        beside = own_mb(tools[""])
+        memory_mb = own_mb(tools[""])
         for _ in range(rounds):
             for tool, command in tools.items():
-                if not (tool and taken[tool] and taken[tool][0][1] > ONCE_S):
-                    taken[tool].append(run(command))
+                if not (tool and timings[tool] and timings[tool][0][1] > ONCE_S):
+                    timings[tool].append(run(command))
         size = sum(path.stat().st_size for path in ours)
-    figures: dict[str, Any] = {"case": row.name, "mb": round(size / 1e6, 1), "rounds": rounds, "own_mb": beside}
-    figures["passed"] = all(code == row.want for code, *_ in taken[""])
-    for tool, runs in taken.items():
+    figures: dict[str, Any] = {"case": row.name, "mb": round(size / 1e6, 1), "rounds": rounds, "own_mb": memory_mb}
+    figures["passed"] = all(code == row.want for code, *_ in timings[""])
+    for tool, runs in timings.items():
         _, walls, cpus, kibs = zip(*runs, strict=True)
         prefix = "peer_" if tool else ""
         figures |= {f"{prefix}s": round(statistics.median(walls), 3), f"{prefix}cpu_s": round(statistics.median(cpus), 3)}
         figures |= {f"{prefix}mb_peak": max(kibs) >> 10}
-    return figures | ({"peer": row.peer, "peer_exit": taken[row.peer][0][0]} if peer is not None else {})
+    return figures | ({"peer": row.peer, "peer_exit": timings[row.peer][0][0]} if peer is not None else {})
 
 
 def main() -> int:

@@ -32,9 +32,9 @@ PROGRAMS = ("python", "redis", "java", "node", "go")
 
 def updates(ask: Any, lab: Any) -> None:
     """Measure how long a clock change takes in an already patched process, without the agent's verification."""
-    places = {"n1": lab.places()["n1"]}
-    ask("skew", token="0", clocks={"n1": {"offset_ns": S}}, nodes=places)
-    took = [ask("skew", token="1", clocks={"n1": {"offset_ns": i * S}}, nodes=places)["took_ms"] for i in range(UPDATES)]
+    nodes = {"n1": lab.places()["n1"]}
+    ask("skew", token="0", clocks={"n1": {"offset_ns": S}}, nodes=nodes)
+    took = [ask("skew", token="1", clocks={"n1": {"offset_ns": i * S}}, nodes=nodes)["took_ms"] for i in range(UPDATES)]
     seen = lab.ask("n1")["skew"] / S
     ask("undo", token="1")
     ask("undo", token="0")
@@ -49,32 +49,32 @@ def clocks(names: Sequence[str]) -> None:
     for name in names:
         with tempfile.TemporaryDirectory() as folder:
             try:
-                said = languages.program(name, Path(folder))
+                program = languages.program(name, Path(folder))
             except BaseException as error:  # includes pytest's skip, raised if the tool is not installed
                 print(f"  clock of {name}: {error}", flush=True)
                 continue
             try:
                 with bare_agent([sys.executable, "-I", "-u", str(AGENT)]) as ask:
                     ask("open", run=f"fig{os.getpid()}", links=False)
-                    places = {"n1": {"pids": [said.process.pid], "netns": "", "addresses": []}}
+                    nodes = {"n1": {"pids": [program.process.pid], "netns": "", "addresses": []}}
                     shown = []
                     for offset in (3600, -5.25):
-                        ask("skew", token="1", clocks={"n1": {"offset_ns": round(offset * S)}}, nodes=places)
-                        shown.append(f"{offset:+g} s: {languages.apart(said):+.4f} s")
+                        ask("skew", token="1", clocks={"n1": {"offset_ns": round(offset * S)}}, nodes=nodes)
+                        shown.append(f"{offset:+g} s: {languages.apart(program):+.4f} s")
                         ask("undo", token="1")
-                    ask("skew", token="2", clocks={"n1": {"rate": 3.0}}, nodes=places)
-                    first, start = languages.apart(said), time.monotonic()
+                    ask("skew", token="2", clocks={"n1": {"rate": 3.0}}, nodes=nodes)
+                    first, start = languages.apart(program), time.monotonic()
                     time.sleep(0.5)
-                    rate = 1 + (languages.apart(said) - first) / (time.monotonic() - start)
+                    rate = 1 + (languages.apart(program) - first) / (time.monotonic() - start)
                     ask("undo", token="2")
-                    ask("skew", token="3", clocks={"n1": {"strobe_ns": 10 * S, "strobe_period_ns": S // 5}}, nodes=places)
-                    both = sorted({round(said.now() - time.time()) for _ in range(60) if not time.sleep(0.007)})
+                    ask("skew", token="3", clocks={"n1": {"strobe_ns": 10 * S, "strobe_period_ns": S // 5}}, nodes=nodes)
+                    offsets = sorted({round(program.now() - time.time()) for _ in range(60) if not time.sleep(0.007)})
                     ask("undo", token="3")
-                    measured = f"{', '.join(shown)}; rate 3: {rate:.2f}; strobe of 10 s shows {both} s"
-                    add(f"clock ({name})", "local", "vDSO patch", measured, f"{languages.apart(said):+.4f} s")
+                    measured = f"{', '.join(shown)}; rate 3: {rate:.2f}; strobe of 10 s shows {offsets} s"
+                    add(f"clock ({name})", "local", "vDSO patch", measured, f"{languages.apart(program):+.4f} s")
             finally:
-                said.process.kill()
-                said.process.wait()
+                program.process.kill()
+                program.process.wait()
 
 
 def main() -> int:

@@ -35,7 +35,7 @@ def commit() -> str:
 def splitbrain(*arguments: str, timeout_s: float = 600, env: dict[str, str] | None = None) -> tuple[int, str, float]:
     """Run the command line as a user would. Return the exit code, stdout and stderr together, and the seconds it took."""
     start = time.monotonic()
-    ended = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-P", "-m", "splitbrain", *arguments],
         cwd=TOP,
         stdout=subprocess.PIPE,
@@ -45,7 +45,7 @@ def splitbrain(*arguments: str, timeout_s: float = 600, env: dict[str, str] | No
         timeout=timeout_s,
         env={**os.environ, **(env or {})},
     )
-    return ended.returncode, ended.stdout, time.monotonic() - start
+    return result.returncode, result.stdout, time.monotonic() - start
 
 
 def number(option: str, default: int) -> int:
@@ -58,10 +58,10 @@ def number(option: str, default: int) -> int:
 
 def named(cases: Collection[str]) -> list[str]:
     """Return the cases that the command line names, or all of them if it names none."""
-    asked = [word for word in sys.argv[1:] if not word.startswith("-")]
-    if unknown := [word for word in asked if word not in cases]:
+    requested = [word for word in sys.argv[1:] if not word.startswith("-")]
+    if unknown := [word for word in requested if word not in cases]:
         sys.exit(f"there is no case {unknown[0]!r}; there are: {', '.join(cases)}")
-    return asked or list(cases)
+    return requested or list(cases)
 
 
 class Proof:
@@ -76,9 +76,9 @@ class Proof:
             sys.exit(f"--since={self.since}: there is no such commit; `git log --oneline` lists them")
         self.rows: list[dict[str, Any]] = []
 
-    def case(self, name: str, run: Callable[[], dict[str, Any]]) -> dict[str, Any]:
+    def run_case(self, name: str, run: Callable[[], dict[str, Any]]) -> dict[str, Any]:
         """Run a case unless it already passed at this commit, and return its row. `run` returns figures that include "passed"."""
-        row = None if self.again else self._stored(name)
+        row = None if self.again else self._find_reusable_row(name)
         if row is None:
             print(f"{self.name}: {name} …", flush=True)
             start = time.monotonic()
@@ -94,7 +94,7 @@ class Proof:
         )
         return row
 
-    def command(
+    def run_command(
         self, name: str, line: str, want: int, judge: Callable[[int, str], dict[str, Any]] | None = None, timeout_s: float = 600
     ) -> None:
         """Run a splitbrain command as a case that passes with exit code `want`. `judge(code, output)` may add or override figures."""
@@ -106,21 +106,21 @@ class Proof:
             figures = {"passed": code == want, "exit": code, "want": want, "command_s": round(seconds, 1)}
             return {**figures, **(judge(code, output) if judge is not None else {})}
 
-        self.case(name, run)
+        self.run_case(name, run)
 
-    def _stored(self, name: str) -> dict[str, Any] | None:
+    def _find_reusable_row(self, name: str) -> dict[str, Any] | None:
         """Return the case's newest row if it passed and is recent enough, else None."""
         if not self.path.is_file():
             return None
         rows = [json.loads(line) for line in self.path.read_text().splitlines()]
         newest = next((row for row in reversed(rows) if row["case"] == name), None)
-        return newest if newest is not None and newest["passed"] and self._counts(newest["commit"]) else None
+        return newest if newest is not None and newest["passed"] and self._is_recent_enough(newest["commit"]) else None
 
-    def _counts(self, made_at: str) -> bool:
+    def _is_recent_enough(self, row_commit: str) -> bool:
         """Return whether a result from this commit still counts: it is the current commit, or `--since` includes it."""
-        if made_at == self.commit or not self.since:
-            return made_at == self.commit
-        return _git("merge-base", "--is-ancestor", self.since, made_at.rstrip("+")).returncode == 0
+        if row_commit == self.commit or not self.since:
+            return row_commit == self.commit
+        return _git("merge-base", "--is-ancestor", self.since, row_commit.rstrip("+")).returncode == 0
 
     def finish(self) -> int:
         """Print a summary and return the exit code: 0 if every case passed."""

@@ -61,8 +61,8 @@ def in_container(name: str, script: str) -> tuple[int, str, float]:
         if variable in os.environ:
             arguments += ["-e", variable]
     start = time.monotonic()
-    ended = subprocess.run([*arguments, tag, "sh", "-c", script], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=900)
-    return ended.returncode, ended.stdout, time.monotonic() - start
+    result = subprocess.run([*arguments, tag, "sh", "-c", script], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=900)
+    return result.returncode, result.stdout, time.monotonic() - start
 
 
 CLONE = "git config --global --add safe.directory '*' && git clone -q /source /tmp/clone && cd /tmp/clone && "
@@ -92,29 +92,34 @@ def on_this_machine(user: str | None) -> dict[str, object]:
     try:
         folder.chmod(0o755)
         subprocess.run(["git", "clone", "-q", str(TOP), str(folder / "clone")], check=True)
-        run: list[str] = []
+        prefix: list[str] = []
         env = dict(os.environ)
         if user is not None:
             subprocess.run(["chown", "-R", user, str(folder)], check=True)
-            run = ["setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups"]
+            prefix = ["setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups"]
             env["HOME"] = str(folder)
             python = next((p for p in ("/usr/bin/python3.11", "/usr/bin/python3") if Path(p).exists()), sys.executable)
             env["PYTHON"] = python
-        subprocess.run([*run, "./dev", "setup"], cwd=folder / "clone", env=env, check=True)
+        subprocess.run([*prefix, "./dev", "setup"], cwd=folder / "clone", env=env, check=True)
         start = time.monotonic()
-        ended = subprocess.run(
-            [*run, "./dev", "demo", "--quiet"], cwd=folder / "clone", env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+        result = subprocess.run(
+            [*prefix, "./dev", "demo", "--quiet"],
+            cwd=folder / "clone",
+            env=env,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
         )
         demo_s = time.monotonic() - start
-        print("\n".join("    " + line for line in ended.stdout.splitlines()[-45:]))
-        return {"passed": ended.returncode == 0 and demo_s < 120, "exit": ended.returncode, "demo_s": round(demo_s)}
+        print("\n".join("    " + line for line in result.stdout.splitlines()[-45:]))
+        return {"passed": result.returncode == 0 and demo_s < 120, "exit": result.returncode, "demo_s": round(demo_s)}
     finally:
         shutil.rmtree(folder, ignore_errors=True)
 
 
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
-    proof = Proof("bare")
+    validation = Proof("bare")
     cases = {
         "container": ("bare container, default seccomp, no capability (relay mode)", container),
         "novenv": ("bare container without the venv package", novenv),
@@ -122,8 +127,8 @@ def main() -> int:
         "user": ("this machine, an ordinary user", lambda: on_this_machine("65534")),
     }
     for key in [key for key in cases if key in sys.argv[1:]] or list(cases):
-        proof.case(*cases[key])
-    return proof.finish()
+        validation.run_case(*cases[key])
+    return validation.finish()
 
 
 if __name__ == "__main__":

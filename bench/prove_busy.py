@@ -96,9 +96,9 @@ def list_leftovers() -> set[str]:
     """Return Splitbrain's containers, networks and volumes whose owning process has exited."""
     with contextlib.closing(Engine()) as engine:
         wanted = {"label": [f"{LABEL}=1"]}
-        things = [*engine.api.containers(all=True, filters=wanted), *engine.api.networks(filters=wanted)]
-        things += engine.api.volumes(filters=wanted)["Volumes"] or ()
-    return {each.get("Name") or each["Names"][0] for each in things if not owner_lives(each["Labels"])}
+        resources = [*engine.api.containers(all=True, filters=wanted), *engine.api.networks(filters=wanted)]
+        resources += engine.api.volumes(filters=wanted)["Volumes"] or ()
+    return {each.get("Name") or each["Names"][0] for each in resources if not owner_lives(each["Labels"])}
 
 
 def list_running(project: str) -> set[str]:
@@ -127,15 +127,15 @@ def run_case(case: Case, project: str, store: str, samples: list[tuple[float, in
     valid, counts = results.get("valid"), results.get("counts") or {}
     gaps = (results.get("coverage") or {}).get("not_exercised") or []
     if valid is False:
-        right = bool(set(case.finds) & set(counts)) and not NOT_BY_DESIGN & set(counts)
+        allowed = bool(set(case.finds) & set(counts)) and not NOT_BY_DESIGN & set(counts)
     else:
-        right = valid == "unknown" or not case.finds or bool(gaps)
+        allowed = valid == "unknown" or not case.finds or bool(gaps)
     crashed = code != EXIT_CODES.get(valid) or "Traceback" in output or "the run was cut short" in output
     left = [*sorted(list_leftovers() - old), *(f"{name} is down" for name in running - list_running(project))]
     left += results.get("left_behind") or []
     load = round(statistics.fmean([count for at, count in samples if at >= start] or [0]), 1)
     return {
-        "passed": right and not crashed and not left and load > MIN_LOAD,
+        "passed": allowed and not crashed and not left and load > MIN_LOAD,
         "kind": "risky" if case.finds else "control",
         "valid": valid,
         "counts": counts,
@@ -150,7 +150,7 @@ def run_case(case: Case, project: str, store: str, samples: list[tuple[float, in
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the projects are taken down
-    proof, chosen, burners = Proof("busy"), named(CASES), number("burners", 24)
+    validation, chosen, burners = Proof("busy"), named(CASES), number("burners", 24)
     if splitbrain("prepare", "quorum_store", "--cluster", "docker")[0]:
         sys.exit("the fault agent's image could not be built; `splitbrain doctor` says why")
     old, up = list_leftovers(), {}
@@ -164,12 +164,12 @@ def main() -> int:
         def run_project(name: str) -> None:
             for each in chosen:
                 if CASES[each].project == name:
-                    proof.case(each, partial(run_case, CASES[each], up[name], f"{store}/{name}", samples, old))
+                    validation.run_case(each, partial(run_case, CASES[each], up[name], f"{store}/{name}", samples, old))
 
         with burn_cpus(burners) as samples, ThreadPoolExecutor(len(up)) as pool:
             list(pool.map(run_project, up))
     print(f"the runs are in {store}")
-    return proof.finish()
+    return validation.finish()
 
 
 if __name__ == "__main__":

@@ -52,9 +52,9 @@ class Redis:
 
     def __init__(self, name: str) -> None:
         self.primary, self.replica = f"{name}_primary_1", f"{name}_replica1_1"
-        self.choice = ["--compose", name]
+        self.cluster_options = ["--compose", name]
 
-    def reaches(self) -> bool:
+    def is_reachable(self) -> bool:
         """Return whether the replica's container can reach the primary's server."""
         return "PONG" in run("docker", "exec", self.replica, "timeout", "1", "redis-cli", "-h", "primary", "ping")[1]
 
@@ -65,8 +65,8 @@ class Redis:
 
     def round_trip_ms(self) -> float:
         """Return the mean round trip time from the replica's container to the primary's server, over 1.5 s."""
-        said = run("docker", "exec", self.replica, "timeout", "1.5", "redis-cli", "-h", "primary", "--raw", "--latency")[1]
-        return float(said.replace("\r", "\n").split()[2]) if len(said.split()) > 2 else float("nan")
+        output = run("docker", "exec", self.replica, "timeout", "1.5", "redis-cli", "-h", "primary", "--raw", "--latency")[1]
+        return float(output.replace("\r", "\n").split()[2]) if len(output.split()) > 2 else float("nan")
 
 
 class Bare:
@@ -74,7 +74,7 @@ class Bare:
 
     def __init__(self, primary: str, replica: str, address: str) -> None:
         self.primary, self.replica, self.address = primary, replica, address
-        self.choice = ["--containers", f"{primary},{replica}"]
+        self.cluster_options = ["--containers", f"{primary},{replica}"]
 
     def _get(self) -> tuple[str, float]:
         start = time.monotonic()
@@ -86,7 +86,7 @@ class Bare:
             return "", time.monotonic() - start
         return done.stdout, time.monotonic() - start
 
-    def reaches(self) -> bool:
+    def is_reachable(self) -> bool:
         return "200 OK" in self._get()[0]
 
     def offset_s(self) -> float:
@@ -103,48 +103,52 @@ def while_broken(choice: list[str], kind: str, more: list[str], look: Callable[[
     argv = [sys.executable, "-P", "-m", "splitbrain", "fault", kind, *choice, "--for", LASTS, "--quiet", *more]
     process = subprocess.Popen(argv, cwd=TOP, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     assert process.stdout is not None
-    said = ""
+    output = ""
     for line in process.stdout:
-        said += line
+        output += line
         if "Ctrl-C heals at once" in line:
             break
     seen = look() if process.poll() is None else None
     process.send_signal(2)
-    said += process.stdout.read()
-    return seen, process.wait(60), said
+    output += process.stdout.read()
+    return seen, process.wait(60), output
 
 
 def all_kinds(system: Redis | Bare) -> dict[str, object]:
     """Check that a partition, pause, clock skew, delay and kill each take effect, and end afterwards."""
-    struck = ["--nodes", system.primary]
+    selector = ["--nodes", system.primary]
     rows: dict[str, object] = {}
-    right = system.reaches()
+    passed = system.is_reachable()
     before_ms = system.round_trip_ms()
 
-    def note(name: str, kind: str, more: list[str], look: Callable[[], object], is_right: Callable[[object], bool]) -> None:
-        nonlocal right
-        seen, code, said = while_broken(system.choice, kind, [*struck, *more], look)
+    def check_fault(name: str, kind: str, more: list[str], look: Callable[[], object], is_right: Callable[[object], bool]) -> None:
+        nonlocal passed
+        seen, code, output = while_broken(system.cluster_options, kind, [*selector, *more], look)
         deadline = time.monotonic() + 15
-        while not system.reaches() and time.monotonic() < deadline:
+        while not system.is_reachable() and time.monotonic() < deadline:
             time.sleep(0.1)
-        after = system.reaches()
-        fine = code == 0 and is_right(seen) and after
-        right = right and fine
+        after = system.is_reachable()
+        case_passed = code == 0 and is_right(seen) and after
+        passed = passed and case_passed
         rows[name] = (
-            {"seen": seen, "exit": code, "after": after} if fine else {"seen": seen, "exit": code, "after": after, "said": said[-400:]}
+            {"seen": seen, "exit": code, "after": after}
+            if case_passed
+            else {"seen": seen, "exit": code, "after": after, "said": output[-400:]}
         )
         print(f"    {name}: {rows[name]}", flush=True)
 
-    note("partition", "partition", [], system.reaches, lambda seen: seen is False)
-    note("pause", "pause", [], lambda: (system.reaches(), stopped(system.primary)), lambda seen: seen == (False, True))
-    note("skew", "clock", ["-p", "offset=-100s"], lambda: round(system.offset_s(), 2), lambda seen: -101.5 < float(str(seen)) < -98.5)
+    check_fault("partition", "partition", [], system.is_reachable, lambda seen: seen is False)
+    check_fault("pause", "pause", [], lambda: (system.is_reachable(), stopped(system.primary)), lambda seen: seen == (False, True))
+    check_fault(
+        "skew", "clock", ["-p", "offset=-100s"], lambda: round(system.offset_s(), 2), lambda seen: -101.5 < float(str(seen)) < -98.5
+    )
     # A Redis round trip is delayed twice. The `bare` case opens a new connection, which takes two or three round trips.
     wanted = ["-p", "delay=100ms", "-p", "jitter=0ms"]
-    note("delay", "delay", wanted, lambda: round(system.round_trip_ms() - before_ms, 1), lambda seen: 180 < float(str(seen)) < 700)
-    note("kill", "kill", [], lambda: state_of(system.primary)["Running"], lambda seen: seen is False)
+    check_fault("delay", "delay", wanted, lambda: round(system.round_trip_ms() - before_ms, 1), lambda seen: 180 < float(str(seen)) < 700)
+    check_fault("kill", "kill", [], lambda: state_of(system.primary)["Running"], lambda seen: seen is False)
     offset, after_ms = round(system.offset_s(), 2), round(system.round_trip_ms(), 2)
-    right = right and abs(offset) < 1.5 and after_ms < before_ms + 60
-    return {"passed": right, **rows, "before_ms": round(before_ms, 2), "after_ms": after_ms, "offset_after_s": offset}
+    passed = passed and abs(offset) < 1.5 and after_ms < before_ms + 60
+    return {"passed": passed, **rows, "before_ms": round(before_ms, 2), "after_ms": after_ms, "offset_after_s": offset}
 
 
 def stopped(container: str) -> bool:
@@ -190,15 +194,15 @@ def on_bare() -> dict[str, object]:
 
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
-    proof = Proof("by_hand")
+    validation = Proof("by_hand")
     cases: dict[str, Callable[[], dict[str, object]]] = {
         "redis": lambda: on_redis("plain"),
         "two-networks": lambda: on_redis("two-networks"),
         "bare": on_bare,
     }
     for name in [name for name in cases if name in sys.argv[1:]] or list(cases):
-        proof.case(name, cases[name])
-    return proof.finish()
+        validation.run_case(name, cases[name])
+    return validation.finish()
 
 
 if __name__ == "__main__":

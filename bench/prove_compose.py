@@ -84,18 +84,18 @@ def twice(kind: str) -> dict[str, object]:
             )
             print(f"    {runs[-1]}", flush=True)
         untouched = describe(name) == before
-    right = all(run["exit"] in (0, 1) and "phantom-element" not in (run["counts"] or {}) for run in runs)
+    decided = all(run["exit"] in (0, 1) and "phantom-element" not in (run["counts"] or {}) for run in runs)
     exercised = all(all(run["exercised"].get(kind) for kind in ("partition", "pause", "kill")) for run in runs)
-    return {"passed": right and exercised and untouched, "untouched": untouched, "runs": runs}
+    return {"passed": decided and exercised and untouched, "untouched": untouched, "runs": runs}
 
 
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
-    proof = Proof("compose")
+    validation = Proof("compose")
     for kind in [kind for kind in FILES if kind in sys.argv[1:]] or list(FILES):
-        proof.case(kind, lambda k=kind: twice(k))
+        validation.run_case(kind, lambda k=kind: twice(k))
     assert TARGET.is_file()
-    return proof.finish()
+    return validation.finish()
 
 
 if __name__ == "__main__":

@@ -38,10 +38,10 @@ def crashed(load: str, seed: int, faults: tuple[str, ...], cycles: int, fsync: s
     )
     code, output, _ = splitbrain(*command.split())
     results = json.loads(next((line for line in output.splitlines() if line.startswith("{")), "{}"))
-    struck = {kind: facts["exercised"] for kind, facts in ((results.get("coverage") or {}).get("faults") or {}).items()}
+    exercised = {kind: facts["exercised"] for kind, facts in ((results.get("coverage") or {}).get("faults") or {}).items()}
     adds = results.get("checkers", {}).get("set-full", {}).get("facts", {}).get("adds", {})
     lost = (results.get("counts") or {}).get("lost-write", 0)
-    figures = {"exit": code, "cycles": struck, "acknowledged": adds.get("ok"), "lost": lost}
+    figures = {"exit": code, "cycles": exercised, "acknowledged": adds.get("ok"), "lost": lost}
     return figures if code in (0, 1) else {**figures, "reason": results.get("reason") or output.strip()[-300:]}
 
 
@@ -52,17 +52,17 @@ def safe(figures: dict[str, Any], cycles: int) -> dict[str, Any]:
 
 def main() -> int:
     """Run the cases with fsync on, then the controls."""
-    proof = Proof("crashes")
+    validation = Proof("crashes")
     for load, seed in RUNS:
-        proof.case(f"{load}, seed {seed}", lambda w=load, s=seed: safe(crashed(w, s, ("kill", "power"), CYCLES, "always"), CYCLES))
-    proof.case("fsync off, kill", lambda: safe(crashed("set", 6, ("kill",), 3, "never"), 3))
+        validation.run_case(f"{load}, seed {seed}", lambda w=load, s=seed: safe(crashed(w, s, ("kill", "power"), CYCLES, "always"), CYCLES))
+    validation.run_case("fsync off, kill", lambda: safe(crashed("set", 6, ("kill",), 3, "never"), 3))
 
-    def found() -> dict[str, Any]:
+    def expect_loss() -> dict[str, Any]:
         figures = crashed("set", 7, ("power",), 3, "never")
         return {"passed": figures["exit"] == 1 and figures["lost"] > 0, **figures}
 
-    proof.case("fsync off, power loss", found)
-    return proof.finish()
+    validation.run_case("fsync off, power loss", expect_loss)
+    return validation.finish()
 
 
 if __name__ == "__main__":

@@ -37,7 +37,7 @@ def recorded() -> dict[str, list[Path]]:
 
 def answers(paths: list[Path], seed: str, *options: str) -> bytes:
     """Return the output of `check --json` for the paths under a hash seed, one object per line."""
-    ended = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-P", "-m", "splitbrain", "check", "--json", *options, *map(str, paths)],
         stdout=subprocess.PIPE,
         stdin=subprocess.DEVNULL,
@@ -45,7 +45,7 @@ def answers(paths: list[Path], seed: str, *options: str) -> bytes:
         env={**os.environ, "PYTHONHASHSEED": seed},
         timeout=1200,
     )
-    return ended.stdout
+    return result.stdout
 
 
 def compared(paths: list[Path], *options: str) -> dict[str, Any]:
@@ -53,10 +53,10 @@ def compared(paths: list[Path], *options: str) -> dict[str, Any]:
     first, *others = [answers(paths, seed, *options) for seed in (SEEDS[0], *SEEDS)]
     lines = first.splitlines()
     differ = [number for other in others for number, (a, b) in enumerate(zip(lines, other.splitlines(), strict=False)) if a != b]
-    whole = len(lines) == len(paths) and all(len(other.splitlines()) == len(lines) for other in others)
+    complete = len(lines) == len(paths) and all(len(other.splitlines()) == len(lines) for other in others)
     digest = hashlib.sha256(first).hexdigest()[:16]
     return {
-        "passed": whole and not differ,
+        "passed": complete and not differ,
         "files": len(paths),
         "bytes": len(first),
         "sha256": digest,
@@ -76,14 +76,14 @@ def run_again() -> dict[str, Any]:
 
 
 def main() -> int:
-    proof = Proof("determinism")
+    validation = Proof("determinism")
     for name, paths in recorded().items():
-        proof.case(name, lambda paths=paths: compared(paths))
+        validation.run_case(name, lambda paths=paths: compared(paths))
     for model in ("read-committed", "read-atomic", "causal", "snapshot-isolation"):
         paths = [path for name, found in recorded().items() if name.startswith(("lasse", "hengxin")) for path in found]
-        proof.case(f"sessions, {model}", lambda paths=paths, model=model: compared(paths, "--consistency", model))
-    proof.case("a run of our own store", run_again)
-    return proof.finish()
+        validation.run_case(f"sessions, {model}", lambda paths=paths, model=model: compared(paths, "--consistency", model))
+    validation.run_case("a run of our own store", run_again)
+    return validation.finish()
 
 
 if __name__ == "__main__":

@@ -27,26 +27,26 @@ def all_kinds(code: int, output: str) -> dict[str, object]:
 def main() -> int:
     """Run the cases on the named cluster, or on both."""
     clusters = [name for name in ("docker", "local") if name in sys.argv[1:]] or ["docker", "local"]
-    proof = Proof("etcd")
+    validation = Proof("etcd")
     for cluster in clusters:
         base = f"run etcd --cluster {cluster} --quiet --details"
-        proof.command(
+        validation.run_command(
             f"{cluster}: serializable reads are stale",
             f"{base} -o reads=serializable --workload register --nemesis partition --time-limit 30",
             1,
             explained,
         )
         for number in range(1, 6):
-            proof.command(
+            validation.run_command(
                 f"{cluster}: linearizable reads hold, run {number}",
                 f"{base} -o reads=linearizable --nemesis partition,kill,pause,clock --time-limit 60",
                 0,
                 all_kinds,
             )
-        proof.command(
+        validation.run_command(
             f"{cluster}: list-append over transactions", f"{base} --workload list-append --nemesis partition,kill --time-limit 30", 0
         )
-    return proof.finish()
+    return validation.finish()
 
 
 if __name__ == "__main__":

@@ -43,13 +43,13 @@ def run(finding: Finding, side: str, seed: int) -> dict[str, Any]:
 
 def main() -> int:
     """Run the findings that the command line names, or all of them."""
-    proof, asked = Proof("findings"), [word for word in sys.argv[1:] if not word.startswith("-")]
+    validation, requested = Proof("findings"), [word for word in sys.argv[1:] if not word.startswith("-")]
     seeds = next((word.partition("=")[2] for word in sys.argv if word.startswith("--seeds=")), SEEDS)
-    for finding in findings_of(FINDINGS, asked):
+    for finding in findings_of(FINDINGS, requested):
         for side in SIDES:
             for seed in map(int, seeds.split(",")):
-                proof.case(f"{finding.name} {side} {seed}", partial(run, finding, side, seed))
-    return proof.finish()
+                validation.run_case(f"{finding.name} {side} {seed}", partial(run, finding, side, seed))
+    return validation.finish()
 
 
 if __name__ == "__main__":

@@ -30,10 +30,10 @@ def stopped(line: str) -> dict[str, Any]:
     """Make one run. Pass if the anomaly was detected during the load, and the run then healed, made its final reads and was checked."""
     with tempfile.TemporaryDirectory(prefix="splitbrain-") as store:
         limits = f"--healthy 1 --time-limit {LIMIT_S} --seed 1 --stop-on-anomaly --quiet --json"
-        code, said, _ = splitbrain("run", *line.split(), *limits.split(), "--store", store)
-        results = json.loads(next((text for text in said.splitlines() if text.startswith("{")), "{}"))
+        code, output, _ = splitbrain("run", *line.split(), *limits.split(), "--store", store)
+        results = json.loads(next((text for text in output.splitlines() if text.startswith("{")), "{}"))
         if not results:
-            return {"passed": False, "exit": code, "said": said.splitlines()[-3:]}
+            return {"passed": False, "exit": code, "said": output.splitlines()[-3:]}
         events = read_events(Path(results["path"]) / "events.jsonl")
     phases = {event["phase"]: event["time"] / 1e9 for event in events if event["event"] == "phase"}
     proved = next((event for event in events if event["event"] == "proved"), {})
@@ -49,10 +49,10 @@ def stopped(line: str) -> dict[str, Any]:
 
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
-    proof = Proof("first_proof")
+    validation = Proof("first_proof")
     for name in named(KINDS):
-        proof.case(name, partial(stopped, KINDS[name]))
-    return proof.finish()
+        validation.run_case(name, partial(stopped, KINDS[name]))
+    return validation.finish()
 
 
 if __name__ == "__main__":

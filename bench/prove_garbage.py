@@ -60,8 +60,8 @@ def wrong(path: Path, ends: Counter[str]) -> str:
         return f"exit {code}, {results}, {err[:300]}"
     if seconds > 2 * BUDGET_S + 5:
         return f"{seconds:.0f} s"
-    told = json.dumps(results)
-    if "the checker failed" in told or "process ended by" in told:
+    text = json.dumps(results)
+    if "the checker failed" in text or "process ended by" in text:
         return f"a checker raised: {results.get('reason')} {results.get('notes')}"
     if code == 254:
         return "" if "Way out" in results["error"] else f"no way out: {results['error']}"
@@ -84,7 +84,7 @@ def _again(path: Path, results: dict[str, Any]) -> str:
 
 
 def main() -> int:
-    proof = Proof("garbage")
+    validation = Proof("garbage")
     for batch in range(BATCHES):
 
         def run(batch: int = batch) -> dict[str, Any]:
@@ -94,13 +94,13 @@ def main() -> int:
                 for name, data in itertools.islice(garbage(batch, CORPORA), EACH):
                     path = Path(folder) / "file"
                     path.write_bytes(data)
-                    if told := wrong(path, ends):
-                        found.append(f"{name}: {told}")
+                    if problem := wrong(path, ends):
+                        found.append(f"{name}: {problem}")
                         print("   ", found[-1][:600], flush=True)
             return {"passed": not found, "files": EACH, **ends, "wrong": len(found), "first": found[:1]}
 
-        proof.case(f"seed {batch}", run)
-    return proof.finish()
+        validation.run_case(f"seed {batch}", run)
+    return validation.finish()
 
 
 if __name__ == "__main__":

@@ -74,13 +74,13 @@ class Run:
         store = TOP / "store" / f"kill9-{cluster}"
         before = set(store.glob("2*")) if store.is_dir() else set()
         command = f"run etcd --cluster {cluster} --schedule {file} --healthy 1 --time-limit {time_limit} --store {store}"
-        self.said_path = file.parent / "said"
-        with self.said_path.open("wb") as said:
+        self.output_path = file.parent / "said"
+        with self.output_path.open("wb") as output:
             self.process = subprocess.Popen(
                 [sys.executable, "-P", "-m", "splitbrain", *command.split()],
                 cwd=TOP,
-                stdout=said,
-                stderr=said,
+                stdout=output,
+                stderr=output,
                 stdin=subprocess.DEVNULL,
                 env={**os.environ, **(env or {})},
             )
@@ -100,21 +100,21 @@ class Run:
         return self.folder.name.rpartition("-")[2]
 
     @property
-    def said(self) -> str:
+    def output(self) -> str:
         """The run's output so far."""
-        return self.said_path.read_text(errors="replace")
+        return self.output_path.read_text(errors="replace")
 
-    def agents(self) -> list[int]:
+    def list_agent_pids(self) -> list[int]:
         """Return the pids of the agent, its watchdog and their children."""
         return agents(self.id, self.process.pid)
 
-    def failed(self) -> dict[str, Any]:
+    def abort(self) -> dict[str, Any]:
         """Kill a run that did not reach its fault phase, and return the figures of a failed case."""
         self.process.kill()
         self.process.wait()
-        return {"passed": False, "why": f"the run never reached its fault phase: {self.said[-400:]}"}
+        return {"passed": False, "why": f"the run never reached its fault phase: {self.output[-400:]}"}
 
-    def injected(self) -> list[str]:
+    def list_injected(self) -> list[str]:
         """Return the kinds of fault that the history records as injected and verified."""
         assert self.folder is not None
         found = set()
@@ -138,21 +138,21 @@ def gone(run: Run, allowed: set[str] = frozenset(), limit_s: float = LIMIT_S) ->
 def healed(run: Run) -> dict[str, Any]:
     """Run `splitbrain heal` twice, and return what remained before and after."""
     kept = sorted(kinds(remains(run.id)))
-    code, said, _ = splitbrain("heal")
-    again, said_again, _ = splitbrain("heal")
+    code, output, _ = splitbrain("heal")
+    again, second_output, _ = splitbrain("heal")
     left = remains(run.id) + traces(run.id)
-    clean = code == 0 and again == 0 and "nothing is left" in said_again and "Traceback" not in said + said_again and not left
-    return {"kept_until_heal": kept, "heal": said.strip().splitlines()[-1:], "after_heal": left[:3], "clean": clean}
+    clean = code == 0 and again == 0 and "nothing is left" in second_output and "Traceback" not in output + second_output and not left
+    return {"kept_until_heal": kept, "heal": output.strip().splitlines()[-1:], "after_heal": left[:3], "clean": clean}
 
 
 def harness(cluster: str, number: int) -> dict[str, Any]:
     """Kill the harness at a random moment. Its faults must end, and its history must still be checkable."""
     run = Run(cluster, schedule(number), 60)
     if run.folder is None:
-        return run.failed()
+        return run.abort()
     time.sleep(random.Random(number).uniform(0.5, 9.0))
-    active = traces(run.id, run.agents())
-    injected = run.injected()
+    active = traces(run.id, run.list_agent_pids())
+    injected = run.list_injected()
     run.process.kill()
     run.process.wait()
     left, gone_s = gone(run)
@@ -171,16 +171,16 @@ def held(cluster: str, time_limit: int) -> tuple[Run, set[str]]:
     """Start a run and wait until all of LASTING_FAULTS are active. Return the run and the kinds of its traces."""
     run = Run(cluster, schedule(0, HELD), time_limit)
     deadline = time.monotonic() + READY_S
-    while run.folder is not None and len(run.injected()) < len(HELD) and time.monotonic() < deadline and run.process.poll() is None:
+    while run.folder is not None and len(run.list_injected()) < len(HELD) and time.monotonic() < deadline and run.process.poll() is None:
         time.sleep(0.1)
-    return run, kinds(traces(run.id, run.agents())) if run.folder is not None else set()
+    return run, kinds(traces(run.id, run.list_agent_pids())) if run.folder is not None else set()
 
 
 def tree(run: Run) -> tuple[int, int, list[int]]:
     """Return the pids of the watchdog, of the agent, and of all their processes."""
-    every = run.agents()
-    watchdog = next(pid for pid in every if parent(pid) not in every)
-    return watchdog, next(pid for pid in every if parent(pid) == watchdog), every
+    pids = run.list_agent_pids()
+    watchdog = next(pid for pid in pids if parent(pid) not in pids)
+    return watchdog, next(pid for pid in pids if parent(pid) == watchdog), pids
 
 
 def ended(run: Run) -> dict[str, Any]:
@@ -189,22 +189,22 @@ def ended(run: Run) -> dict[str, Any]:
         code = run.process.wait(150)
     except subprocess.TimeoutExpired:
         run.process.kill()
-        return {"exit": None, "said": run.said[-300:], "clear": False}
-    lines = [line for line in run.said.strip().splitlines() if line.strip()]
-    return {"exit": code, "said": lines[-3:], "clear": code in (0, 2) and "Traceback" not in run.said}
+        return {"exit": None, "said": run.output[-300:], "clear": False}
+    lines = [line for line in run.output.strip().splitlines() if line.strip()]
+    return {"exit": code, "said": lines[-3:], "clear": code in (0, 2) and "Traceback" not in run.output}
 
 
 def helper(cluster: str) -> dict[str, Any]:
     """Kill the agent. Its watchdog must heal, and the harness must notice and either continue with a new agent or end as failed."""
     run, active = held(cluster, 40)
     if run.folder is None:
-        return run.failed()
-    injected = run.injected()
+        return run.abort()
+    injected = run.list_injected()
     _, agent, before = tree(run)
     os.kill(agent, signal.SIGKILL)
     left, gone_s = gone(run, {"helper"})
     noticed = '"agent-lost"' in (run.folder / "events.jsonl").read_text()
-    restored = bool(set(run.agents()) - set(before))
+    restored = bool(set(run.list_agent_pids()) - set(before))
     end = ended(run)
     after = healed(run)
     passed = bool(active) and not left and noticed and end["clear"] and after["clean"] and after["kept_until_heal"] == []
@@ -219,10 +219,10 @@ def both(cluster: str, with_harness: bool) -> dict[str, Any]:
     """
     run, active = held(cluster, 40)
     if run.folder is None:
-        return run.failed()
-    injected = run.injected()
-    _, _, every = tree(run)
-    for pid in [*every, *([run.process.pid] if with_harness else [])]:
+        return run.abort()
+    injected = run.list_injected()
+    _, _, pids = tree(run)
+    for pid in [*pids, *([run.process.pid] if with_harness else [])]:
         os.kill(pid, signal.SIGKILL)
     left, gone_s = gone(run, ONLY_HEAL | (set() if with_harness else {"helper"}))
     time.sleep(max(0.0, LIMIT_S - gone_s))
@@ -277,9 +277,9 @@ class Proxy:
             far.connect("/var/run/docker.sock")
             self._open += [near, far]
             for a, b in ((near, far), (far, near)):
-                threading.Thread(target=self._pass, args=(a, b), daemon=True).start()
+                threading.Thread(target=self._forward, args=(a, b), daemon=True).start()
 
-    def _pass(self, source: socket.socket, sink: socket.socket) -> None:
+    def _forward(self, source: socket.socket, sink: socket.socket) -> None:
         try:
             while data := source.recv(1 << 16):
                 sink.sendall(data)
@@ -294,9 +294,9 @@ def engine(back_after_s: float) -> dict[str, Any]:
     proxy.open()
     run = Run("docker", schedule(0, HELD), 25, {"DOCKER_HOST": f"unix://{proxy.path}"})
     if run.folder is None:
-        return run.failed()
+        return run.abort()
     time.sleep(8)
-    active, injected = kinds(traces(run.id, run.agents())), run.injected()
+    active, injected = kinds(traces(run.id, run.list_agent_pids())), run.list_injected()
     proxy.close()
     left, gone_s = gone(run)
     if back_after_s:
@@ -312,22 +312,22 @@ def engine(back_after_s: float) -> dict[str, Any]:
 
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
-    proof = Proof("kill9")
+    validation = Proof("kill9")
     words = [word for word in sys.argv[1:] if not word.startswith("-")]
     numbers = [int(word) for word in words if word.isdigit()] or list(range(1, MOMENTS + 1))
     parts = [name for name in ("helper", "both", "engine", "harness") if name in words] or ["helper", "both", "engine", "harness"]
     for cluster in [name for name in ("local", "docker") if name in words] or ["local", "docker"]:
         if "helper" in parts:
-            proof.case(f"{cluster}: agent killed", lambda c=cluster: helper(c))
+            validation.run_case(f"{cluster}: agent killed", lambda c=cluster: helper(c))
         if "both" in parts:
-            proof.case(f"{cluster}: agent and watchdog killed", lambda c=cluster: both(c, False))
-            proof.case(f"{cluster}: agent, watchdog and harness killed", lambda c=cluster: both(c, True))
+            validation.run_case(f"{cluster}: agent and watchdog killed", lambda c=cluster: both(c, False))
+            validation.run_case(f"{cluster}: agent, watchdog and harness killed", lambda c=cluster: both(c, True))
         if "engine" in parts and cluster == "docker":
-            proof.case("docker: API lost", lambda: engine(0))
-            proof.case("docker: API lost for 12 s", lambda: engine(12))
+            validation.run_case("docker: API lost", lambda: engine(0))
+            validation.run_case("docker: API lost for 12 s", lambda: engine(12))
         for number in numbers if "harness" in parts else ():
-            proof.case(f"{cluster}: harness killed, moment {number} of all kinds", lambda c=cluster, n=number: harness(c, n))
-    return proof.finish()
+            validation.run_case(f"{cluster}: harness killed, moment {number} of all kinds", lambda c=cluster, n=number: harness(c, n))
+    return validation.finish()
 
 
 if __name__ == "__main__":

@@ -36,10 +36,10 @@ RUNS = {
 def main() -> int:
     """Run the systems that the command line names, or all of them."""
     minutes = float(next((word.partition("=")[2] for word in sys.argv if word.startswith("--minutes=")), "10"))
-    proof = Proof("long_runs")
+    validation = Proof("long_runs")
     for system in [name for name in RUNS if name in sys.argv[1:]] or list(RUNS):
-        proof.case(f"{system}, {minutes:g} minutes", partial(run, RUNS[system], minutes))
-    return proof.finish()
+        validation.run_case(f"{system}, {minutes:g} minutes", partial(run, RUNS[system], minutes))
+    return validation.finish()
 
 
 def run(line: str, minutes: float) -> dict[str, Any]:
@@ -51,32 +51,32 @@ def run(line: str, minutes: float) -> dict[str, Any]:
         process = subprocess.Popen(
             [sys.executable, "-P", "-m", "splitbrain", *shlex.split(command)], cwd=TOP, stdout=output, stderr=subprocess.STDOUT
         )
-        samples, first = list[tuple[float, int]](), False  # (wall clock, MB); whether the priority was raised
+        samples, prioritized = list[tuple[float, int]](), False  # (wall clock, MB); whether the priority was raised
         while process.poll() is None:
             ours = processes(process.pid)
             samples.append((time.time(), sum(map(_kb, ours)) >> 10))
-            if not first and os.geteuid() == 0 and _is_healing(started):
-                first = True
+            if not prioritized and os.geteuid() == 0 and _is_healing(started):
+                prioritized = True
                 for pid in ours:
                     with contextlib.suppress(OSError):  # it has ended
                         os.setpriority(os.PRIO_PROCESS, pid, PRIORITY)
             time.sleep(EVERY_S if len(samples) * EVERY_S < 60 * minutes else 0.5)
         output.seek(0)
-        said = output.read()
-    results = json.loads(next((text for text in said.splitlines() if text.startswith("{")), "{}"))
+        printed = output.read()
+    results = json.loads(next((text for text in printed.splitlines() if text.startswith("{")), "{}"))
     if not results.get("path"):
-        return {"passed": False, "exit": process.returncode, "said": said.strip()[-400:]}
+        return {"passed": False, "exit": process.returncode, "said": printed.strip()[-400:]}
     folder = TOP / results["path"]
-    begun, healed = _phases(folder / "events.jsonl")
+    load_start, heal_start = _phases(folder / "events.jsonl")
     facts = results["checkers"]["stats"]["facts"]
-    after_s = (folder / "results.json").stat().st_mtime - healed
-    marks = [min(samples, key=lambda sample: abs(sample[0] - begun - part * 60 * minutes))[1] for part in MARKS]
+    after_s = (folder / "results.json").stat().st_mtime - heal_start
+    marks = [min(samples, key=lambda sample: abs(sample[0] - load_start - part * 60 * minutes))[1] for part in MARKS]
     return {
         "passed": process.returncode == 0 and after_s <= VERDICT_S,
         "exit": process.returncode,
         "workload": json.loads((folder / "history.jsonl").open().readline())["workload"],
         "ops": facts["ops"],
-        "ops_per_s": round(facts["ops"] / (healed - begun)),
+        "ops_per_s": round(facts["ops"] / (heal_start - load_start)),
         "history_mb": (folder / "history.jsonl").stat().st_size >> 20,
         "memory_mb": marks,
         "peak_mb": max(mb for _, mb in samples),
@@ -124,8 +124,8 @@ def _phases(path: Path) -> tuple[float, float]:
     """Return the wall-clock times at which the load and the heal phase began."""
     events = [json.loads(line) for line in path.read_text().splitlines()]
     origin = events[0]["wall_ns"] - events[0]["time"]
-    begun, healed = ((origin + event["time"]) / 1e9 for event in events if event.get("phase") in ("healthy", "heal"))
-    return begun, healed
+    load_start, heal_start = ((origin + event["time"]) / 1e9 for event in events if event.get("phase") in ("healthy", "heal"))
+    return load_start, heal_start
 
 
 if __name__ == "__main__":

@@ -58,8 +58,8 @@ def password() -> str:
 def state() -> dict[str, Any]:
     """Return what must be the same before and after a run: containers, images, networks, restart counts and all stored data."""
     ids = subprocess.run(["docker", "ps", "-aq", "--filter", f"label=com.docker.compose.project={NAME}"], capture_output=True, text=True)
-    shown = json.loads(subprocess.run(["docker", "inspect", *ids.stdout.split()], capture_output=True, text=True, check=True).stdout)
-    containers = sorted([c["Name"], c["Id"], c["Image"], c["RestartCount"], *_stands(c)] for c in shown)
+    inspected = json.loads(subprocess.run(["docker", "inspect", *ids.stdout.split()], capture_output=True, text=True, check=True).stdout)
+    containers = sorted([c["Name"], c["Id"], c["Image"], c["RestartCount"], *_stands(c)] for c in inspected)
     keys = sorted(cli("redis", "--scan").split())
     return {"containers": containers, "data": {key: cli("redis", "get", key).strip() for key in keys}}
 
@@ -76,14 +76,16 @@ def run(want: int, *arguments: str) -> dict[str, Any]:
         code, output, seconds = splitbrain("run", *arguments, "--compose", NAME, "--time-limit", str(LIMIT_S), "--json", timeout_s=300)
         after = state()
     results = json.loads(next((line for line in output.splitlines() if line.startswith("{")), "{}"))
-    secret = password() in output or any(password() in path.read_text(errors="replace") for path in (TOP / "store/latest").rglob("*.*"))
+    secret_seen = password() in output or any(
+        password() in path.read_text(errors="replace") for path in (TOP / "store/latest").rglob("*.*")
+    )
     return {
-        "passed": code == want and before == after and not secret,
+        "passed": code == want and before == after and not secret_seen,
         "exit": code,
         "counts": results.get("counts"),
         "command_to_verdict_s": round(seconds, 1),
         "as_it_was": before == after,
-        "secret_seen": secret,
+        "secret_seen": secret_seen,
         **({} if results else {"said": output.strip()[-400:]}),
     }
 
@@ -115,10 +117,10 @@ CASES: dict[str, Callable[[], dict[str, Any]]] = {
 
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
-    proof = Proof("look")
+    validation = Proof("look")
     for name in [name for name in CASES if name in sys.argv[1:]] or list(CASES):
-        proof.case(name, CASES[name])
-    return proof.finish()
+        validation.run_case(name, CASES[name])
+    return validation.finish()
 
 
 if __name__ == "__main__":

@@ -64,20 +64,20 @@ def cluster(place: Path, tls: dict[str, str]) -> Iterator[tuple[str, list[psutil
     """Start a scheduler and two workers. Yield the scheduler's address and the three processes."""
     processes: list[psutil.Popen] = []
 
-    def begin(name: str, *words: str) -> None:
+    def start(name: str, *words: str) -> None:
         (place / name).mkdir()
         env = {**os.environ, **tls, "TMPDIR": str(place / name)}
         with (place / f"{name}.log").open("w") as log:
             processes.append(psutil.Popen([sys.executable, "-m", "dask", *words], cwd=place / name, env=env, stdout=log, stderr=log))
 
-    told = place / "scheduler.json"
+    scheduler_file = place / "scheduler.json"
     try:
         where = ["--host", "127.0.0.1", "--port", "0", "--protocol", "tls" if tls else "tcp", *DASHBOARD]
-        begin("scheduler", "scheduler", *where, "--scheduler-file", str(told))
-        wait_for(lambda: told.exists() and told.read_text().endswith("}"), "no scheduler")
-        address = json.loads(told.read_text())["address"]
+        start("scheduler", "scheduler", *where, "--scheduler-file", str(scheduler_file))
+        wait_for(lambda: scheduler_file.exists() and scheduler_file.read_text().endswith("}"), "no scheduler")
+        address = json.loads(scheduler_file.read_text())["address"]
         for name in ("a", "b"):
-            begin(name, "worker", address, "--nthreads", "1", "--no-nanny", "--host", "127.0.0.1", *DASHBOARD)
+            start(name, "worker", address, "--nthreads", "1", "--no-nanny", "--host", "127.0.0.1", *DASHBOARD)
         wait_for(lambda: all("Registered to" in (place / f"{name}.log").read_text() for name in "ab"), "no workers")
         yield address, processes
     finally:
@@ -94,32 +94,32 @@ def series(name: str) -> dict[str, Any]:
         place, store = Path(scratch), Path(scratch) / "store"
         (place / "quorum_store.toml").write_text(FINDING)
         tls = certificates(place) if name.endswith("tls") else {}
-        with cluster(place, tls) as (address, processes), ThreadPoolExecutor(1) as aside:
+        with cluster(place, tls) as (address, processes), ThreadPoolExecutor(1) as pool:
             words = [scratch if word == "." else word for word in line.split()]
-            running = aside.submit(splitbrain, *words, "--scheduler", address, "--store", str(store), env=tls)
+            running = pool.submit(splitbrain, *words, "--scheduler", address, "--store", str(store), env=tls)
             wait_for(lambda: running.done() or any((place / "a").glob("*/store/*/history.jsonl")), "no run on the first worker")
             listening = {each.laddr.ip for process in processes for each in process.net_connections() if each.status == "LISTEN"}
             orphans = processes[1].children()
             processes[1].kill()
-            code, said, _ = running.result()
+            code, output, _ = running.result()
             left = psutil.wait_procs(orphans, WAIT_S)[1]
-        print(said, flush=True)
+        print(output, flush=True)
         rows = [json.loads(text) for path in store.glob(figures) for text in path.read_text().splitlines()]
-        back = sum(any(store.glob(f"**/{row['run']}/history.jsonl")) for row in rows if row.get("run"))
+        returned = sum(any(store.glob(f"**/{row['run']}/history.jsonl")) for row in rows if row.get("run"))
         numbers = sorted(row["number"] for row in rows if "number" in row)
-        whole = len(rows) >= runs and numbers == list(range(1, len(rows) + 1)) if name == "search" else len(rows) == runs
-    came_back = 0 < back == sum(bool(row.get("run")) for row in rows)
-    passed = code == (name == "search") and whole and came_back and bool(orphans) and not left and listening == {"127.0.0.1"}
-    told = {"exit": code, "runs": len(rows), "folders_back": back, "runs_of_the_killed": len(orphans), "left": len(left)}
-    return {"passed": passed, **told, "protocol": address.partition(":")[0], "listening": sorted(listening)}
+        complete = len(rows) >= runs and numbers == list(range(1, len(rows) + 1)) if name == "search" else len(rows) == runs
+    all_returned = 0 < returned == sum(bool(row.get("run")) for row in rows)
+    passed = code == (name == "search") and complete and all_returned and bool(orphans) and not left and listening == {"127.0.0.1"}
+    summary = {"exit": code, "runs": len(rows), "folders_back": returned, "runs_of_the_killed": len(orphans), "left": len(left)}
+    return {"passed": passed, **summary, "protocol": address.partition(":")[0], "listening": sorted(listening)}
 
 
 def main() -> int:
     """Run the series that the command line names, or all of them."""
-    proof = Proof("machines")
+    validation = Proof("machines")
     for name in named(SERIES):
-        proof.case(name, partial(series, name))
-    return proof.finish()
+        validation.run_case(name, partial(series, name))
+    return validation.finish()
 
 
 if __name__ == "__main__":

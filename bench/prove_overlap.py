@@ -84,58 +84,60 @@ class Harnesses:
 
     def __init__(self, project: str, until: float, seed: int) -> None:
         self.project, self.until, self.seed = project, until, seed
-        self.living: dict[int, subprocess.Popen[str]] = {}
-        self.told: Counter[str] = Counter()
-        self.wrong: list[str] = []
+        self.running: dict[int, subprocess.Popen[str]] = {}
+        self.outcomes: Counter[str] = Counter()
+        self.problems: list[str] = []
         self.killed = 0
 
     def run(self) -> None:
         """Inject faults until the time is over and all commands have ended. Kill one command each minute."""
-        threads = [threading.Thread(target=self._one_after_the_other, args=(number,)) for number in range(AT_ONCE)]
+        threads = [threading.Thread(target=self._inject_repeatedly, args=(number,)) for number in range(AT_ONCE)]
         for thread in threads:
             thread.start()
         rng, due = random.Random(self.seed), time.monotonic() + KILL_EVERY_S / 2
         while any(thread.is_alive() for thread in threads):
-            if time.monotonic() > due and self.living:
+            if time.monotonic() > due and self.running:
                 due += KILL_EVERY_S
-                rng.choice(list(self.living.values())).send_signal(signal.SIGKILL)
+                rng.choice(list(self.running.values())).send_signal(signal.SIGKILL)
                 self.killed += 1
             time.sleep(0.2)
 
-    def _one_after_the_other(self, number: int) -> None:
+    def _inject_repeatedly(self, number: int) -> None:
         rng = random.Random(f"{self.seed} {number}")
         kinds = [kind for kind in names("faults") if kind not in DAMAGE | REFUSED | {"command"}]
         while time.monotonic() < self.until:
             kind = rng.choice([*kinds, "damage", rng.choice(sorted(REFUSED))])
             if kind == "damage":
-                whom = ["--nodes", f"{self.project}_scribe_1"]
+                selector = ["--nodes", f"{self.project}_scribe_1"]
                 kind = rng.choice(sorted(DAMAGE))
             else:
-                whom = ["--target", rng.choice(["one", "one", "minority", "majority", "all"])]
-            lasts = rng.choice([3, 6, 10, 15])
-            self._strike(number, kind, ["--compose", self.project, "--for", f"{lasts}s", "--seed", str(rng.randrange(1 << 30)), *whom])
+                selector = ["--target", rng.choice(["one", "one", "minority", "majority", "all"])]
+            duration_s = rng.choice([3, 6, 10, 15])
+            self._inject(
+                number, kind, ["--compose", self.project, "--for", f"{duration_s}s", "--seed", str(rng.randrange(1 << 30)), *selector]
+            )
 
-    def _strike(self, number: int, kind: str, arguments: list[str]) -> None:
+    def _inject(self, number: int, kind: str, arguments: list[str]) -> None:
         argv = [sys.executable, "-P", "-m", "splitbrain", "fault", kind, *arguments, "--json"]
         process = subprocess.Popen(argv, cwd=TOP, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-        self.living[number] = process
+        self.running[number] = process
         try:
-            out, said = process.communicate(timeout=END_S)
+            out, stderr = process.communicate(timeout=END_S)
         except subprocess.TimeoutExpired:
             process.kill()
-            out, said = process.communicate()
-            self.wrong.append(f"{kind}: it did not end within {END_S:g} s")
-        del self.living[number]
+            out, stderr = process.communicate()
+            self.problems.append(f"{kind}: it did not end within {END_S:g} s")
+        del self.running[number]
         if process.returncode == -signal.SIGKILL:
-            self.told["killed"] += 1
+            self.outcomes["killed"] += 1
             return
         line = next((text for text in reversed(out.splitlines()) if text.startswith("{")), "")
-        told = json.loads(line) if line else {}
-        outcome = "in place" if told.get("in_place") else f"not in place: {told.get('why') or said.strip()[-300:]}"
+        result = json.loads(line) if line else {}
+        outcome = "in place" if result.get("in_place") else f"not in place: {result.get('why') or stderr.strip()[-300:]}"
         print(f"    {number} {kind} {' '.join(arguments[6:])}: {outcome}"[:300], flush=True)
-        self.told["in place" if told.get("in_place") else "not in place"] += 1
-        if not told.get("healed", process.returncode == 254) or process.returncode == 255:
-            self.wrong.append(f"{kind} {' '.join(arguments)}: exit {process.returncode}: {told.get('why') or said.strip()[-600:]}")
+        self.outcomes["in place" if result.get("in_place") else "not in place"] += 1
+        if not result.get("healed", process.returncode == 254) or process.returncode == 255:
+            self.problems.append(f"{kind} {' '.join(arguments)}: exit {process.returncode}: {result.get('why') or stderr.strip()[-600:]}")
 
 
 def overlap(seconds: float, seed: int) -> dict[str, object]:
@@ -147,21 +149,21 @@ def overlap(seconds: float, seed: int) -> dict[str, object]:
         deadline = time.monotonic() + SETTLE_S  # the agent of the last killed harness needs time to heal
         while (differs := differences(before, state(name))) and time.monotonic() < deadline:
             time.sleep(2)
-        for line in [*differs, *harnesses.wrong]:
+        for line in [*differs, *harnesses.problems]:
             print(f"    DIFFERS {line}" if line in differs else f"    WRONG {line}", flush=True)
         if differs:
             print(says("docker", "ps", "-a"))
-    figures = {"faults": sum(harnesses.told.values()), **harnesses.told, "seed": seed}
-    return {"passed": not differs and not harnesses.wrong, **figures, "differs": len(differs), "wrong": len(harnesses.wrong)}
+    figures = {"faults": sum(harnesses.outcomes.values()), **harnesses.outcomes, "seed": seed}
+    return {"passed": not differs and not harnesses.problems, **figures, "differs": len(differs), "wrong": len(harnesses.problems)}
 
 
 def main() -> int:
     """Run one case with the given duration and seed."""
-    proof = Proof("overlap")
+    validation = Proof("overlap")
     numbers = [int(text) for text in sys.argv[1:] if text.isdigit()]
     seconds, seed = [*numbers, *(600, 1)[len(numbers) :]][:2]
-    proof.case(f"{seconds} s, seed {seed}", lambda: overlap(seconds, seed))
-    return proof.finish()
+    validation.run_case(f"{seconds} s, seed {seed}", lambda: overlap(seconds, seed))
+    return validation.finish()
 
 
 if __name__ == "__main__":

@@ -45,11 +45,13 @@ def browser(width: int, scheme: str) -> Any:
     driver = shutil.which("chromedriver")  # with an explicit driver, selenium does not download one
     if driver is None:
         sys.exit("chromedriver is not there. Way out: apt-get install chromium-driver")
-    made = webdriver.Chrome(options=options, service=webdriver.ChromeService(driver))
-    made.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": [{"name": "prefers-color-scheme", "value": scheme}]})
+    chrome = webdriver.Chrome(options=options, service=webdriver.ChromeService(driver))
+    chrome.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": [{"name": "prefers-color-scheme", "value": scheme}]})
     if width < 600:
-        made.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", {"width": width, "height": 1600, "deviceScaleFactor": 1, "mobile": True})
-    return made
+        chrome.execute_cdp_cmd(
+            "Emulation.setDeviceMetricsOverride", {"width": width, "height": 1600, "deviceScaleFactor": 1, "mobile": True}
+        )
+    return chrome
 
 
 def look(folder: Path, width: int, scheme: str) -> dict[str, Any]:
@@ -58,27 +60,27 @@ def look(folder: Path, width: int, scheme: str) -> dict[str, Any]:
 
     start = time.perf_counter()
     page = made_page(folder)
-    made_s, size = time.perf_counter() - start, page.stat().st_size
+    build_s, size = time.perf_counter() - start, page.stat().st_size
     driver = browser(width, scheme)
-    ask = driver.execute_script
+    run_script = driver.execute_script
     try:
         driver.get(page.as_uri())
         wait = "const done = arguments[0], ask = () => Bokeh.documents[0]?.is_idle ? done(performance.now()) : setTimeout(ask, 5); ask()"
         drawn_ms = driver.execute_async_script(wait)
-        text_ms = ask("return performance.getEntriesByName('first-contentful-paint')[0]?.startTime ?? -1")
+        text_ms = run_script("return performance.getEntriesByName('first-contentful-paint')[0]?.startTime ?? -1")
         _picture(driver, f"{folder.name}-{width}-{scheme}")
-        whole, wide = ask(TIME_AXIS), ask("return document.documentElement.scrollWidth > innerWidth + 1")
+        full_range, wide = run_script(TIME_AXIS), run_script("return document.documentElement.scrollWidth > innerWidth + 1")
         used = {"zoom": _zooms(driver), "hover": _hovers(driver)}
-        if ask("return document.querySelector('.finding [data-begin]') !== null"):
-            ask("document.querySelector('.finding [data-begin]').click()")
-            near = ask(TIME_AXIS)
-            used["moment"] = near[1] - near[0] <= whole[1] - whole[0]
-        if ask("return document.querySelector('[data-step]') !== null"):
-            ask("document.querySelector('[data-step=\"1\"]').click()")
-            said = "return document.querySelector('[aria-live]').textContent"
-            first = ask(said)
+        if run_script("return document.querySelector('.finding [data-begin]') !== null"):
+            run_script("document.querySelector('.finding [data-begin]').click()")
+            zoomed_range = run_script(TIME_AXIS)
+            used["moment"] = zoomed_range[1] - zoomed_range[0] <= full_range[1] - full_range[0]
+        if run_script("return document.querySelector('[data-step]') !== null"):
+            run_script("document.querySelector('[data-step=\"1\"]').click()")
+            read_announcement = "return document.querySelector('[aria-live]').textContent"
+            first = run_script(read_announcement)
             driver.find_element("css selector", ".steps").send_keys(Keys.ARROW_DOWN)
-            used["step"], used["keys"] = "#" in first, "#" in ask(said) and ask(said) != first
+            used["step"], used["keys"] = "#" in first, "#" in run_script(read_announcement) and run_script(read_announcement) != first
         used["names"] = _named(driver)
         errors = [entry["message"][:200] for entry in driver.get_log("browser") if entry["level"] == "SEVERE"]
         hacked = "HACKED" in driver.title
@@ -89,7 +91,7 @@ def look(folder: Path, width: int, scheme: str) -> dict[str, Any]:
         "errors": errors,
         "used": used,
         "megabytes": round(size / 1e6, 2),
-        "made_s": round(made_s, 2),
+        "made_s": round(build_s, 2),
         "text_ms": round(text_ms),
         "drawn_ms": round(drawn_ms),
     }
@@ -105,9 +107,9 @@ def _picture(driver: Any, name: str) -> None:
 def _named(driver: Any) -> bool:
     """Return whether every control has a name for screen readers, and the page has headings to navigate by."""
     nodes = driver.execute_cdp_cmd("Accessibility.getFullAXTree", {})["nodes"]
-    told = [(node.get("role", {}).get("value"), node.get("name", {}).get("value")) for node in nodes if not node.get("ignored")]
-    usable = [name for role, name in told if role in ("button", "link", "checkbox", "searchbox", "combobox")]
-    return all(usable) and len(usable) > 3 and sum(role == "heading" for role, _ in told) > 2
+    elements = [(node.get("role", {}).get("value"), node.get("name", {}).get("value")) for node in nodes if not node.get("ignored")]
+    usable = [name for role, name in elements if role in ("button", "link", "checkbox", "searchbox", "combobox")]
+    return all(usable) and len(usable) > 3 and sum(role == "heading" for role, _ in elements) > 2
 
 
 def _plot(driver: Any) -> Any:
@@ -127,8 +129,8 @@ def _zooms(driver: Any) -> bool:
     from selenium.webdriver.common.keys import Keys
 
     before = driver.execute_script(TIME_AXIS)
-    turned = ActionChains(driver).key_down(Keys.CONTROL).scroll_from_origin(ScrollOrigin.from_element(_plot(driver)), 0, -300)
-    turned.key_up(Keys.CONTROL).perform()
+    actions = ActionChains(driver).key_down(Keys.CONTROL).scroll_from_origin(ScrollOrigin.from_element(_plot(driver)), 0, -300)
+    actions.key_up(Keys.CONTROL).perform()
     time.sleep(0.5)
     between = driver.execute_script(TIME_AXIS)
     driver.execute_script("document.querySelector('[data-zoom=\"0.5\"]').click()")
@@ -193,29 +195,31 @@ def browse(count: int) -> dict[str, Any]:
         server = subprocess.Popen([*COMMAND, "serve", "--port", "0", "--store", store], stdout=subprocess.PIPE, text=True, cwd=TOP)
         assert server.stdout is not None
         driver = browser(1280, "light")
-        ask = driver.execute_script
+        run_script = driver.execute_script
         try:
             url = server.stdout.readline().split()[0]
             _until(lambda: any('"healthy"' in path.read_text() for path in Path(store).glob("2*-quorum_store-*/events.jsonl")))
             driver.get(url)
-            drawn_ms = ask("return performance.timing.loadEventEnd - performance.timing.navigationStart")
+            drawn_ms = run_script("return performance.timing.loadEventEnd - performance.timing.navigationStart")
             _picture(driver, "serve")
             found = {}
             for where, what in (("words", "running"), ("words", ""), ("verdict", "invalid"), ("verdict", "")):
-                ask("const at = document.getElementById(arguments[0]); at.value = arguments[1]; at.dispatchEvent(new Event('input'));"
+                run_script("const at = document.getElementById(arguments[0]); at.value = arguments[1]; at.dispatchEvent(new Event('input'));"
                     "at.dispatchEvent(new Event('change'))", where, what)  # fmt: skip
-                found[what] = ask("return document.getElementById('count').textContent")
-            ask("document.querySelector('[data-column=\"1\"]').click()")
-            first_row = ask("return document.querySelector('tbody a').textContent")
-            ask("document.querySelectorAll('tbody input').forEach((box, at) => { if (at == 1 || at == 2) box.click() })")
-            ask("document.getElementById('both').click()")
-            _until(lambda: ask("return document.querySelectorAll('section').length") == 2)
+                found[what] = run_script("return document.getElementById('count').textContent")
+            run_script("document.querySelector('[data-column=\"1\"]').click()")
+            first_row = run_script("return document.querySelector('tbody a').textContent")
+            run_script("document.querySelectorAll('tbody input').forEach((box, at) => { if (at == 1 || at == 2) box.click() })")
+            run_script("document.getElementById('both').click()")
+            _until(lambda: run_script("return document.querySelectorAll('section').length") == 2)
             _picture(driver, "compare")
             (folder,) = Path(store).glob("2*-quorum_store-*")
             driver.get(f"{url}run/{folder.name}")
             phases: dict[str, None] = {}
             for _ in range(600):
-                text = ask("return document.getElementById('phase')?.textContent ?? document.querySelector('h1 span')?.textContent ?? ''")
+                text = run_script(
+                    "return document.getElementById('phase')?.textContent ?? document.querySelector('h1 span')?.textContent ?? ''"
+                )
                 if text and text.partition(",")[0] not in phases:
                     phases[text.partition(",")[0]] = None
                     _picture(driver, f"live-{len(phases)}")
@@ -245,18 +249,18 @@ def browse(count: int) -> dict[str, Any]:
 
 def main() -> int:
     """Test the named runs' pages. Without names, test a small run in each style, a large run, a killed run, and a store of 200 runs."""
-    proof = Proof("pages")
-    named = [Path(word).resolve() for word in sys.argv[1:] if not word.startswith("-")]
+    validation = Proof("pages")
+    folders = [Path(word).resolve() for word in sys.argv[1:] if not word.startswith("-")]
     for name, (width, scheme) in LOOKS.items():
-        for folder in named:
-            proof.case(f"{folder.name.split('-', 1)[1]}, {name}", partial(look, folder, width, scheme))
-        if not named:
-            proof.case(name, partial(made, 2_000, width, scheme))
-    if not named:
-        proof.case("100,000 operations", partial(made, 100_000, 1280, "light"))
-        proof.case("a run that was killed", partial(killed, 1280, "light"))
-        proof.case("a store of 200 runs, and one that runs", partial(browse, 200))
-    return proof.finish()
+        for folder in folders:
+            validation.run_case(f"{folder.name.split('-', 1)[1]}, {name}", partial(look, folder, width, scheme))
+        if not folders:
+            validation.run_case(name, partial(made, 2_000, width, scheme))
+    if not folders:
+        validation.run_case("100,000 operations", partial(made, 100_000, 1280, "light"))
+        validation.run_case("a run that was killed", partial(killed, 1280, "light"))
+        validation.run_case("a store of 200 runs, and one that runs", partial(browse, 200))
+    return validation.finish()
 
 
 if __name__ == "__main__":

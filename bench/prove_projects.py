@@ -62,42 +62,49 @@ class Project(NamedTuple):
         """Run a shell command from case.toml on this machine."""
         subprocess.run(["sh", "-ec", command.replace("{project}", self.name)], check=True, stdout=subprocess.DEVNULL)
 
-    def secret(self) -> str:
+    def read_secret(self) -> str:
         """Return the value that must not appear anywhere."""
         settings = dict(line.split("=", 1) for line in (self.folder / ".env").read_text().splitlines() if "=" in line)
         return settings[self.case["secret"]]
 
-    def containers(self) -> list[Any]:
+    def list_containers(self) -> list[Any]:
         """Return each container's name, id, restart count, state and addresses."""
         ids = subprocess.run(["docker", "ps", "-aq", "--filter", f"label=com.docker.compose.project={self.name}"], capture_output=True)
-        shown = json.loads(subprocess.run(["docker", "inspect", *ids.stdout.decode().split()], capture_output=True, check=True).stdout)
-        return sorted(map(_container, shown))
+        inspected = json.loads(subprocess.run(["docker", "inspect", *ids.stdout.decode().split()], capture_output=True, check=True).stdout)
+        return sorted(map(_container, inspected))
 
-    def state(self) -> dict[str, Any]:
+    def read_state(self) -> dict[str, Any]:
         """Return what must be the same before and after a run: the containers and all stored data."""
-        data = {f"{service}: {command}": self._said(service, command) for service, command in self.case["state"]}
-        return {"containers": self.containers(), "data": data}
+        data = {f"{service}: {command}": self._run_in_service(service, command) for service, command in self.case["state"]}
+        return {"containers": self.list_containers(), "data": data}
 
-    def _said(self, service: str, command: str) -> str:
+    def _run_in_service(self, service: str, command: str) -> str:
         inside = ["docker", "exec", f"{self.name}_{service}_1", "timeout", "10", "sh", "-c", command]
-        ended = subprocess.run(inside, capture_output=True, text=True)
-        return ended.stdout if ended.returncode == 0 else f"exit {ended.returncode}: {ended.stderr[-200:]}"
+        result = subprocess.run(inside, capture_output=True, text=True)
+        return result.stdout if result.returncode == 0 else f"exit {result.returncode}: {result.stderr[-200:]}"
 
-    def settled(self) -> dict[str, Any]:
+    def wait_until_settled(self) -> dict[str, Any]:
         """Wait until the system can be tested, its one-off jobs have filled it, and its state no longer changes. Return that state."""
-        deadline, before = time.monotonic() + READY_S, self.state()
+        deadline, before = time.monotonic() + READY_S, self.read_state()
         while time.monotonic() < deadline:
             time.sleep(1)
-            now = self.state()
+            now = self.read_state()
             if now == before and _answered(now) and splitbrain("look", "--compose", self.name)[0] == 0:
                 break
             before = now
         return before
 
 
-def _container(shown: dict[str, Any]) -> list[Any]:
-    addresses = sorted(f"{name} {each['IPAddress']}" for name, each in shown["NetworkSettings"]["Networks"].items())
-    return [shown["Name"], shown["Id"], shown["RestartCount"], shown["State"]["Running"], shown["State"]["Paused"], *addresses]
+def _container(inspected: dict[str, Any]) -> list[Any]:
+    addresses = sorted(f"{name} {each['IPAddress']}" for name, each in inspected["NetworkSettings"]["Networks"].items())
+    return [
+        inspected["Name"],
+        inspected["Id"],
+        inspected["RestartCount"],
+        inspected["State"]["Running"],
+        inspected["State"]["Paused"],
+        *addresses,
+    ]
 
 
 def _answered(state: dict[str, Any]) -> bool:
@@ -106,12 +113,12 @@ def _answered(state: dict[str, Any]) -> bool:
 
 def test(project: Project) -> dict[str, Any]:
     """Test the project with one command."""
-    case, before = project.case, project.settled()
+    case, before = project.case, project.wait_until_settled()
     arguments = shlex.split(case["arguments"].format(project=project.name))
     code, output, seconds = splitbrain("run", "--compose", project.name, *arguments, "--json", timeout_s=250)
-    after = project.state()
+    after = project.read_state()
     results = json.loads(next((line for line in output.splitlines() if line.startswith("{")), "{}"))
-    secret, counts = project.secret(), results.get("counts") or {}
+    secret, counts = project.read_secret(), results.get("counts") or {}
     seen = secret in output or any(secret in path.read_text(errors="replace") for path in (TOP / "store/latest").rglob("*.*"))
     found = code == case["exit"] and set(case["finds"]) <= set(counts)
     found = found or (code == 1 and bool(counts) and set(counts) <= set(case.get("may_find", ())))
@@ -129,27 +136,27 @@ def test(project: Project) -> dict[str, Any]:
 
 def control(project: Project) -> dict[str, Any]:
     """Test the project with the safe setting."""
-    project.settled()
+    project.wait_until_settled()
     with _meanwhile(*(partial(project.shell, command) for command in project.case["control"])):
         return test(project._replace(case={**project.case, "exit": 0, "finds": []}))
 
 
 def left(project: Project) -> dict[str, Any]:
     """Kill a run that has written data, and heal. Then make a run that keeps its data."""
-    before, words = project.settled(), ["run", "--compose", project.name, "--nemesis", "pause"]
+    before, words = project.wait_until_settled(), ["run", "--compose", project.name, "--nemesis", "pause"]
     deadline = time.monotonic() + READY_S
     with subprocess.Popen([sys.executable, "-P", "-m", "splitbrain", *words, "--quiet"], cwd=TOP) as run:
-        while project.state()["data"] == before["data"] and time.monotonic() < deadline:
+        while project.read_state()["data"] == before["data"] and time.monotonic() < deadline:
             time.sleep(0.2)
         for pid in below({run.pid}):
             os.kill(pid, signal.SIGKILL)
-    seen = {"left_by_kill": project.settled() != before}
-    code, said, _ = splitbrain("heal")
-    seen["healed"] = code == 0 and project.settled() == before
+    seen = {"left_by_kill": project.wait_until_settled() != before}
+    code, heal_output, _ = splitbrain("heal")
+    seen["healed"] = code == 0 and project.wait_until_settled() == before
     splitbrain(*words, "--time-limit", "5", "--keep-data")
     splitbrain("heal")
-    seen["kept"] = project.settled()["data"] != before["data"]
-    return {"passed": all(seen.values()), **seen, "heal_said": said.strip()[-400:]}
+    seen["kept"] = project.wait_until_settled()["data"] != before["data"]
+    return {"passed": all(seen.values()), **seen, "heal_said": heal_output.strip()[-400:]}
 
 
 def _difference(before: dict[str, Any], after: dict[str, Any]) -> str:
@@ -158,35 +165,35 @@ def _difference(before: dict[str, Any], after: dict[str, Any]) -> str:
 
 def refuse(project: Project) -> dict[str, Any]:
     """Try runs that must be refused."""
-    case, said, before = project.case, {}, project.settled()
+    case, messages, before = project.case, {}, project.wait_until_settled()
     if case.get("logins", True):
-        said["wrong password"] = _refused(project, "-o password=env:WRONG")
-    said["unknown system"] = _refused(project, "--service web")
+        messages["wrong password"] = _refused(project, "-o password=env:WRONG")
+    messages["unknown system"] = _refused(project, "--service web")
     for more in case.get("refused", ()):
         with _meanwhile(partial(project.shell, more["before"]), partial(project.shell, more["after"])):
-            said[more["what"]] = _refused(project, more.get("arguments", ""))
-    kept = project.state()["data"] == before["data"]
+            messages[more["what"]] = _refused(project, more.get("arguments", ""))
+    kept = project.read_state()["data"] == before["data"]
     container = f"{project.name}_{case.get('silent', case['state'][0][0])}_1"
     with _meanwhile(partial(_signal, container, signal.SIGSTOP), partial(_signal, container, signal.SIGCONT)):
-        said["nothing answers"] = _refused(project, "")
+        messages["nothing answers"] = _refused(project, "")
     down = " ".join(f"{{project}}_{name}" for name in case["down"])
     with _meanwhile(partial(project.shell, f"docker kill {down}"), partial(project.shell, f"docker start {down}")):
-        said["broken already"] = _refused(project, "")
+        messages["broken already"] = _refused(project, "")
     project.compose("stop", "-t", "1")
-    said["not up"] = _refused(project, "")
-    return {"passed": kept and all(each.startswith("refused: ") for each in said.values()), "as_it_was": kept, **said}
+    messages["not up"] = _refused(project, "")
+    return {"passed": kept and all(each.startswith("refused: ") for each in messages.values()), "as_it_was": kept, **messages}
 
 
 def _refused(project: Project, arguments: str) -> str:
     """Try a run that must be refused, and return its message. The message starts with "refused: " if the refusal was correct."""
-    before = project.containers()
+    before = project.list_containers()
     words = ["run", "--compose", project.name, *shlex.split(arguments), "--time-limit", "5"]
     try:
         code, output, seconds = splitbrain(*words, timeout_s=40, env={"WRONG": "guessed", "READS": "reads"})
     except subprocess.TimeoutExpired:
         splitbrain("heal")
         return "WRONG: a run began"
-    changed = "" if before == project.containers() else "changed the containers; "
+    changed = "" if before == project.list_containers() else "changed the containers; "
     right = code == REFUSED and not changed and "Traceback" not in output and len(output.splitlines()) <= 3
     return f"{'refused' if right else f'WRONG (exit {code}, {seconds:.0f} s)'}: {changed}{output.strip()[-600:]}"
 
@@ -213,21 +220,21 @@ PARTS: dict[str, Callable[[Project], dict[str, Any]]] = {"control": control, "te
 def main() -> int:
     """Test the projects that the command line names, or all of them."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the projects are taken down
-    proof, asked = Proof("projects"), [word for word in sys.argv[1:] if not word.startswith("-")]
+    validation, requested = Proof("projects"), [word for word in sys.argv[1:] if not word.startswith("-")]
     for path in sorted((TOP / "bench" / "projects").glob("*/case.toml")):
         folder = path.parent
-        if not {folder.name} & set(asked) and set(asked) - PARTS.keys():
+        if not {folder.name} & set(requested) and set(requested) - PARTS.keys():
             continue
         project = Project(folder, f"sample{folder.name}", tomllib.loads(path.read_text()))
         try:
             project.compose("up", "-d", "--build")
-            for part in [each for each in PARTS if each in asked] or PARTS:
+            for part in [each for each in PARTS if each in requested] or PARTS:
                 if part == "control" and part not in project.case:
                     continue
-                proof.case(f"{folder.name}, {part}", partial(PARTS[part], project))
+                validation.run_case(f"{folder.name}, {part}", partial(PARTS[part], project))
         finally:
             project.compose("down", "-v", "-t", "1")
-    return proof.finish()
+    return validation.finish()
 
 
 if __name__ == "__main__":

@@ -69,26 +69,26 @@ def once(system: str, seed: int) -> dict[str, object]:
     line = next((text for text in output.splitlines() if text.startswith("{")), "{}")
     results = json.loads(line)
     kinds = (results.get("coverage") or {}).get("faults") or {}
-    still = left()
+    leftovers = left()
     return {
-        "passed": code in (0, 2) and not still and bool(results),
+        "passed": code in (0, 2) and not leftovers and bool(results),
         "exit": code,
         "faults": faults,
         "exercised": {kind: facts["exercised"] for kind, facts in kinds.items()},
         "took_s": took_s,
-        "left": still,
+        "left": leftovers,
         **({} if code == 0 else {"reason": results.get("reason") or output.strip()[-300:], "counts": results.get("counts")}),
     }
 
 
 def main() -> int:
     """Run the seeds of each system."""
-    proof = Proof("random")
+    validation = Proof("random")
     runs = next((int(text) for text in sys.argv[1:] if text.isdigit()), RUNS)
     for system in [name for name in SYSTEMS if name in sys.argv[1:]] or list(SYSTEMS):
         for seed in range(1, runs + 1):
-            proof.case(f"{system}, seed {seed}", lambda s=system, n=seed: once(s, n))
-    return proof.finish()
+            validation.run_case(f"{system}, seed {seed}", lambda s=system, n=seed: once(s, n))
+    return validation.finish()
 
 
 if __name__ == "__main__":

@@ -95,12 +95,12 @@ def twice(cluster: str, seed: int) -> dict[str, object]:
     replayed, again = recorded(store)
     if replayed == folder or not first:
         return {"passed": False, "said": output.strip()[-300:]}
-    found, far = differences(first, again), offsets(first, again)
+    found, deviations = differences(first, again), offsets(first, again)
     return {
-        "passed": not found and max(far) <= WITHIN_S,
+        "passed": not found and max(deviations) <= WITHIN_S,
         "faults": len(first),
-        "farthest_ms": round(max(far) * 1e3, 1),
-        "mean_ms": round(sum(far) / len(far) * 1e3, 1),
+        "farthest_ms": round(max(deviations) * 1e3, 1),
+        "mean_ms": round(sum(deviations) / len(deviations) * 1e3, 1),
         "different": found,
         "exits": [code, code_again],
     }
@@ -108,12 +108,12 @@ def twice(cluster: str, seed: int) -> dict[str, object]:
 
 def main() -> int:
     """Run the seeds on each cluster."""
-    proof = Proof("replay")
+    validation = Proof("replay")
     runs = next((int(text) for text in sys.argv[1:] if text.isdigit()), RUNS)
     for cluster in [name for name in SYSTEMS if name in sys.argv[1:]] or list(SYSTEMS):
         for seed in range(1, runs + 1):
-            proof.case(f"{cluster}, seed {seed}", lambda c=cluster, s=seed: twice(c, s))
-    return proof.finish()
+            validation.run_case(f"{cluster}, seed {seed}", lambda c=cluster, s=seed: twice(c, s))
+    return validation.finish()
 
 
 if __name__ == "__main__":

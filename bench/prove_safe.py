@@ -56,9 +56,9 @@ SPARED = {  # the locks assume bounded clock skew; the shop needs a majority of 
 
 def faults(setting: str, seed: int) -> str:
     """Return the value of --nemesis for a setting and seed."""
-    spared = SPARED.get(setting, set())
-    kinds = [name for name in names("faults") if name not in UNPROMISED | spared]
-    return "default" if seed % 2 and not spared else ",".join(Random(seed).sample(kinds, 2))
+    excluded = SPARED.get(setting, set())
+    kinds = [name for name in names("faults") if name not in UNPROMISED | excluded]
+    return "default" if seed % 2 and not excluded else ",".join(Random(seed).sample(kinds, 2))
 
 
 def once(setting: str, seed: int) -> dict[str, object]:
@@ -72,29 +72,29 @@ def once(setting: str, seed: int) -> dict[str, object]:
         return {"passed": False, "exit": None, "exercised": {}, "why": f"it did not end within {DEADLINE_S} s", "line": line}
     results = json.loads(next((text for text in output.splitlines() if text.startswith("{")), "{}"))
     kinds = (results.get("coverage") or {}).get("faults") or {}
-    told = {} if code == 0 else {"reason": results.get("reason") or output.strip()[-300:], "counts": results.get("counts"), "line": line}
+    details = {} if code == 0 else {"reason": results.get("reason") or output.strip()[-300:], "counts": results.get("counts"), "line": line}
     return {
         "passed": code in (0, 2) and bool(results),
         "exit": code,
         "exercised": {kind: facts["exercised"] for kind, facts in kinds.items() if facts["asked"]},
         "run_s": round(seconds, 1),
-        **told,
+        **details,
     }
 
 
 def main() -> int:
     """Make all runs, and print a summary."""
-    proof = Proof("safe")
+    validation = Proof("safe")
     runs = next((int(text) for text in sys.argv[1:] if text.isdigit()), RUNS)
     settings = list(SAFE)
     with ThreadPoolExecutor(AT_ONCE) as pool:
         cases = [(settings[seed // 2 % len(settings)], seed) for seed in range(1, runs + 1)]  # each setting gets an odd and an even seed
-        for _ in pool.map(lambda case: proof.case(f"{case[0]}, seed {case[1]}", lambda: once(*case)), cases):
+        for _ in pool.map(lambda case: validation.run_case(f"{case[0]}, seed {case[1]}", lambda: once(*case)), cases):
             pass  # iterating raises any exception of a case
-    exits = Counter(row["exit"] for row in proof.rows)
-    struck = Counter(kind for row in proof.rows for kind, times in row["exercised"].items() if times)
-    print(f"{exits[0]} valid, {exits[2]} unknown, {exits[1]} alarms; runs in which each kind struck: {dict(struck.most_common())}")
-    return proof.finish()
+    exits = Counter(row["exit"] for row in validation.rows)
+    exercised = Counter(kind for row in validation.rows for kind, times in row["exercised"].items() if times)
+    print(f"{exits[0]} valid, {exits[2]} unknown, {exits[1]} alarms; runs in which each kind struck: {dict(exercised.most_common())}")
+    return validation.finish()
 
 
 if __name__ == "__main__":

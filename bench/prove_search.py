@@ -68,26 +68,26 @@ class Trial:
     """One search that starts from scratch. `how` is its side, "search" or "random"."""
 
     def __init__(self, name: str, how: str, trial: int) -> None:
-        self.name, self.how, self.trial, self.busy, self.said = name, how, trial, False, ""
+        self.name, self.how, self.trial, self.busy, self.error = name, how, trial, False, ""
         self._read()
 
     def _read(self) -> None:
         self.runs = Book(PLACE / self.name / f"search-{self.how}-{self.trial}" / "runs.jsonl").runs
         self.searched_s = max((run.at_s for run in self.runs), default=0.0)
-        self.first = next((run for run in self.runs if self.shows(run)), None)
+        self.first = next((run for run in self.runs if self.shows_finding(run)), None)
 
-    def shows(self, run: Tried) -> bool:
+    def shows_finding(self, run: Tried) -> bool:
         """Return whether a run has the finding's own anomaly. Others, such as a server crash, do not count."""
         return ("lost-write" if FINDINGS[self.name].workload == "set" else "nonlinearizable") in run.broken
 
-    def go_on(self, for_s: float) -> None:
+    def advance(self, for_s: float) -> None:
         """Continue the search for `for_s` seconds. If it fails, keep the end of its output in `error`."""
         seed = list(FINDINGS).index(self.name) * 1_000_000 + self.trial * 10_000  # separate seeds for each finding
         words = [f"{PLACE / self.name}/plan.toml", "--for", f"{for_s:.0f}s", "--seed", str(seed), *SIDES[self.how]]
         words += ["--name", f"{self.how}-{self.trial}", "--store", str(PLACE / self.name), "--no-shrink"]
         words += [] if any(run.broken for run in self.runs) else ["--stop-on-anomaly"]
-        code, said, _ = splitbrain("search", *words, timeout_s=for_s + 900)
-        self.said = "" if code in (0, 1) else " ".join(said.splitlines()[-3:])
+        code, output, _ = splitbrain("search", *words, timeout_s=for_s + 900)
+        self.error = "" if code in (0, 1) else " ".join(output.splitlines()[-3:])
         self._read()
 
 
@@ -98,18 +98,18 @@ class Side:
         self.trials = [Trial(name, how, trial) for trial in range(1, number("trials", 10) + 1)]
         self.cap_s, self.behaviours_s = number("cap", 600), number("behaviours", 1800)
 
-    def left_s(self, trial: Trial) -> float:
+    def compute_remaining_s(self, trial: Trial) -> float:
         """Return how many more seconds a trial must run."""
         firsts = sorted(each.first.at_s if each.first else math.inf for each in self.trials)
         until_s = 0.0 if trial.first else min(self.cap_s, firsts[len(firsts) // 2])
-        return 0.0 if trial.said else max(until_s, self.behaviours_s * (trial.trial == 1)) - trial.searched_s
+        return 0.0 if trial.error else max(until_s, self.behaviours_s * (trial.trial == 1)) - trial.searched_s
 
-    def figures(self) -> dict[str, Any]:
+    def collect_figures(self) -> dict[str, Any]:
         """Return each trial's time to its first anomaly and its total time, and the first trial's behaviour count after each minute."""
         one, runs = self.trials[0], [run for trial in self.trials for run in trial.runs]
         minutes = range(1, int(one.searched_s // 60) + 1)
         return {
-            "passed": not any(trial.said for trial in self.trials),
+            "passed": not any(trial.error for trial in self.trials),
             "finding": one.name,
             "side": one.how,
             "cap_s": self.cap_s,
@@ -117,9 +117,9 @@ class Side:
             "searched_s": [trial.searched_s for trial in self.trials],
             "anomalies": sorted({kind for run in runs for kind in run.broken}),
             "runs": len(runs),
-            "invalid": sum(map(one.shows, runs)),
+            "invalid": sum(map(one.shows_finding, runs)),
             "behaviours": [sum(run.new for run in one.runs if run.at_s <= 60 * minute) for minute in minutes],
-            "said": [trial.said for trial in self.trials if trial.said],
+            "said": [trial.error for trial in self.trials if trial.error],
         }
 
 
@@ -127,28 +127,33 @@ def take_turns(sides: list[Side], until: float, lock: threading.Lock) -> None:
     """Repeatedly continue the trial that has had the least time, until none is due or the time is over."""
     while time.monotonic() < until:
         with lock:
-            due = [(trial, left_s) for side in sides for trial in side.trials if not trial.busy and (left_s := side.left_s(trial)) > 0]
+            due = [
+                (trial, left_s)
+                for side in sides
+                for trial in side.trials
+                if not trial.busy and (left_s := side.compute_remaining_s(trial)) > 0
+            ]
             if not due:
                 return
             trial, left_s = min(due, key=lambda each: (each[0].searched_s // TURN_S, each[0].trial, each[0].name))
             trial.busy = True
-        trial.go_on(min(TURN_S, math.ceil(left_s)))
+        trial.advance(min(TURN_S, math.ceil(left_s)))
         trial.busy = False
 
 
 def main() -> int:
     """Advance all trials, then store a row for each side of each finding."""
-    proof, jobs, until, lock = Proof("search"), number("jobs", 7), time.monotonic() + number("for", 10**9), threading.Lock()
+    validation, jobs, until, lock = Proof("search"), number("jobs", 7), time.monotonic() + number("for", 10**9), threading.Lock()
     for name in named(FINDINGS):
         (PLACE / name).mkdir(parents=True, exist_ok=True)
         write_plan(FINDINGS[name], PLACE / name / "plan.toml")
     sides = {f"{name}, {how}": Side(name, how) for name in named(FINDINGS) for how in SIDES}
     with ThreadPoolExecutor(jobs) as pool:
         list(pool.map(partial(take_turns, list(sides.values()), until), [lock] * jobs))
-    proof.again = True  # progress is kept in the trials' folders, so never reuse a stored row
+    validation.again = True  # progress is kept in the trials' folders, so never reuse a stored row
     for case, side in sides.items():
-        proof.case(case, side.figures)
-    return proof.finish()
+        validation.run_case(case, side.collect_figures)
+    return validation.finish()
 
 
 if __name__ == "__main__":

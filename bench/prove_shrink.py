@@ -39,8 +39,8 @@ SEEDS, REPLAYS = 5, 3
 
 def shows(anomaly: str, store: str, *words: str) -> Path | None:
     """Make a run. Return its folder if it shows the anomaly, else None."""
-    _, said, _ = splitbrain("run", *words, "--store", store, "--quiet", "--json")
-    results = json.loads(next((line for line in said.splitlines() if line.startswith("{")), "{}"))
+    _, output, _ = splitbrain("run", *words, "--store", store, "--quiet", "--json")
+    results = json.loads(next((line for line in output.splitlines() if line.startswith("{")), "{}"))
     return Path(results["path"]) if anomaly in results.get("broken", ()) else None
 
 
@@ -52,19 +52,19 @@ def shrink(anomaly: str, line: str) -> dict[str, Any]:
         if run is None:
             return {"passed": False, "said": f"no {anomaly} in {SEEDS} runs"}
         words = [str(run), "--anomaly", anomaly, "--for", f"{limit_s}s", "--jobs", str(jobs), "--store", store]
-        code, said, _ = splitbrain("shrink", *words, timeout_s=limit_s + 900)
-        print(said, flush=True)
+        code, output, _ = splitbrain("shrink", *words, timeout_s=limit_s + 900)
+        print(output, flush=True)
         if code:
-            return {"passed": False, "said": said.replace(store, "store").splitlines()[-3:]}
-        result = [(text[:8].strip(), text[8:]) for text in said.rpartition("\n\n")[2].splitlines()]
-        told, plan = dict(result), dict(result)["again"].removeprefix("splitbrain run ")
+            return {"passed": False, "said": output.replace(store, "store").splitlines()[-3:]}
+        result = [(text[:8].strip(), text[8:]) for text in output.rpartition("\n\n")[2].splitlines()]
+        summary, plan = dict(result), dict(result)["again"].removeprefix("splitbrain run ")
         with ThreadPoolExecutor(jobs) as pool:
             replayed = sum(map(bool, pool.map(lambda _: shows(anomaly, store, plan), range(REPLAYS))))
         before, after = (len(load_toml(folder / "schedule.toml")["line"]) for folder in (run, run / "shrunk"))
     return {
         "passed": after < before and 2 * replayed > REPLAYS,
         "anomaly": anomaly,
-        **{key: told[key] for key in ("before", "after", "shows", "took")},
+        **{key: summary[key] for key in ("before", "after", "shows", "took")},
         "faults": [text for key, text in result if not key],
         "replayed": replayed,
         "replays": REPLAYS,
@@ -74,10 +74,10 @@ def shrink(anomaly: str, line: str) -> dict[str, Any]:
 
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
-    proof = Proof("shrink")
+    validation = Proof("shrink")
     for name in named(CASES):
-        proof.case(name, partial(shrink, *CASES[name]))
-    return proof.finish()
+        validation.run_case(name, partial(shrink, *CASES[name]))
+    return validation.finish()
 
 
 if __name__ == "__main__":

@@ -35,15 +35,15 @@ def came(code: int, output: str) -> dict[str, Any]:
 
 def main() -> int:
     """Check the named spec, or all of them."""
-    proof = Proof("specs")
+    validation = Proof("specs")
     wanted = next((name for name in sys.argv[1:] if name in OTHERS), "")
     if not wanted:
-        proof.command("spec check", "spec check", 0)
+        validation.run_command("spec check", "spec check", 0)
     store = TOP / "store" / "specs"
     for name in [wanted] if wanted else OTHERS:
         for constants in ("", *OTHERS[name]):
-            proof.command(f"{name} {constants}".strip(), f"spec replay {name} {constants} --store {store}", 0, came)
-    return proof.finish()
+            validation.run_command(f"{name} {constants}".strip(), f"spec replay {name} {constants} --store {store}", 0, came)
+    return validation.finish()
 
 
 if __name__ == "__main__":

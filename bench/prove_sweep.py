@@ -105,7 +105,7 @@ def main() -> int:
     for name in named(SYSTEMS):
         fewest = make_target(Plan(SYSTEMS[name].target)).min_nodes
         for nodes in sorted({max(count, fewest) for count in counts}):
-            proof.case(f"{name} on {nodes}" + (f", only {','.join(ONLY)}" if ONLY else ""), partial(sweep, SYSTEMS[name], nodes))
+            proof.run_case(f"{name} on {nodes}" + (f", only {','.join(ONLY)}" if ONLY else ""), partial(sweep, SYSTEMS[name], nodes))
     return proof.finish()
 
 

@@ -38,8 +38,8 @@ def followed() -> dict[str, Any]:
         folder, wheels = Path(name, "guests"), Path(name, "wheels")
         pip("wheel", "--no-deps", "-w", str(folder), str(TOP))
         platforms = [word for platform in PLATFORMS for word in ("--platform", platform)]
-        found = ["pytest", *map(str, folder.glob("*.whl"))]
-        pip("download", "--only-binary=:all:", "--python-version", PYTHON, *platforms, "-d", str(wheels), *found)
+        packages = ["pytest", *map(str, folder.glob("*.whl"))]
+        pip("download", "--only-binary=:all:", "--python-version", PYTHON, *platforms, "-d", str(wheels), *packages)
         for path in (Path(name), folder, wheels):
             path.chmod(0o777)
         command = ["docker", "run", "--rm", "-i", "--init", "--network", "none", "--user", "1000", "-e", "HOME=/tmp", "-w", "/guests"]
@@ -52,9 +52,9 @@ def followed() -> dict[str, Any]:
 
 def main() -> int:
     """Run the only case."""
-    proof = Proof("tutorial")
-    proof.case("in a clean container", followed)
-    return proof.finish()
+    validation = Proof("tutorial")
+    validation.run_case("in a clean container", followed)
+    return validation.finish()
 
 
 if __name__ == "__main__":

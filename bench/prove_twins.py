@@ -31,12 +31,14 @@ def main() -> int:
         outcomes: Counter[str] = Counter()
         remarks: dict[str, None] = {}
         for nodes, seed in product(NODES, SEEDS):
-            outcome, said = try_broken(name, nodes, seed)
+            outcome, remark = try_broken(name, nodes, seed)
             correct = try_correct(name, nodes, seed)
-            alone = name == "replicas" and nodes == 1 and correct.valid == "unknown"  # it has nothing to compare
-            outcomes.update([outcome, VALID if correct.valid is True else "correct twin unknown, as it must be" if alone else NOT_VALID])
-            if said or outcome == SILENT:
-                remarks[f"{nodes} nodes, {outcome}: {said}"] = None
+            nothing_to_compare = name == "replicas" and nodes == 1 and correct.valid == "unknown"  # it has nothing to compare
+            outcomes.update(
+                [outcome, VALID if correct.valid is True else "correct twin unknown, as it must be" if nothing_to_compare else NOT_VALID]
+            )
+            if remark or outcome == SILENT:
+                remarks[f"{nodes} nodes, {outcome}: {remark}"] = None
             for gap in correct.facts["not_exercised"] if correct.valid is True else [correct.reason]:
                 remarks[f"{nodes} nodes, correct twin: {gap}"] = None
         print(f"{name:28}{describe(outcomes)}", *remarks, sep="\n    ", flush=True)

@@ -25,8 +25,8 @@ def main() -> int:
                 want = MANY
             median_s = statistics.median(first) if first else None
             soon = median_s is not None and median_s < GOAL_S
-            says = f"{found} of {len(off)}" + (f", first after {median_s:.1f} s" if median_s is not None else "")
-            print(f"{target:14} {row.pattern:46} {says}" + ("" if soon or not off else f"  NOT within {GOAL_S:g} s"))
+            summary = f"{found} of {len(off)}" + (f", first after {median_s:.1f} s" if median_s is not None else "")
+            print(f"{target:14} {row.pattern:46} {summary}" + ("" if soon or not off else f"  NOT within {GOAL_S:g} s"))
             if len(off) < want:
                 print(f"{'':14} to be run: ./dev bench matrix {target} --pattern '{row.pattern}' --sides off --seeds {want}")
             good = good and soon and len(off) >= want

@@ -24,9 +24,9 @@ PAIRS, LIMIT_MS = 60, 30.0
 def once(folder: str, *more: str) -> float:
     """Run pytest once, and return the milliseconds it took."""
     start = time.perf_counter()
-    ended = subprocess.run([sys.executable, "-P", "-m", "pytest", "-q", *more], cwd=folder, capture_output=True, text=True)
+    result = subprocess.run([sys.executable, "-P", "-m", "pytest", "-q", *more], cwd=folder, capture_output=True, text=True)
     took = (time.perf_counter() - start) * 1000
-    assert ended.returncode == 5, ended.stdout + ended.stderr  # 5: no tests were collected
+    assert result.returncode == 5, result.stdout + result.stderr  # 5: no tests were collected
     return took
 
 

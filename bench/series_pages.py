@@ -51,11 +51,11 @@ def published() -> Iterator[str]:
     """Return the table of published findings that are not in the track record."""
     lines = []
     for name, (about, source, line) in PUBLISHED.items():
-        if mine := [row for row in rows("hunt") if (row.get("published"), row.get("line")) == (name, line)]:
-            verdicts = [", ".join(row["broken"]) or ("valid" if row["valid"] is True else "unknown") for row in mine]
-            came = "; ".join(f"{verdict}: {verdicts.count(verdict)}" for verdict in sorted(set(verdicts)))
-            tried = f"{counted(len(mine), 'run')}, {sum(row['seconds'] for row in mine) / 60:.0f} min"
-            lines.append((about, source, tried, came, f"`splitbrain run {line}`"))
+        if matching := [row for row in rows("hunt") if (row.get("published"), row.get("line")) == (name, line)]:
+            verdicts = [", ".join(row["broken"]) or ("valid" if row["valid"] is True else "unknown") for row in matching]
+            outcomes = "; ".join(f"{verdict}: {verdicts.count(verdict)}" for verdict in sorted(set(verdicts)))
+            tried = f"{counted(len(matching), 'run')}, {sum(row['seconds'] for row in matching) / 60:.0f} min"
+            lines.append((about, source, tried, outcomes, f"`splitbrain run {line}`"))
         else:
             lines.append((about, source, "not yet", "-", f"`splitbrain run {line}`"))
     return table("finding | source | tried | verdicts | command", lines)
@@ -84,35 +84,35 @@ def _median(side: Row) -> tuple[float, bool]:
     return least, least == statistics.median(math.inf if first_s is None else first_s for first_s, _ in trials)
 
 
-def _speed(ours: tuple[float, bool], drawn: tuple[float, bool]) -> str:
+def _speed(ours: tuple[float, bool], baseline: tuple[float, bool]) -> str:
     """Return how many times as fast the search was as random faults, given the `_median` of each."""
-    bound = {(True, True): "", (True, False): "over ", (False, True): "under "}.get((ours[1], drawn[1]))
-    return "-" if bound is None else f"{bound}{drawn[0] / ours[0]:.1f}"
+    bound = {(True, True): "", (True, False): "over ", (False, True): "under "}.get((ours[1], baseline[1]))
+    return "-" if bound is None else f"{bound}{baseline[0] / ours[0]:.1f}"
 
 
 def comparison() -> Iterator[str]:
     """Yield the table that compares the search with random faults, and a summary."""
     sides = {row["case"]: row for row in rows("search") if row["passed"]}
-    lines, speeds, seen = [], [], []
+    lines, speeds, behaviour_ratios = [], [], []
     for name in SEARCHED:
         if len(both := [sides[case] for how in SIDES if (case := f"{name}, {how}") in sides]) < len(SIDES):
             continue
-        ours, drawn = medians = [_median(side) for side in both]
-        speeds += [drawn[0] / ours[0]] if ours[1] else []
+        ours, baseline = medians = [_median(side) for side in both]
+        speeds += [baseline[0] / ours[0]] if ours[1] else []
         minutes = min(len(side["behaviours"]) for side in both)
         counts = [side["behaviours"][minutes - 1] for side in both] if minutes else []
-        seen += [counts[0] / counts[1]] if counts else []
+        behaviour_ratios += [counts[0] / counts[1]] if counts else []
         firsts = [f"{'' if exact else 'over '}{seconds:.0f} s" for seconds, exact in medians]
         shown = [f"{side['invalid']} of {side['runs']}" for side in both]
-        lines.append((name, *firsts, _speed(ours, drawn), *shown, f"{counts[0]} : {counts[1]} in {minutes} min" if counts else "-"))
-    if not speeds or not seen:
+        lines.append((name, *firsts, _speed(ours, baseline), *shown, f"{counts[0]} : {counts[1]} in {minutes} min" if counts else "-"))
+    if not speeds or not behaviour_ratios:
         yield "Too few trials yet."
         return
     yield from table("finding | first anomaly: search | random | times as fast | runs with it: search | random | behaviours", lines)
     yield ""
     yield (
         f"On the {len(speeds)} of {len(lines)} findings for which it has a median, the search was at least "
-        f"{statistics.geometric_mean(speeds):.1f} times as fast. It saw {statistics.geometric_mean(seen):.2f} times as many behaviours "
+        f"{statistics.geometric_mean(speeds):.1f} times as fast. It saw {statistics.geometric_mean(behaviour_ratios):.2f} times as many behaviours "
         "(geometric means)."
     )
 

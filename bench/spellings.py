@@ -13,32 +13,32 @@ GRUDGE = '[:isolated {"n1" #{"n2" "n3"}, "n2" #{"n1"}, "n3" #{"n1"}}]'
 
 def dumped(path: Path) -> Path:
     """Rewrite the history as Python's json.dumps writes it."""
-    made = path.with_name("dumped.jsonl")
-    with made.open("w", buffering=1 << 20) as file:
+    rewritten = path.with_name("dumped.jsonl")
+    with rewritten.open("w", buffering=1 << 20) as file:
         file.writelines(json.dumps(op) + "\n" for op in _ops(path))
-    return made
+    return rewritten
 
 
 def foreign(path: Path) -> Path:
     """Rewrite the history with json.dumps, sorted fields, an extra field, a nemesis, CRLF, and no line ending after the last line."""
-    made = path.with_name("foreign.jsonl")
-    with made.open("w", buffering=1 << 20, newline="") as file:
+    rewritten = path.with_name("foreign.jsonl")
+    with rewritten.open("w", buffering=1 << 20, newline="") as file:
         for op in _with_nemesis(path):
             file.write(("\r\n" if op["index"] else "") + json.dumps({**op, "try": 1}, sort_keys=True))
-    return made
+    return rewritten
 
 
 def of_jepsen(path: Path) -> Path:
     """Rewrite the history as Jepsen's history.edn since 2022: records, a nemesis, and an error for each unsuccessful operation."""
-    made = path.with_name("history.edn")
-    with made.open("w", buffering=1 << 20) as file:
+    rewritten = path.with_name("history.edn")
+    with rewritten.open("w", buffering=1 << 20) as file:
         for op in _with_nemesis(path):
             nemesis = op["process"] == "nemesis"
             process, value = (":nemesis", GRUDGE if op["value"] else "nil") if nemesis else (op["process"], _edn(op["value"]))
             error = "" if nemesis or op["type"] in ("invoke", "ok") else ', :error [:timeout "no answer"]'
             fields = f":index {op['index']}, :time {op['time']}, :type :{op['type']}, :process {process}, :f :{op['f']}, :value {value}"
             file.write(f"#jepsen.history.Op{{{fields}{error}}}\n")
-    return made
+    return rewritten
 
 
 def _ops(path: Path) -> Iterator[dict[str, Any]]:

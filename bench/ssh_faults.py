@@ -40,12 +40,12 @@ async def links(cluster: SshCluster, hosts: Hosts) -> None:
     with Far(far, address):
         pairs = [(a, b) for a in NAMES for b in NAMES if a != b]
         found = await plane.cut("1", pairs)
-        apart = (max(found["applied"].values()) - min(found["applied"].values())) / 1e6
-        every = f"of 100 datagrams; all hosts within {apart:.1f} ms"
-        await rows.row("partition, all links of 3 nodes", found, 100, lambda s: f"{s['came']} {every}")
-        await rows.worse()
+        spread_ms = (max(found["applied"].values()) - min(found["applied"].values())) / 1e6
+        summary = f"of 100 datagrams; all hosts within {spread_ms:.1f} ms"
+        await rows.measure_fault("partition, all links of 3 nodes", found, 100, lambda s: f"{s['came']} {summary}")
+        await rows.measure_degraded_links()
         await carried(plane, near, address)
-        await resets(plane, near, address, rows.whole)
+        await resets(plane, near, address, rows.describe_link)
 
 
 async def carried(plane: Any, near: list[str], address: str) -> None:
@@ -60,26 +60,26 @@ async def carried(plane: Any, near: list[str], address: str) -> None:
 async def resets(plane: Any, near: list[str], address: str, whole: Any) -> None:
     """Reset idle connections between two hosts, and measure how soon they fail. `whole()` describes the healed link."""
     command = [*near, sys.executable, "-I", "-c", TALK.format(address, 9100)]
-    talkers = [await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE) for _ in range(IDLE)]
-    for talker in talkers:
-        assert talker.stdout is not None
-        await talker.stdout.readline()
+    clients = [await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE) for _ in range(IDLE)]
+    for client in clients:
+        assert client.stdout is not None
+        await client.stdout.readline()
     start = time.monotonic()
     found = await plane.reset("1", BOTH)
-    said = {(await talker.communicate())[0].strip() for talker in talkers}
+    errors = {(await client.communicate())[0].strip() for client in clients}
     late_ms = (time.monotonic() - start) * 1e3
-    assert found["in_place"] and said == {b"ConnectionResetError"}, (found, said)
+    assert found["in_place"] and errors == {b"ConnectionResetError"}, (found, errors)
     add("reset", "ssh", found["mechanism"], f"{IDLE} idle connections: ECONNRESET within {late_ms:.0f} ms", await whole())
 
 
 async def measure() -> None:
     """Start three hosts, and run all measurements on them."""
-    with tempfile.TemporaryDirectory() as made:
-        hosts = Hosts(Path(made) / "home")
+    with tempfile.TemporaryDirectory() as temporary:
+        hosts = Hosts(Path(temporary) / "home")
         os.environ.update(hosts.env)
         nodes = [Node(name, i) for i, name in enumerate(NAMES)]
-        places = (Path(made) / "logs", Path(made) / "work")
-        spec = ClusterSpec(Echo({}), {}, nodes, f"sf{os.getpid()}", *places, lambda *_: None, print, ssh=Ssh((",".join(NAMES),)))
+        folders = (Path(temporary) / "logs", Path(temporary) / "work")
+        spec = ClusterSpec(Echo({}), {}, nodes, f"sf{os.getpid()}", *folders, lambda *_: None, print, ssh=Ssh((",".join(NAMES),)))
         cluster = SshCluster(spec)
         try:
             await cluster.up()

@@ -55,8 +55,8 @@ def of_registers(history: History, verdict: Verdict, initial: Any, nil: str = "v
     )
     for text, _ in found.most_common(1):
         value = msgspec.json.decode(text)
-        says = f"assumes that {what} starts as {_json(initial)}; if it starts as {text}: {as_option('initial', value)}"
-        yield Otherwise({"initial": value}, says)
+        hint = f"assumes that {what} starts as {_json(initial)}; if it starts as {text}: {as_option('initial', value)}"
+        yield Otherwise({"initial": value}, hint)
     if nil == "value" and any(_reads_null(history, anomaly) for anomaly in verdict.anomalies):
         yield _UNKNOWN
     if what == "a register" and any(anomaly.key is None and _has_pairs(history, anomaly) for anomaly in verdict.anomalies):
@@ -72,8 +72,8 @@ def of_several(history: History, verdict: Verdict, initial: Any) -> Iterator[Oth
     found = {str(msgspec.json.decode(key)): msgspec.json.decode(value) for key, value in _found_first(history, verdict.anomalies)}
     if found:
         start = {**(initial or {}), **found}
-        says = f"assumes that every register starts as null; if they start as {_json(start)}: {as_option('initial', start)}"
-        yield Otherwise({"initial": start}, says)
+        hint = f"assumes that every register starts as null; if they start as {_json(start)}: {as_option('initial', start)}"
+        yield Otherwise({"initial": start}, hint)
 
 
 def _found_first(history: History, anomalies: Sequence[Anomaly], initial: Any = None, nil: str = "value") -> list[tuple[str, str]]:
@@ -84,12 +84,12 @@ def _found_first(history: History, anomalies: Sequence[Anomaly], initial: Any = 
     """
     if history.txns is not None and (initial is None or type(initial) is int):
         return _found_first_by_columns(history.txns, anomalies, initial)
-    asked: dict[tuple[str, str], int] = {}  # (key, value) -> index of the first quoted completion that read it
+    first_reads: dict[tuple[str, str], int] = {}  # (key, value) -> index of the first quoted completion that read it
     for anomaly in anomalies:
         for op in _quoted(history, anomaly):
             for f, key, value in _micro(op, anomaly.key) if op.type == OK else ():
                 if f == "r":
-                    asked[key, value] = min(op.index, asked.get((key, value), op.index))
+                    first_reads[key, value] = min(op.index, first_reads.get((key, value), op.index))
     columns = history.columns
     if (
         columns is not None
@@ -97,35 +97,35 @@ def _found_first(history: History, anomalies: Sequence[Anomaly], initial: Any = 
         and not columns.result.any()
         and (initial is None or type(initial) is int)
     ):
-        return _not_written(columns, dict(zip(asked, columns.rows(list(asked.values())).tolist(), strict=True)), initial, nil)
-    at, last = 0, max(asked.values(), default=-1)
+        return _not_written(columns, dict(zip(first_reads, columns.rows(list(first_reads.values())).tolist(), strict=True)), initial, nil)
+    at, last = 0, max(first_reads.values(), default=-1)
     keyed = any(anomaly.key is not None for anomaly in anomalies)
     written, confirmed = set[str](), 0
     known = None if nil == "unknown" and initial is None else _json(initial)
     if history.by_sessions:
-        for pair, op in _writes_of(history, asked.copy(), keyed):
-            if pair in asked and (op.index < asked[pair] or op.process != history.ops[asked[pair]].process):
-                del asked[pair]  # another session's write may have come first, wherever it is in the file
-        if asked and (sessions := session_columns(history)) is not None:
-            return list(asked) if known is None or _confirmed(sessions, initial, last) <= len(asked) else []
-    while at <= last and asked:
+        for pair, op in _writes_of(history, first_reads.copy(), keyed):
+            if pair in first_reads and (op.index < first_reads[pair] or op.process != history.ops[first_reads[pair]].process):
+                del first_reads[pair]  # another session's write may have come first, wherever it is in the file
+        if first_reads and (sessions := session_columns(history)) is not None:
+            return list(first_reads) if known is None or _confirmed(sessions, initial, last) <= len(first_reads) else []
+    while at <= last and first_reads:
         for op in history.ops[at : min(at + BLOCK, last)]:
             if op.is_client and op.type in (INVOKE, OK):
                 for f, key, value in _micro(op, _key_of(op.value, keyed)):
                     if f == "w" and op.type == INVOKE:
                         written.add(key)
-                        if asked.get((key, value), -1) > op.index:
-                            del asked[key, value]
+                        if first_reads.get((key, value), -1) > op.index:
+                            del first_reads[key, value]
                     elif f == "r" and op.type == OK:
                         confirmed += value == known and key not in written
         at += BLOCK
-    return list(asked) if confirmed <= len(asked) else []
+    return list(first_reads) if confirmed <= len(first_reads) else []
 
 
 def _writes_of(history: History, pairs: Collection[tuple[str, str]], keyed: bool) -> Iterator[tuple[tuple[str, str], Op]]:
     """Yield ((key, value), invocation) for each invocation that writes one of these pairs."""
     sessions = session_columns(history)
-    for op in history.ops if sessions is None else sessions.writing([tuple(map(msgspec.json.decode, pair)) for pair in pairs]):
+    for op in history.ops if sessions is None else sessions.find_writers([tuple(map(msgspec.json.decode, pair)) for pair in pairs]):
         if op.is_client and op.type == INVOKE:
             yield from (((key, value), op) for f, key, value in _micro(op, _key_of(op.value, keyed)) if f == "w" and (key, value) in pairs)
 
@@ -138,7 +138,7 @@ def _confirmed(sessions: SessionColumns, initial: Any, last: int) -> int:
     # Flatten the transactions: for each micro-op, `owner` is its transaction and `place` its row in the columns.
     owner = np.repeat(np.arange(len(size)), size)
     place = np.repeat(sessions.start[: len(size)] - (np.cumsum(size) - size), size) + np.arange(len(owner))
-    write, key, found = sessions.write[place], sessions.key[place], sessions.holding(initial)[place]
+    write, key, found = sessions.write[place], sessions.key[place], sessions.match_value(initial)[place]
     reads = np.flatnonzero(found & ~write & sessions.ok[owner])
     writes = np.flatnonzero(write & np.isin(key, key[reads]))[::-1]
     begun = dict(zip(key[writes].tolist(), owner[writes].tolist(), strict=True))  # the first writer of each key
@@ -156,17 +156,17 @@ def _not_written(columns: Columns, asked: Mapping[tuple[str, str], int], initial
     writes = np.flatnonzero(~reads & (columns.kind == TYPES.index(INVOKE)))
     begun = np.full(columns.keys, len(columns.kind), np.int64)
     begun[columns.key[writes[::-1]]] = writes[::-1]  # the first write of each key
-    told = []
+    candidates = []
     for pair, at in asked.items():
         before = writes[: np.searchsorted(writes, at)]
         same = (columns.key[before] == columns.key[at]) & (columns.value[before] == columns.value[at])
         if not (same & (columns.null[before] == columns.null[at])).any():
-            told.append(pair)
+            candidates.append(pair)
     found = np.flatnonzero(reads[: max(asked.values(), default=0)])
     found = found[columns.kind[found] == TYPES.index(OK)]
     known = columns.null[found] if initial is None else ~columns.null[found] & (columns.value[found] == initial)
     confirmed = 0 if nil == "unknown" and initial is None else int((known & (found < begun[columns.key[found]])).sum())
-    return told if confirmed <= len(told) else []
+    return candidates if confirmed <= len(candidates) else []
 
 
 def _found_first_by_columns(columns: TxnColumns, anomalies: Sequence[Anomaly], initial: int | None) -> list[tuple[str, str]]:
@@ -185,22 +185,22 @@ def _found_first_by_columns(columns: TxnColumns, anomalies: Sequence[Anomaly], i
     writes, reads = np.flatnonzero(f), np.flatnonzero((f == 0) & (columns.outcome[owner] == TYPES.index(OK)))
     begun = np.full(len(columns.key_texts[0]), len(columns.kind), np.int64)
     begun[key[writes[::-1]]] = columns.call[owner[writes[::-1]]]  # the first write of each key
-    asked: dict[tuple[int, int], int] = {}
+    first_reads: dict[tuple[int, int], int] = {}
     for txn in txns.tolist():
         for m in range(int(columns.first[txn]), int(columns.first[txn] + columns.size[txn])):
             if columns.f[m] == 0:
                 found = int(columns.key[m]), int(columns.value[m])
-                asked[found] = min(int(columns.done[txn]), asked.get(found, len(columns.kind)))
-    last = max(asked.values(), default=-1)
-    of_keys = writes[np.isin(key[writes], [one for one, _ in asked])]
+                first_reads[found] = min(int(columns.done[txn]), first_reads.get(found, len(columns.kind)))
+    last = max(first_reads.values(), default=-1)
+    of_keys = writes[np.isin(key[writes], [one for one, _ in first_reads])]
     for at in of_keys.tolist():
-        if asked.get((int(key[at]), int(value[at])), -1) > columns.call[owner[at]]:
-            del asked[int(key[at]), int(value[at])]
+        if first_reads.get((int(key[at]), int(value[at])), -1) > columns.call[owner[at]]:
+            del first_reads[int(key[at]), int(value[at])]
     known = columns.done[owner[reads[value[reads] == (NULL if initial is None else initial)]]]
     of_known = key[reads[value[reads] == (NULL if initial is None else initial)]]
     confirmed = int(((known < begun[of_known]) & (known < last)).sum())
-    told = [(_json(columns.key_name(one)), _json(columns.element(held))) for one, held in asked]
-    return told if confirmed <= len(told) else []
+    candidates = [(_json(columns.key_name(one)), _json(columns.element(held))) for one, held in first_reads]
+    return candidates if confirmed <= len(candidates) else []
 
 
 def _key_of(value: Any, keyed: bool) -> Any:
@@ -266,10 +266,10 @@ def noted(history: History, nil: str) -> History:
     return history if nil == "value" else History(without_nil(history.ops), history.header)
 
 
-def _nothing(given: Any, asked: Any) -> bool:
+def _nothing(response: Any, request: Any) -> bool:
     """Return whether a read returned null. With Jepsen's tuples that is [key, null], the same as the request."""
-    value = given.get("value") if has_named_key(given) else given
-    return value is None or (is_pair(value) and value[1] is None and value == asked)
+    value = response.get("value") if has_named_key(response) else response
+    return value is None or (is_pair(value) and value[1] is None and value == request)
 
 
 def columns_without_nil(columns: Columns) -> Columns:

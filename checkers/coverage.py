@@ -94,28 +94,28 @@ class Coverage:
         facts["not_exercised"] = [gap.text for gap in gaps if gap not in decisive]
         if reasons:
             return Verdict("unknown", reason="; ".join(reasons), facts=facts)
-        silent = [kind for kind, kind_facts in faults.items() if not kind_facts["possible"] or not kind_facts["exercised"]]
-        said = [f"{kind} was not tested: {faults[kind]['why'] or 'drawn, but never both in place and exercised'}" for kind in silent]
-        said += [str(event.get("says")) for event in idle if faults.get(str(event.get("fault")), {}).get("why") != event.get("says")]
-        return Verdict(True, reason="; ".join(said), facts=facts)
+        untested = [kind for kind, kind_facts in faults.items() if not kind_facts["possible"] or not kind_facts["exercised"]]
+        notes = [f"{kind} was not tested: {faults[kind]['why'] or 'drawn, but never both in place and exercised'}" for kind in untested]
+        notes += [str(event.get("says")) for event in idle if faults.get(str(event.get("fault")), {}).get("why") != event.get("says")]
+        return Verdict(True, reason="; ".join(notes), facts=facts)
 
 
-def _kind_facts(kind: str, asked: dict[str, Any], intervals: Sequence[FaultInterval]) -> dict[str, Any]:
+def _kind_facts(kind: str, request: dict[str, Any], intervals: Sequence[FaultInterval]) -> dict[str, Any]:
     of_kind = [interval for interval in intervals if interval.kind == kind]
-    whys = Counter(interval.why for interval in of_kind if not interval.in_place and interval.why)
-    told = [interval.evidence for interval in of_kind if interval.in_place]
-    whole = {node: why for evidence in told for node, why in (evidence.get("left_whole") or {}).items()}
-    along = {name: None for evidence in told for names in (evidence.get("along") or {}).values() for name in names}
+    failure_reasons = Counter(interval.why for interval in of_kind if not interval.in_place and interval.why)
+    evidences = [interval.evidence for interval in of_kind if interval.in_place]
+    unaffected = {node: why for evidence in evidences for node, why in (evidence.get("left_whole") or {}).items()}
+    along = {name: None for evidence in evidences for names in (evidence.get("along") or {}).values() for name in names}
     return {
-        **({"left_whole": whole} if whole else {}),
+        **({"left_whole": unaffected} if unaffected else {}),
         **({"along": list(along)} if along else {}),
-        "possible": bool(asked.get("possible", True)),
+        "possible": bool(request.get("possible", True)),
         "asked": len(of_kind),
         "in_place": sum(interval.in_place for interval in of_kind),
         "exercised": sum(interval.in_place and interval.exercised for interval in of_kind),
-        "mechanism": str(asked.get("mechanism", "")),
-        "drawn": bool(asked.get("drawn", False)),  # by a random mix, not by name
-        "why": str(asked.get("why") or (whys.most_common(1)[0][0] if whys else "")),
+        "mechanism": str(request.get("mechanism", "")),
+        "drawn": bool(request.get("drawn", False)),  # by a random mix, not by name
+        "why": str(request.get("why") or (failure_reasons.most_common(1)[0][0] if failure_reasons else "")),
     }
 
 

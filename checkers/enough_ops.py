@@ -31,8 +31,8 @@ def find_missing_ops(
     for require in context.requires:
         if require.where != "final":
             yield from (gap for part in parts if (gap := _find_shortage(history, require, has_fixed_load(context), *part)))
-        elif lacking := nodes_without_final(require.f, require.per_node, history, context):
-            yield Gap(f"no final {require.f} succeeded on {', '.join(lacking)}", essential=True)
+        elif missing_nodes := nodes_without_final(require.f, require.per_node, history, context):
+            yield Gap(f"no final {require.f} succeeded on {', '.join(missing_nodes)}", essential=True)
 
 
 def mask_during(history: History, spans: Sequence[tuple[int, int]]) -> Mask:

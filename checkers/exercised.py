@@ -45,8 +45,8 @@ def find_workload_gaps(conditions: Sequence[WorkloadCondition] | None, history: 
     threads = next((event.get("threads", 0) for event in context.events if event.get("event") == "clients"), 0)
     for condition in conditions:
         if isinstance(condition, FinalRead):
-            if lacking := nodes_without_final(condition.f, 1, history, context):
-                yield describe_gap(f"no final {condition.f} succeeded on {', '.join(lacking)}", condition.hint, condition.essential)
+            if missing_nodes := nodes_without_final(condition.f, 1, history, context):
+                yield describe_gap(f"no final {condition.f} succeeded on {', '.join(missing_nodes)}", condition.hint, condition.essential)
             continue
         if isinstance(condition, Overlap):
             ops = _select(history, condition.first, condition.second or condition.first, NEVER)
@@ -96,11 +96,13 @@ def find_overlaps(ops: Iterable[Op], condition: Overlap) -> Iterator[Op]:
             for slot in slots:
                 begun[slot] = begun.get(slot, 0) + 1
             continue
-        mine = pending.pop(op.process, {})
+        own_slots = pending.pop(op.process, {})
         unsent = op.type == FAIL and str(op.error).startswith("no-client")
-        if op.type == OK and any(begun.get((key, 1 - side), 0) - ((key, 1 - side) in mine) > was for (key, side), was in mine.items()):
+        if op.type == OK and any(
+            begun.get((key, 1 - side), 0) - ((key, 1 - side) in own_slots) > ended_before for (key, side), ended_before in own_slots.items()
+        ):
             yield op
-        for slot in mine:
+        for slot in own_slots:
             if unsent:
                 begun[slot] -= 1
             else:

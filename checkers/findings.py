@@ -31,7 +31,7 @@ class Findings:
         self.broken: set[str] = set()
         self._models: set[str] = set()
         self._implied: frozenset[str] | None = None  # for the expected model; computed at the first finding
-        self._shown: dict[tuple[str, bool], list[Anomaly]] = {}  # by type, and whether they violate the expected model
+        self._reported: dict[tuple[str, bool], list[Anomaly]] = {}  # by type, and whether they violate the expected model
 
     def add(
         self, type_: str, rules_out: Sequence[str], tell: Callable[[], Anomaly], *, always: bool = False, allowed: bool = False
@@ -45,10 +45,10 @@ class Findings:
         """
         self.counts[type_] += 1
         self._models.update(rules_out)
-        breaks = type_ not in self.harmless and not allowed and (always or not rules_out or self._promises(rules_out))
+        breaks = type_ not in self.harmless and not allowed and (always or not rules_out or self._implies_any(rules_out))
         if breaks:
             self.broken.add(type_)
-        shown = self._shown.setdefault((type_, breaks), [])
+        shown = self._reported.setdefault((type_, breaks), [])
         if len(shown) < SHOWN:
             anomaly = tell()
             anomaly.rules_out, anomaly.allowed = list(rules_out), not breaks
@@ -61,7 +61,7 @@ class Findings:
         not cover.
         """
         order = sorted(self.counts, key=lambda type_: (type_ not in self.broken, self.severity.index(type_)))
-        anomalies = [anomaly for type_ in order for anomaly in self._of(type_)]
+        anomalies = [anomaly for type_ in order for anomaly in self._get_reported(type_)]
         counts = {type_: self.counts[type_] for type_ in order}
         violated = weakest(model for model, implied in table().implies.items() if implied & self._models) if self._models else []
         if self.broken:
@@ -77,11 +77,11 @@ class Findings:
         reason = "; ".join(reason for reason in reasons if reason)
         return Verdict("unknown" if unknown else True, reason, anomalies, counts, violated, facts=facts)
 
-    def _of(self, type_: str) -> list[Anomaly]:
+    def _get_reported(self, type_: str) -> list[Anomaly]:
         """Return the anomalies of a type that are reported, violations first."""
-        return [*self._shown.get((type_, True), ()), *self._shown.get((type_, False), ())][:SHOWN]
+        return [*self._reported.get((type_, True), ()), *self._reported.get((type_, False), ())][:SHOWN]
 
-    def _promises(self, models: Sequence[str]) -> bool:
+    def _implies_any(self, models: Sequence[str]) -> bool:
         """Return whether the expected model implies one of these. If no model is expected, the strictest is assumed."""
         if not self.expected:
             return True

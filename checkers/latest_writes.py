@@ -26,23 +26,23 @@ def latest_writes(
     if start is None:
         return []
     last: dict[Hashable, dict[str, Behind]] = {}
-    for one in sorted(behind, key=lambda one: one.read.call):
-        invoked = history.ops[one.read.call]
+    for measured in sorted(behind, key=lambda measured: measured.read.call):
+        invoked = history.ops[measured.read.call]
         if invoked.time >= start and invoked.node is not None:
-            last.setdefault(one.key, {})[invoked.node] = one
-    read = {node for by_node in last.values() for node in by_node}
-    found, final, gone = AtEnd("keys"), set[int](), set[Hashable]()
+            last.setdefault(measured.key, {})[invoked.node] = measured
+    read_nodes = {node for by_node in last.values() for node in by_node}
+    found, final, lost_keys = AtEnd("keys"), set[int](), set[Hashable]()
     for key, by_node in last.items():
-        if key in written and by_node.keys() == read:
-            shown = {node: () if one.versions[0] else (key,) for node, one in by_node.items()}
-            gone |= found.add((key,), shown, [*read, *context.nodes])
-            final |= {one.read.call for one in by_node.values()}
-    late = [one for one in behind if one.versions[0] and one.read.call not in final]
-    found.late, found.late_reads, found.reads = len({one.key for one in late}), len(late), len(behind)
-    found.late_s = max((round(one.nanoseconds[0] / 1e9, 6) for one in late), default=None)
-    reads: dict[Hashable, list[Shown]] = {key: [] for key in gone}
-    for one in behind if gone else ():
-        if one.key in gone:
-            reads[one.key].append(Shown(one.read.call, int(one.read.ret), () if one.versions[0] else (one.key,)))
-    found.lost = moments((gap for key in sorted(gone, key=str) for gap in gaps({key: written[key]}, reads[key])), history)
+        if key in written and by_node.keys() == read_nodes:
+            shown = {node: () if measured.versions[0] else (key,) for node, measured in by_node.items()}
+            lost_keys |= found.add((key,), shown, [*read_nodes, *context.nodes])
+            final |= {measured.read.call for measured in by_node.values()}
+    late = [measured for measured in behind if measured.versions[0] and measured.read.call not in final]
+    found.late, found.late_reads, found.reads = len({measured.key for measured in late}), len(late), len(behind)
+    found.late_s = max((round(measured.nanoseconds[0] / 1e9, 6) for measured in late), default=None)
+    reads: dict[Hashable, list[Shown]] = {key: [] for key in lost_keys}
+    for measured in behind if lost_keys else ():
+        if measured.key in lost_keys:
+            reads[measured.key].append(Shown(measured.read.call, int(measured.read.ret), () if measured.versions[0] else (measured.key,)))
+    found.lost = moments((gap for key in sorted(lost_keys, key=str) for gap in gaps({key: written[key]}, reads[key])), history)
     return [found] if found.acknowledged else []

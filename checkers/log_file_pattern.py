@@ -56,11 +56,11 @@ class LogFilePattern:
                 facts["files"] += 1
                 facts["lines"] += len(lines)
                 for number, text in matches(lines, self.pattern):
-                    findings.add(MATCH, (), partial(self._tell, node, name, number, text))
-        asked = "" if self.file == "*" else f" whose name is {self.file}"
-        return findings.verdict(facts, "" if facts["files"] else f"there are no logs of nodes{asked}")
+                    findings.add(MATCH, (), partial(self._build_anomaly, node, name, number, text))
+        name_clause = "" if self.file == "*" else f" whose name is {self.file}"
+        return findings.verdict(facts, "" if facts["files"] else f"there are no logs of nodes{name_clause}")
 
-    def _tell(self, node: str, name: str, number: int, text: str) -> Anomaly:
+    def _build_anomaly(self, node: str, name: str, number: int, text: str) -> Anomaly:
         witness = {"node": node, "file": name, "line": number, "text": text, "pattern": self.pattern}
         return Anomaly(MATCH, f"{node}, {name}, line {number}: {text.strip()[:300]}", witness=witness)
 

@@ -41,19 +41,19 @@ class NotRecovered:
             for event in context.events
             if event.get("event") == "not-recovered" and event["node"] not in damaged
         ]
-        asked = [op for op in history.of_nemesis() if _asked(op)]
-        lost = [anomaly.witness["node"] for anomaly in anomalies]
-        if lost and (ours := _still_broken(asked, context, lost)):
-            why = f"{', '.join(lost)} did not serve again, which proves nothing, because not all faults could be healed: {ours}"
+        final_heals = [op for op in history.of_nemesis() if _asked(op)]
+        down_nodes = [anomaly.witness["node"] for anomaly in anomalies]
+        if down_nodes and (remaining := _still_broken(final_heals, context, down_nodes)):
+            why = f"{', '.join(down_nodes)} did not serve again, which proves nothing, because not all faults could be healed: {remaining}"
             return Verdict("unknown", reason=why)
         if anomalies:
             return Verdict(False, anomalies=anomalies, counts={"not-recovered": len(anomalies)})
         if not context.is_run:
             return Verdict(True)
-        if not asked:
+        if not final_heals:
             return Verdict("unknown", reason="the run ended before all faults were healed and every node was asked whether it serves again")
-        if asked[-1].type != OK:
-            return Verdict("unknown", reason=f"not all faults could be healed: {asked[-1].error}")
+        if final_heals[-1].type != OK:
+            return Verdict("unknown", reason=f"not all faults could be healed: {final_heals[-1].error}")
         return Verdict(True)
 
 
@@ -62,13 +62,13 @@ def _asked(op: Op) -> bool:
     return op.process == NEMESIS and op.type != INVOKE and op.f == "heal" and isinstance(op.value, dict) and "not_recovered" in op.value
 
 
-def _still_broken(asked: list[Op], context: CheckContext, lost: list[str]) -> str:
+def _still_broken(final_heals: list[Op], context: CheckContext, down_nodes: list[str]) -> str:
     """Describe the faults, ours or another harness's, that remained after the final heal. Return "" if there were none."""
-    evidence = (asked[-1].value.get("evidence") or {}) if asked else {}
+    evidence = (final_heals[-1].value.get("evidence") or {}) if final_heals else {}
     left = [str(why) for why in (*evidence.get("ours", ()), *evidence.get("others", ()))]
     healing = False
     for event in context.events:
         healing = healing or (event.get("event") == "phase" and event.get("phase") == "heal")
-        if healing and event.get("event") == "start-failed" and event.get("node") in lost:  # Docker, not the service, failed
+        if healing and event.get("event") == "start-failed" and event.get("node") in down_nodes:  # Docker, not the service, failed
             left.append(str(event.get("says")))
     return "; ".join(dict.fromkeys(left))

@@ -40,9 +40,9 @@ def find_fault_gaps(declared: Declared, intervals: Sequence[FaultInterval], hist
     for kind, goal in goals:
         if text := _describe_unmet(goal, kind, faults[kind], history, context):
             yield describe_gap(text, goal.hint, goal.essential)
-    behind = {node for event in context.events if event.get("event") == "backends" for node in event["nodes"]}
-    if behind and faults and not any(behind & nodes_of(each.value) for of_kind in faults.values() for each in of_kind):
-        yield Gap(f"no fault hit the services that the clients' nodes connect to: {', '.join(sorted(behind))}")
+    backends = {node for event in context.events if event.get("event") == "backends" for node in event["nodes"]}
+    if backends and faults and not any(backends & nodes_of(each.value) for of_kind in faults.values() for each in of_kind):
+        yield Gap(f"no fault hit the services that the clients' nodes connect to: {', '.join(sorted(backends))}")
 
 
 def _find_failover_gaps(

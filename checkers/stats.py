@@ -51,26 +51,28 @@ class Stats:
         ok_fraction  {f: the fraction of attempts that succeeded}
         by_phase     for a run, {phase: {f: {"ok", "fail", "info"}}}
         """
-        opened, by_f, errors = history.shared.get(self.name) or tally(history)
-        for f, count in opened.items():
+        invocations, by_f, errors = history.shared.get(self.name) or tally(history)
+        for f, count in invocations.items():
             ended = by_f.setdefault(f, Counter())
             ended["info"] += count - sum(ended.values())
         facts: dict[str, Any] = {
-            "ops": sum(opened.values()),
+            "ops": sum(invocations.values()),
             "by_f": {f: {kind: counts[kind] for kind in ("ok", "fail", "info")} for f, counts in sorted(by_f.items())},
             "errors": dict(sorted(errors.items(), key=lambda item: (-item[1], item[0]))[:8]),
         }
-        facts["ok_fraction"] = {f: round(by_f[f]["ok"] / count, 4) for f, count in sorted(opened.items()) if count}
+        facts["ok_fraction"] = {f: round(by_f[f]["ok"] / count, 4) for f, count in sorted(invocations.items()) if count}
         if context.phases:
             facts["by_phase"] = _by_phase(history, context.phases)
-        if not opened:
+        if not invocations:
             return Verdict("unknown", reason="the history has no client op, so it proves nothing", facts=facts)
         if self.unproved:
             return Verdict("unknown", reason=self.unproved, facts=facts)
-        barren = sorted(f for f in opened if not by_f[f]["ok"])
-        if context.is_run and barren:
+        never_succeeded = sorted(f for f in invocations if not by_f[f]["ok"])
+        if context.is_run and never_succeeded:
             worst = next((error for error in facts["errors"]), "no error was recorded")
-            return Verdict("unknown", reason=f"no {barren[0]} succeeded ({opened[barren[0]]} were tried; {worst})", facts=facts)
+            return Verdict(
+                "unknown", reason=f"no {never_succeeded[0]} succeeded ({invocations[never_succeeded[0]]} were tried; {worst})", facts=facts
+            )
         return Verdict(True, facts=facts)
 
 
@@ -121,14 +123,14 @@ def _tally(ops: Sequence[Op]) -> Tally:
     counts = Counter(map(kind, ops))
     counts.subtract(Counter(kind(op) for op in ops if not op.is_client))
     by_f: dict[str, Counter[str]] = {}
-    opened: Counter[str] = Counter()
+    invocations: Counter[str] = Counter()
     for (f, type_), count in (+counts).items():
         if type_ == INVOKE:
-            opened[f] = count
+            invocations[f] = count
         else:
             by_f.setdefault(f, Counter())[type_] = count
     errors = Counter([f"{op.type}: {str(op.error)[:120]}" for op in ops if op.error is not None and op.is_client and op.type != INVOKE])
-    return opened, by_f, errors
+    return invocations, by_f, errors
 
 
 def _tally_outline(history: History) -> Tally:
@@ -146,9 +148,9 @@ def _tally_columns(columns: Columns) -> Tally:
     shape = (len(columns.fs), len(TYPES))
     counts = np.bincount(columns.f.astype(np.int64) * len(TYPES) + columns.kind, minlength=shape[0] * shape[1]).reshape(shape)
     named = list(zip(columns.fs, counts, strict=True))
-    opened = Counter({f: int(row[0]) for f, row in named if row[0]})
+    invocations = Counter({f: int(row[0]) for f, row in named if row[0]})
     by_f = {f: Counter(dict(zip(TYPES[1:], map(int, row[1:]), strict=True))) for f, row in named if row[1:].any()}
-    return opened, by_f, _shortened(columns.error_texts())
+    return invocations, by_f, _shortened(columns.error_texts())
 
 
 def _shortened(texts: Counter[tuple[str, str]]) -> Counter[str]:

@@ -42,11 +42,11 @@ class UnexpectedExit:
 
 def _unexpected(events: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
     """Yield the exit events that no fault excuses."""
-    may: dict[str, tuple[frozenset[str], bool]] = {}  # fault id -> its nodes, and whether its damage is permanent
+    excuses: dict[str, tuple[frozenset[str], bool]] = {}  # fault id -> its nodes, and whether its damage is permanent
     for event in events:
         if event.get("event") == "may-exit":
-            may[event["token"]] = frozenset(event["nodes"]), bool(event["for_good"])
-        elif event.get("event") == "may-exit-no-more" and not may.get(event["token"], (frozenset(), False))[1]:
-            may.pop(event["token"], None)
-        elif event.get("event") == "unexpected-exit" and not any(event.get("node") in nodes for nodes, _ in may.values()):
+            excuses[event["token"]] = frozenset(event["nodes"]), bool(event["for_good"])
+        elif event.get("event") == "may-exit-no-more" and not excuses.get(event["token"], (frozenset(), False))[1]:
+            excuses.pop(event["token"], None)
+        elif event.get("event") == "unexpected-exit" and not any(event.get("node") in nodes for nodes, _ in excuses.values()):
             yield event

@@ -51,13 +51,13 @@ class Deadline:
     """A time limit that starts now. When it expires it is extended as far as the load then justifies, unless it is `fixed`."""
 
     def __init__(self, limit_s: float, fixed: bool = False) -> None:
-        self._start, self._plain_s, self._fixed = time.monotonic(), limit_s, fixed
+        self._start, self._unscaled_s, self._fixed = time.monotonic(), limit_s, fixed
         self.limit_s = limit_s
 
     def left(self) -> float:
         """Return the seconds until the deadline, or 0 if it has passed."""
         if not self._fixed and time.monotonic() >= self._start + self.limit_s:
-            self.limit_s = max(self.limit_s, stretch(self._plain_s))
+            self.limit_s = max(self.limit_s, stretch(self._unscaled_s))
         return max(0.0, self._start + self.limit_s - time.monotonic())
 
     async def wait(self, *futures: asyncio.Future[Any]) -> None:

@@ -45,7 +45,7 @@ def meant(text: str, known: Sequence[Known]) -> list[Known]:
     """Return the entry that `text` names, all entries of the group that it names, or []. Raise UsageError if it is ambiguous."""
     folded = fold(text)
     # In order of precedence: exact matches, normalized matches, then a prefix of a container id.
-    ways: Sequence[Callable[[Known], bool]] = (
+    matchers: Sequence[Callable[[Known], bool]] = (
         lambda each: text == each.key,
         lambda each: text == each.name,
         lambda each: text == each.group,
@@ -54,8 +54,8 @@ def meant(text: str, known: Sequence[Known]) -> list[Known]:
         lambda each: folded in map(fold, each.also),
         lambda each: bool(_ID.fullmatch(text.lower())) and any(len(a) == _WHOLE_ID and a.startswith(text.lower()) for a in each.also),
     )
-    for number, way in enumerate(ways):
-        if found := [each for each in known if text and way(each)]:
+    for number, matches in enumerate(matchers):
+        if found := [each for each in known if text and matches(each)]:
             # rules 3 and 6 (name, id) must match only once
             if (len(found) > 1 and number in (3, 6)) or len({each.home for each in found}) > 1:
                 raise UsageError(f"{text!r} may be {' or '.join(each.name for each in found)}", way_out="write the whole name")
@@ -69,8 +69,8 @@ def all_meant(texts: Iterable[str], known: Sequence[Known]) -> tuple[list[Known]
     missing: list[str] = []
     for text in texts:
         for part in [text] if meant(text, known) else filter(None, _BETWEEN.split(text)):
-            found += (some := meant(part, known))
-            missing += [] if some else [part]
+            found += (resolved := meant(part, known))
+            missing += [] if resolved else [part]
     return found, missing
 
 

@@ -392,12 +392,12 @@ def own_name(client: type, capability: type, method: str) -> str:
     named: Mapping[str, str] = next((table[base] for base in capability.__mro__ if method in table.get(base, ())), {})
     name = named.get(method, method)
     if method in named and not callable(getattr(client, name, None)):
-        seen = f"{client.__name__}.capability_methods has {name!r} for {capability.__name__}.{method}, and there is no such method"
-        raise UsageError(seen, way_out=f"name a method of {client.__name__}")
+        message = f"{client.__name__}.capability_methods has {name!r} for {capability.__name__}.{method}, and there is no such method"
+        raise UsageError(message, way_out=f"name a method of {client.__name__}")
     for known, own in table.items():
         if unknown := sorted(own.keys() - set(methods(known))):
-            seen = f"{client.__name__}.capability_methods names {unknown[0]!r}, which is not a method of {known.__name__}"
-            raise UsageError(seen, way_out=f"its methods: {', '.join(methods(known))}")
+            message = f"{client.__name__}.capability_methods names {unknown[0]!r}, which is not a method of {known.__name__}"
+            raise UsageError(message, way_out=f"its methods: {', '.join(methods(known))}")
     return name
 
 

@@ -69,10 +69,10 @@ class Model(msgspec.Struct):
 @cache
 def known_models() -> dict[str, Model]:
     """Return all registered models by their names for `--as`."""
-    together: dict[str, Model] = {}
+    models: dict[str, Model] = {}
     for name in names("models"):
-        together.update(find("models", name))
-    return together
+        models.update(find("models", name))
+    return models
 
 
 class Phase(msgspec.Struct):

@@ -14,37 +14,37 @@ from pathlib import Path
 
 def install_hint(package: str, extra: str = "") -> str:
     """Return the command that installs a package here. `extra` is the extra of Splitbrain that includes it, if any."""
-    home, python, named = Path(sys.prefix), shlex.quote(sys.executable), shlex.quote(package)
-    if (home / "pipx_metadata.json").is_file():
-        return f"pipx inject {shlex.quote(home.name)} {named}"
-    if (home / "uv-receipt.toml").is_file():
-        lasting = f"install {shlex.quote(f'splitbrain[{extra}]')} or add" if extra else "add"
-        return f"uv pip install --python {python} {named} (to keep it across upgrades, {lasting} --with {named} in `uv tool install`)"
+    prefix, python, quoted = Path(sys.prefix), shlex.quote(sys.executable), shlex.quote(package)
+    if (prefix / "pipx_metadata.json").is_file():
+        return f"pipx inject {shlex.quote(prefix.name)} {quoted}"
+    if (prefix / "uv-receipt.toml").is_file():
+        persistent = f"install {shlex.quote(f'splitbrain[{extra}]')} or add" if extra else "add"
+        return f"uv pip install --python {python} {quoted} (to keep it across upgrades, {persistent} --with {quoted} in `uv tool install`)"
     if _has_pip():
-        return f"{python} -m pip install {named}"
-    if _made_by_uv(home):
-        return f"uv pip install --python {python} {named}"
-    return f"{python} -m ensurepip" + ("" if package == "pip" else f" && {python} -m pip install {named}")
+        return f"{python} -m pip install {quoted}"
+    if _made_by_uv(prefix):
+        return f"uv pip install --python {python} {quoted}"
+    return f"{python} -m ensurepip" + ("" if package == "pip" else f" && {python} -m pip install {quoted}")
 
 
 def uninstall_hint(package: str) -> str:
     """Return the command that removes a package here."""
-    home, python, named = Path(sys.prefix), shlex.quote(sys.executable), shlex.quote(package)
-    if (home / "pipx_metadata.json").is_file():
-        return f"pipx uninject {shlex.quote(home.name)} {named}"
+    prefix, python, quoted = Path(sys.prefix), shlex.quote(sys.executable), shlex.quote(package)
+    if (prefix / "pipx_metadata.json").is_file():
+        return f"pipx uninject {shlex.quote(prefix.name)} {quoted}"
     if _has_pip():
-        return f"{python} -m pip uninstall {named}"
-    if _made_by_uv(home):
-        return f"uv pip uninstall --python {python} {named}"
-    return f"{python} -m ensurepip && {python} -m pip uninstall {named}"
+        return f"{python} -m pip uninstall {quoted}"
+    if _made_by_uv(prefix):
+        return f"uv pip uninstall --python {python} {quoted}"
+    return f"{python} -m ensurepip && {python} -m pip uninstall {quoted}"
 
 
 def _has_pip() -> bool:
     return importlib.util.find_spec("pip") is not None
 
 
-def _made_by_uv(home: Path) -> bool:
+def _made_by_uv(prefix: Path) -> bool:
     try:
-        return any(line.partition("=")[0].strip() == "uv" for line in (home / "pyvenv.cfg").read_text().splitlines())
+        return any(line.partition("=")[0].strip() == "uv" for line in (prefix / "pyvenv.cfg").read_text().splitlines())
     except OSError:
         return False

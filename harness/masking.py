@@ -143,10 +143,10 @@ def mask_data(value: Any) -> Any:
 def mask_value(value: Any) -> Any:
     """Mask registered secrets in a value that checkers compare. Masks are numbered, so different values stay different."""
 
-    def number(found: re.Match[str]) -> str:
+    def numbered_mask(found: re.Match[str]) -> str:
         return f"{MASK}{_known.numbers.setdefault(found[0], len(_known.numbers) + 1)}{MASK}"
 
-    return _map_strings(value, lambda text: pattern.sub(number, text) if (pattern := _pattern_for(text)) else text)
+    return _map_strings(value, lambda text: pattern.sub(numbered_mask, text) if (pattern := _pattern_for(text)) else text)
 
 
 def _pattern_for(text: str) -> re.Pattern[str] | None:

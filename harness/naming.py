@@ -25,10 +25,10 @@ def named(text: str, names: Names) -> str:
 
 
 def _line(line: str, names: Names) -> str:
-    ours, said, theirs = line.partition(LOGGED if LOGGED in line else SAID)
+    message, marker, quoted_output = line.partition(LOGGED if LOGGED in line else SAID)
     for node, name in names.items():
-        ours = ours.replace(f"{node} ({name})", node)  # avoid repeating the name
-    return _NODE.sub(lambda found: names.get(found[0], found[0]), ours) + said + theirs
+        message = message.replace(f"{node} ({name})", node)  # avoid repeating the name
+    return _NODE.sub(lambda found: names.get(found[0], found[0]), message) + marker + quoted_output
 
 
 def renamed(value: Any, names: Names, texts: bool = True) -> Any:

@@ -31,12 +31,12 @@ class Option(NamedTuple):
         """Convert a text or TOML value to the option's type. Raise UsageError, saying what is allowed, if it is invalid."""
         kind = self.kind or (type(self.default) if self.default is not None else str)
         try:
-            read = _as(kind, value)
+            converted = _as(kind, value)
         except (TypeError, ValueError) as error:
             raise UsageError(f"option {name}={value!r} is not a {kind.__name__}", way_out=f"give {name} as {self.shape()}") from error
-        if self.choices and read not in self.choices:
+        if self.choices and converted not in self.choices:
             raise UsageError(f"option {name}={value!r} is not known", way_out=f"use one of {self.shape()}")
-        return read
+        return converted
 
     def shape(self) -> str:
         """Return the allowed values, or the name of the type, as text."""

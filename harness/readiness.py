@@ -36,10 +36,10 @@ async def await_ready(target: Target, cluster: Cluster, access: Callable[[str], 
     waiting = await _not_ready(target, cluster, access, deadline)
     if waiting:
         limit_s = round(deadline.limit_s, 3)
-        node, (says, tries) = next(iter(waiting.items()))
+        node, (last_reply, tries) = next(iter(waiting.items()))
         others = f" (nor were {', '.join(list(waiting)[1:])})" if len(waiting) > 1 else ""
         raise SetupError(
-            f"{node} was not ready within {limit_s:g} s{others}: {says}, {tries} tries{quote_log(folder / 'logs', node)}",
+            f"{node} was not ready within {limit_s:g} s{others}: {last_reply}, {tries} tries{quote_log(folder / 'logs', node)}",
             f"nothing was run, the logs are in {folder / 'logs' / node}",
             f"read that log; on a slow machine try -o ready_timeout={2 * limit_s:g}",
         )
@@ -58,13 +58,13 @@ async def recovered(
     deadline = _start_ready_timeout(target)
     waiting = await _not_ready(target, cluster, access, deadline)
     down = await find_still_down(target, cluster, access, list(waiting))  # a node may have come back while its probe was stuck
-    lost = [
+    unrecovered = [
         {"node": node, "waited_s": round(deadline.limit_s, 3), "says": waiting[node][0] + (quote_log(logs, node) if logs else "")}
         for node in down
     ]
-    for fields in lost:
+    for fields in unrecovered:
         events.emit("not-recovered", fields)
-    return lost
+    return unrecovered
 
 
 async def find_still_down(target: Target, cluster: Cluster, access: Callable[[str], Access], nodes: Sequence[str]) -> list[str]:
@@ -94,32 +94,32 @@ async def _until_ready(target: Target, cluster: Cluster, access: Access, deadlin
     """Poll one node. Return None once it is ready, or (its last reply, tries) if time runs out or its service has exited."""
     if access.node.name in apart(cluster):
         return None
-    says, tries = "it was never asked", 0
+    last_reply, tries = "it was never asked", 0
     while left_s := deadline.left():
         tries += 1
         limit_s = min(stretch(ANSWER_LIMIT_S), max(0.1, left_s))
         try:
             answer = await asyncio.wait_for(asked(target.ready, access), limit_s)
         except TimeoutError:  # a last try that was cut short is less informative than the one before
-            answer = says if tries > 1 and limit_s < ANSWER_LIMIT_S else "it did not answer"
+            answer = last_reply if tries > 1 and limit_s < ANSWER_LIMIT_S else "it did not answer"
         except SetupError:
             raise  # waiting is useless
         except Exception as error:  # the target's probe may fail in any way; its error is shown
-            users = mistake(error)
-            if users is not None and isinstance(error, CERTAIN):
-                raise users from error
-            answer = users.seen if users is not None else f"{type(error).__name__}: {error}"
+            user_error = mistake(error)
+            if user_error is not None and isinstance(error, CERTAIN):
+                raise user_error from error
+            answer = user_error.seen if user_error is not None else f"{type(error).__name__}: {error}"
         if answer is None:
             return None
-        says = answer
+        last_reply = answer
         status = None
         try:
             status = await cluster.status(access.node.name)
         except LostError as error:  # it cannot recover, so stop waiting
-            return f"{error.seen} ({says})", tries
+            return f"{error.seen} ({last_reply})", tries
         except Exception:
             pass
         if status is not None and not status.running and status.exit_code is not None and tries > 3:
-            return f"its service ended with code {status.exit_code} ({says})", tries
+            return f"its service ended with code {status.exit_code} ({last_reply})", tries
         await asyncio.sleep(ASK_EVERY_S)
-    return says, tries
+    return last_reply, tries

@@ -64,8 +64,8 @@ class NeedsCode(UsageError):
 
     def __init__(self, code: Sequence[str]) -> None:
         self.code = list(dict.fromkeys(code))
-        seen = f"this run is not known to be yours, and it names code that would be executed: {', '.join(map(describe_code, self.code))}"
-        super().__init__(seen, way_out=f"read that code; if you trust it, add {ALLOW_CODE}")
+        message = f"this run is not known to be yours, and it names code that would be executed: {', '.join(map(describe_code, self.code))}"
+        super().__init__(message, way_out=f"read that code; if you trust it, add {ALLOW_CODE}")
 
 
 def describe_code(name: str) -> str:
@@ -80,8 +80,8 @@ def split_file(name: str) -> tuple[str, str] | None:
     """Split the name of a Python file into (`my.py`, `:Class` or ""). Return None for any other name."""
     if name.endswith(".py"):
         return name, ""
-    stem, found, wanted = name.rpartition(".py:")
-    return (f"{stem}.py", f":{wanted}") if found else None
+    stem, found, class_name = name.rpartition(".py:")
+    return (f"{stem}.py", f":{class_name}") if found else None
 
 
 @cache
@@ -109,13 +109,13 @@ def declared(kind: str, constant: str) -> dict[str, Any]:
 
     Third-party packages that cannot be imported are left out; `find` reports their error.
     """
-    said = {}
+    values = {}
     for name, point in sorted(_points(kind).items()):
         with suppress(Exception):
             module = _module(point.value)
             if constant in vars(module):
-                said[name] = vars(module)[constant]
-    return said
+                values[name] = vars(module)[constant]
+    return values
 
 
 @cache
@@ -142,8 +142,8 @@ def find(kind: str, name: str, accept: Callable[[Any], bool] | None = None) -> A
         except (ImportError, AttributeError, ValueError, TypeError) as error:
             raise UsageError(f"{name} cannot be loaded: {error}", way_out="check module and class") from error
     singular = kind.rstrip("s")
-    there = ", ".join(names(kind)) or "none"
-    raise UsageError(f"there is no {singular} {name!r}", way_out=f"there are: {there}; or give a file, ./my.py:Class")
+    available = ", ".join(names(kind)) or "none"
+    raise UsageError(f"there is no {singular} {name!r}", way_out=f"there are: {available}; or give a file, ./my.py:Class")
 
 
 def _loaded_point(point: EntryPoint) -> Any:
@@ -151,8 +151,8 @@ def _loaded_point(point: EntryPoint) -> Any:
         return point.load()
     except Exception as error:  # third-party code may fail in any way
         package = point.dist.name if point.dist else point.module
-        seen = f"{point.name} of the package {package} cannot be loaded: {type(error).__name__}: {error}"
-        raise UsageError(seen, way_out=f"repair or remove it: {uninstall_hint(package)}") from error
+        message = f"{point.name} of the package {package} cannot be loaded: {type(error).__name__}: {error}"
+        raise UsageError(message, way_out=f"repair or remove it: {uninstall_hint(package)}") from error
 
 
 def own_class(name: str) -> tuple[str, Any]:
@@ -172,21 +172,21 @@ def check_consistency(name: str) -> None:
             find("consistency", rule)(name)
 
 
-def _from_file(path: Path, wanted: str, kind: str, accept: Callable[[Any], bool] | None) -> Any:
+def _from_file(path: Path, class_name: str, kind: str, accept: Callable[[Any], bool] | None) -> Any:
     module = _loaded(path)
-    if wanted:
-        if not hasattr(module, wanted):
-            raise UsageError(f"{path} has no class {wanted!r}", way_out=f"it has: {', '.join(_own(module)) or 'none'}")
-        return getattr(module, wanted)
+    if class_name:
+        if not hasattr(module, class_name):
+            raise UsageError(f"{path} has no class {class_name!r}", way_out=f"it has: {', '.join(_own(module)) or 'none'}")
+        return getattr(module, class_name)
     singular = kind.rstrip("s")
     fits = accept or FITS.get(kind, lambda value: True)
     found = [name for name in _own(module) if fits(getattr(module, name))]
     if not found:
-        there = f"it has: {', '.join(_own(module))}; " if _own(module) else ""
-        raise UsageError(f"{path} has no class that could be a {singular}", way_out=f"{there}`splitbrain list` shows {kind} to look at")
+        available = f"it has: {', '.join(_own(module))}; " if _own(module) else ""
+        raise UsageError(f"{path} has no class that could be a {singular}", way_out=f"{available}`splitbrain list` shows {kind} to look at")
     if len(found) != 1:
-        seen = f"{path} has {len(found)} classes that could be a {singular}: {', '.join(found)}"
-        raise UsageError(seen, way_out=f"name one: {path}:{found[-1]}")
+        message = f"{path} has {len(found)} classes that could be a {singular}: {', '.join(found)}"
+        raise UsageError(message, way_out=f"name one: {path}:{found[-1]}")
     return getattr(module, found[0])
 
 
@@ -205,8 +205,8 @@ def _loaded(path: Path) -> Any:
         spec.loader.exec_module(module)
     except ModuleNotFoundError as error:
         top = str(error.name).partition(".")[0]
-        way_out = install_hint(PACKAGES.get(top, top))
-        raise UsageError(f"{path} imports {error.name}, which is not installed where Splitbrain runs", way_out=way_out) from error
+        hint = install_hint(PACKAGES.get(top, top))
+        raise UsageError(f"{path} imports {error.name}, which is not installed where Splitbrain runs", way_out=hint) from error
     except (Exception, SystemExit) as error:  # a user's file may fail in any way, or call sys.exit
         line = next((f"line {e.tb_lineno}" for e in _frames(error) if e.tb_frame.f_code.co_filename == str(path)), "")
         raise UsageError(f"{path} cannot be loaded: {type(error).__name__}: {error} {line}".rstrip(), way_out="correct the file") from error

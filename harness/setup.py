@@ -49,8 +49,8 @@ def _refuse_masked(plan: Plan) -> None:
     for flag, options in (("-o", plan.target_options), ("-w", plan.workload_options)):
         for name, value in options.items():
             if MASK in passwords_in(str(value)):
-                again = f"export NAME=THE_WHOLE_VALUE, and add -o {name}=env:NAME" if flag == "-o" else f"add -w {name}=THE_WHOLE_VALUE"
-                raise UsageError(f"the option {name} was stored without its password: {value}", way_out=f"{again} to `splitbrain run`")
+                hint = f"export NAME=THE_WHOLE_VALUE, and add -o {name}=env:NAME" if flag == "-o" else f"add -w {name}=THE_WHOLE_VALUE"
+                raise UsageError(f"the option {name} was stored without its password: {value}", way_out=f"{hint} to `splitbrain run`")
 
 
 def workload_class(plan: Plan, target: type[Target] | Target) -> type[Workload]:
@@ -59,8 +59,10 @@ def workload_class(plan: Plan, target: type[Target] | Target) -> type[Workload]:
     if not name:
         client = target.client_class() if isinstance(target, Target) else None
         fitting = [each for each in names("workloads") if client is None or fits(client, each)]
-        seen = f"target {target.name} names no workload of its own"
-        raise UsageError(seen, way_out=f"choose one that its client can serve: --workload {'|'.join(fitting)}" if fitting else NO_METHODS)
+        message = f"target {target.name} names no workload of its own"
+        raise UsageError(
+            message, way_out=f"choose one that its client can serve: --workload {'|'.join(fitting)}" if fitting else NO_METHODS
+        )
     found: type[Workload] = find("workloads", name)
     return found
 
@@ -81,9 +83,9 @@ def check_fit(target: Target, cls: type[Workload], options: Mapping[str, Any]) -
     """Raise UsageError, listing the workloads that would fit, if the target's client lacks what the workload needs."""
     needs = cls.needs(options)
     client = target.client_class()
-    if lacking := missing(client, needs):
+    if missing_methods := missing(client, needs):
         raise UsageError(
-            f"workload {cls.name} needs the capability {needs.__name__}, but {target.name}'s client has no {', '.join(lacking)}",
+            f"workload {cls.name} needs the capability {needs.__name__}, but {target.name}'s client has no {', '.join(missing_methods)}",
             way_out=f"workloads that it can serve: {', '.join(served(client)) or 'none'}",
         )
 
@@ -104,8 +106,8 @@ def served(client: type) -> list[str]:
     for name in names("workloads"):
         cls: type[Workload] = find("workloads", name)
         defaults = {key: option.default for key, option in cls.options.items()}
-        ways = {"": defaults, **{f" -w {key}=true": {**defaults, key: True} for key, default in defaults.items() if default is False}}
-        found += [name + option for option, options in ways.items() if _has(client, cls.needs(options))][:1]
+        variants = {"": defaults, **{f" -w {key}=true": {**defaults, key: True} for key, default in defaults.items() if default is False}}
+        found += [name + option for option, options in variants.items() if _has(client, cls.needs(options))][:1]
     return found
 
 

@@ -33,8 +33,8 @@ async def asked(method: Callable[..., Awaitable[T]], *arguments: Any) -> T:
 
     if inspect.iscoroutinefunction(method):
         return await method(*arguments)
-    answer: Any = await _in_thread(method, *arguments)
-    return await answer if inspect.isawaitable(answer) else answer  # type: ignore[no-any-return]
+    outcome: Any = await _in_thread(method, *arguments)
+    return await outcome if inspect.isawaitable(outcome) else outcome  # type: ignore[no-any-return]
 
 
 async def _in_thread(method: Callable[..., Any], *arguments: Any) -> Any:
@@ -44,19 +44,19 @@ async def _in_thread(method: Callable[..., Any], *arguments: Any) -> Any:
     import threading
     from concurrent.futures import Future
 
-    answer: Future[Any] = Future()
+    outcome: Future[Any] = Future()
 
     def call() -> None:
-        if answer.set_running_or_notify_cancel():
+        if outcome.set_running_or_notify_cancel():
             try:
-                answer.set_result(method(*arguments))
+                outcome.set_result(method(*arguments))
             except StopIteration as error:  # an asyncio future cannot hold it
-                answer.set_exception(RuntimeError("StopIteration").with_traceback(error.__traceback__))
+                outcome.set_exception(RuntimeError("StopIteration").with_traceback(error.__traceback__))
             except BaseException as error:
-                answer.set_exception(error)
+                outcome.set_exception(error)
 
     threading.Thread(target=contextvars.copy_context().run, args=(call,), daemon=True).start()
-    return await asyncio.wrap_future(answer)
+    return await asyncio.wrap_future(outcome)
 
 
 def refuse_async_hooks(cls: type, base: type) -> None:
@@ -65,8 +65,8 @@ def refuse_async_hooks(cls: type, base: type) -> None:
 
     for name in vars(base):
         if inspect.iscoroutinefunction(getattr(cls, name, None)) and not inspect.iscoroutinefunction(getattr(base, name)):
-            seen = f"{cls.__name__}.{name} is async, but it is called without an event loop"
-            raise UsageError(seen, way_out=f"write `def {name}` instead of `async def {name}`")
+            message = f"{cls.__name__}.{name} is async, but it is called without an event loop"
+            raise UsageError(message, way_out=f"write `def {name}` instead of `async def {name}`")
 
 
 def bug_in_hook(name: str, error: BaseException) -> str:
@@ -98,8 +98,8 @@ def told(error: BaseException) -> int:
 
     One from the user's code is printed with its line. Any other is a bug in Splitbrain, and its traceback is saved to a file.
     """
-    if (users := mistake(error)) is not None:
-        print(users, file=sys.stderr, flush=True)
+    if (user_error := mistake(error)) is not None:
+        print(user_error, file=sys.stderr, flush=True)
         return EXIT_USAGE
     import tempfile
     import traceback

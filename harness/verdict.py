@@ -198,13 +198,13 @@ class AtEnd(msgspec.Struct):
         self.acknowledged += len(must)
         self.nodes = sorted({*self.nodes, *filter(None, shown)})
         self.unread = sorted({*self.unread, *(node for node in nodes if node not in shown)})
-        there = {node: frozenset(must).intersection(elements) for node, elements in shown.items()}
-        somewhere = frozenset[Hashable]().union(*there.values())
+        present = {node: frozenset(must).intersection(elements) for node, elements in shown.items()}
+        somewhere = frozenset[Hashable]().union(*present.values())
         self.on_no_node += len(must) - len(somewhere)
-        self.on_some_nodes += len(somewhere) - len(somewhere.intersection(*there.values()))
-        for node, elements in sorted(there.items()):
-            if lacking := len(somewhere) - len(elements):
-                self.not_on[node] = self.not_on.get(node, 0) + lacking
+        self.on_some_nodes += len(somewhere) - len(somewhere.intersection(*present.values()))
+        for node, elements in sorted(present.items()):
+            if missing_count := len(somewhere) - len(elements):
+                self.not_on[node] = self.not_on.get(node, 0) + missing_count
         return frozenset(must) - somewhere
 
 

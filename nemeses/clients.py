@@ -37,8 +37,8 @@ class Clients:
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
         """Return an error message if a pair consists of two nodes, otherwise ""."""
-        wrong = next((pair for pair in params["pairs"] if not any(map(is_clients, pair))), None)
-        return f"{' and '.join(wrong)} are both nodes; links between nodes are cut by partition" if wrong else ""
+        node_pair = next((pair for pair in params["pairs"] if not any(map(is_clients, pair))), None)
+        return f"{' and '.join(node_pair)} are both nodes; links between nodes are cut by partition" if node_pair else ""
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose mostly one node. Half of the time only answers are lost, so that retries repeat requests that were executed."""
@@ -48,8 +48,8 @@ class Clients:
         """Block the links between all clients and the selected nodes, or the links given in `pairs`."""
         nodes, lost = list(targets) or list(view.nodes), params["lost"]
         requests, answers = one_way([ALL], nodes), one_way(nodes, [ALL])
-        drawn = [*(requests if lost != "answers" else []), *(answers if lost != "requests" else [])]
-        pairs = [(source, destination) for source, destination in params["pairs"]] or drawn
+        default_pairs = [*(requests if lost != "answers" else []), *(answers if lost != "requests" else [])]
+        pairs = [(source, destination) for source, destination in params["pairs"]] or default_pairs
         return await proved(plane, token, await plane.cut(token, pairs))
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:

@@ -53,12 +53,12 @@ class Clock:
     times: ClassVar[frozenset[str]] = frozenset({"offset", "amplitude", "period"})  # converted to seconds before `inject` gets them
 
     def __init__(self) -> None:
-        self._held: dict[str, list[str]] = {}  # fault id -> its nodes, so that a reset can end it
+        self._active_faults: dict[str, list[str]] = {}  # fault id -> its nodes, so that a reset can end it
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
         """Return an error message if the parameters would not change the clock, otherwise ""."""
-        key, right = {"bump": ("offset", 0), "drift": ("rate", 1), "strobe": ("amplitude", 0)}.get(params["shape"], ("shape", ""))
-        return f"{key} = {params[key]} leaves the clock right" if params[key] == right else ""
+        key, neutral = {"bump": ("offset", 0), "drift": ("rate", 1), "strobe": ("amplitude", 0)}.get(params["shape"], ("shape", ""))
+        return f"{key} = {params[key]} leaves the clock right" if params[key] == neutral else ""
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose a skew of at most a few seconds, and only some of the nodes, because disagreement breaks more than a common error."""
@@ -80,23 +80,23 @@ class Clock:
         if change.real and params["shape"] != "bump":
             return Outcome("failed", f"a machine's own clock can only be bumped, not {params['shape']}")
         evidence = await plane.skew(token, dict.fromkeys(targets, change))
-        down = [node for node, shown in evidence.get("nodes", {}).items() if not shown["pids"] and not change.real]
-        if down and len(down) < len(targets) and all(shown["in_place"] for node, shown in evidence["nodes"].items() if node not in down):
+        down = [node for node, report in evidence.get("nodes", {}).items() if not report["pids"] and not change.real]
+        if down and len(down) < len(targets) and all(report["in_place"] for node, report in evidence["nodes"].items() if node not in down):
             evidence = {**evidence, "in_place": True, "left_out": down}
         if down and len(down) == len(targets):
             await plane.undo(token)
             return Outcome("skipped", f"{', '.join(down)} had no process: down", evidence)
         outcome = await proved(plane, token, evidence)
         if outcome.result == "injected":
-            self._held[token] = list(targets)
+            self._active_faults[token] = list(targets)
         return outcome
 
     async def _reset(self, plane: FaultPlane, targets: Sequence[str]) -> Outcome:
         """End every clock fault that affects one of the selected nodes."""
-        tokens = [token for token, nodes in self._held.items() if set(nodes) & set(targets)]
-        if not tokens:
+        fault_ids = [token for token, nodes in self._active_faults.items() if set(nodes) & set(targets)]
+        if not fault_ids:
             return Outcome("skipped", "no clock of these nodes is wrong")
-        evidences = {token: (await self.heal(plane, token)).evidence for token in tokens}
+        evidences = {token: (await self.heal(plane, token)).evidence for token in fault_ids}
         exercised = any(evidence["exercised"] for evidence in evidences.values())
         in_place = all(evidence["in_place"] for evidence in evidences.values())
         evidence = {"mechanism": "heal", "in_place": in_place, "exercised": exercised, "tokens": evidences}
@@ -104,7 +104,7 @@ class Clock:
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Restore the true time, unless another fault still changes the clock."""
-        self._held.pop(token, None)
+        self._active_faults.pop(token, None)
         return await undone(plane, token)
 
 

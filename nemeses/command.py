@@ -50,8 +50,8 @@ class Command:
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Raise UsageError: a command cannot be chosen at random."""
-        way_out = 'write a schedule with a line that says it: at = "5s", fault = "command", target = "n2", run = "..."'
-        raise UsageError("a command cannot be drawn at random", way_out=way_out)
+        hint = 'write a schedule with a line that says it: at = "5s", fault = "command", target = "n2", run = "..."'
+        raise UsageError("a command cannot be drawn at random", way_out=hint)
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Run the command for all selected nodes at once, and wait for it to finish."""
@@ -91,10 +91,10 @@ class Command:
 
 async def _end(running: asyncio.Future[Any]) -> Evidence:
     """Cancel the commands that are still running, and return the evidence."""
-    over = running.done()
+    finished = running.done()
     running.cancel()
     await asyncio.wait({running})
-    return {"exercised": over, "in_place": True}
+    return {"exercised": finished, "in_place": True}
 
 
 async def _run(view: View, name: str, params: Mapping[str, Any], beside: bool) -> Completed:
@@ -108,21 +108,21 @@ async def _run(view: View, name: str, params: Mapping[str, Any], beside: bool) -
 
 def surroundings(view: View, cluster: Cluster, name: str, beside: bool) -> dict[str, str]:
     """Return the command's environment variables: its node, and each node's address as seen from where the command runs."""
-    usual = view.running.target.ports.get("client", 0) if view.running is not None else 0
+    default_port = view.running.target.ports.get("client", 0) if view.running is not None else 0
 
     def address(node: Node) -> str:
         if beside:
-            return cluster.endpoint(node, node.port("client", usual))[0]
+            return cluster.endpoint(node, node.port("client", default_port))[0]
         return cluster.listen(node) if node.name == name else cluster.address(node)
 
     own = next(node for node in cluster.nodes if node.name == name)
-    port = node_port = own.port("client", usual)
+    port = node_port = own.port("client", default_port)
     if beside:
         port = cluster.endpoint(own, node_port)[1]
-    called = getattr(cluster, "container", None)
+    container_name = getattr(cluster, "container", None)
     return {
         "SPLITBRAIN_NODE": name,
-        "SPLITBRAIN_NAME": called(name) if called is not None else own.label or name,
+        "SPLITBRAIN_NAME": container_name(name) if container_name is not None else own.label or name,
         "SPLITBRAIN_ADDRESS": address(own),
         "SPLITBRAIN_PORT": str(port or ""),
         "SPLITBRAIN_NODES": " ".join(node.name for node in cluster.nodes),

@@ -45,8 +45,8 @@ class DiskSlow:
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Slow the selected nodes' disks."""
-        how = {"bytes_per_s": max(0, round(params["kib_per_s"] * 1024)), "per_s": max(0, round(params["ops_per_s"]))}
-        return await struck(plane, token, await plane.disk(token, targets, slow=how))
+        limits = {"bytes_per_s": max(0, round(params["kib_per_s"] * 1024)), "per_s": max(0, round(params["ops_per_s"]))}
+        return await struck(plane, token, await plane.disk(token, targets, slow=limits))
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Restore the original limits."""

@@ -44,8 +44,8 @@ class Membership:
     ranges: ClassVar[Mapping[str, tuple[float, float]]] = {"least": (1, 1e6)}
 
     def __init__(self) -> None:
-        self._changing = asyncio.Lock()
-        self._new: set[str] = set()  # nodes that were removed, and have not been seen with all data since
+        self._lock = asyncio.Lock()
+        self._new_members: set[str] = set()  # nodes that were removed, and have not been seen with all data since
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose one node, sometimes the primary, so that the leader removes itself."""
@@ -56,34 +56,34 @@ class Membership:
         running, members = view.running, view.running.target.membership() if view.running is not None else None
         if running is None or members is None:
             return Outcome("skipped", "there is no target here that says how its members join and leave")
-        async with self._changing:
-            if behind := await self._behind(running):
-                return Outcome("skipped", behind)
+        async with self._lock:
+            if lagging := await self._wait_for_new_members(running):
+                return Outcome("skipped", lagging)
             change = Change(plane, token, running, members, view.rng.choice(list(targets)), view.rng)
             try:
                 outcome = await change.leave(params["least"])
             finally:
-                change.over.set()
+                change.removal_done.set()
             if outcome.result == "failed":
                 await plane.undo(token)
             elif outcome.result != "skipped":
-                self._new.add(change.node.name)
+                self._new_members.add(change.node.name)
             return outcome
 
-    async def _behind(self, running: Running) -> str:
+    async def _wait_for_new_members(self, running: Running) -> str:
         """Wait for new members to catch up. Return a message about one that has not, or ""."""
         deadline = time.monotonic() + RESOLVE_S
-        for name in sorted(self._new):
-            while lacks := await _lacks(running, name):
+        for name in sorted(self._new_members):
+            while missing := await _lacks(running, name):
                 if time.monotonic() > deadline:
-                    return f"{name} is new, and has not caught up: {lacks}"
+                    return f"{name} is new, and has not caught up: {missing}"
                 await asyncio.sleep(ASK_EVERY_S)
-            self._new.discard(name)
+            self._new_members.discard(name)
         return ""
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Let the node join again."""
-        async with self._changing:
+        async with self._lock:
             evidence = await plane.undo(token)
         if evidence["in_place"]:
             return Outcome("healed", evidence=evidence)
@@ -105,8 +105,8 @@ class Change:
         self.plane, self.token, self.running, self.members, self.rng = plane, token, running, members, rng
         self.node: Node = next(node for node in running.cluster.nodes if node.name == name)
         self.out_since = time.monotonic()
-        self.left = False
-        self.over = asyncio.Event()  # set when the removal has finished or failed; joining waits for it
+        self.has_left = False
+        self.removal_done = asyncio.Event()  # set when the removal has finished or failed; joining waits for it
 
     async def views(self) -> dict[str, frozenset[str]]:
         """Return each node's list of members, omitting the changed node and any that do not answer or do not list themselves."""
@@ -122,15 +122,15 @@ class Change:
         answers = await asyncio.gather(*(ask(name) for name in names))
         return {name: answer for name, answer in zip(names, answers, strict=True) if answer is not None and name in answer}
 
-    async def agreed(self) -> frozenset[str] | None:
+    async def agreed_view(self) -> frozenset[str] | None:
         """Return the most common view if at least half of its members (not counting the changed node) report it, otherwise None."""
         counted = Counter((await self.views()).values())
         if not counted:
             return None
-        view, holders = counted.most_common(1)[0]
-        return view if 2 * holders >= len(view - {self.node.name}) else None
+        view, votes = counted.most_common(1)[0]
+        return view if 2 * votes >= len(view - {self.node.name}) else None
 
-    async def until(self, is_in: bool, seconds: float) -> frozenset[str] | None:
+    async def wait_for_view(self, is_in: bool, seconds: float) -> frozenset[str] | None:
         """Wait until all answering nodes agree that the node is in (or out). Return their view, or None on timeout."""
         deadline = time.monotonic() + seconds
         while True:
@@ -143,7 +143,7 @@ class Change:
 
     async def leave(self, least: int) -> Outcome:
         """Remove the node, wait until no view contains it, and kill its service. At least `least` members must remain."""
-        name, before = self.node.name, await self.agreed()
+        name, before = self.node.name, await self.agreed_view()
         if before is None or name not in before:
             why = f"{name} is no member" if before is not None else "the members that answer do not agree on who is in, or are too few"
             return Outcome("skipped", why)
@@ -151,16 +151,18 @@ class Change:
             return Outcome("skipped", f"{len(before) - 1} members would be left, fewer than {least}")
         start = time.monotonic()
         self.plane.owe(self.token, self.join, leaving=[name])  # registered first, because an interrupted removal may still have happened
-        via, said, refused = await self._remove(start + RESOLVE_S)
+        via, error_text, refused = await self._remove(start + RESOLVE_S)
         if refused:
-            return Outcome("failed", f"{via} refused to remove {name} for {RESOLVE_S:g} s: {said}")
-        after = await self.until(is_in=False, seconds=RESOLVE_S)
+            return Outcome("failed", f"{via} refused to remove {name} for {RESOLVE_S:g} s: {error_text}")
+        after = await self.wait_for_view(is_in=False, seconds=RESOLVE_S)
         evidence: Evidence = {"via": via, "before": sorted(before), "nodes": {name: {"pids": [], "in_place": after is not None}}}
         evidence.update(mechanism="the target's own calls", in_place=after is not None, took_ms=round((time.monotonic() - start) * 1e3, 1))
         if after is None:
-            why = f"{name} is not gone from the members' views after {RESOLVE_S:g} s" + (f"; {via} said: {said}" if said else "")
+            why = f"{name} is not gone from the members' views after {RESOLVE_S:g} s" + (
+                f"; {via} said: {error_text}" if error_text else ""
+            )
             return Outcome("unknown", why, evidence)
-        self.left, self.out_since = True, time.monotonic()
+        self.has_left, self.out_since = True, time.monotonic()
         await self.plane.kill(self.token, [name])
         return Outcome("injected", evidence={**evidence, "after": sorted(after)})
 
@@ -180,27 +182,27 @@ class Change:
 
     async def join(self) -> Evidence:
         """Let the node join again, unless it is still a running member, and return the evidence."""
-        await self.over.wait()
+        await self.removal_done.wait()
         name, deadline = self.node.name, time.monotonic() + JOIN_S
         out_s, why, joined = time.monotonic() - self.out_since, "no member answers", False
         while not joined and time.monotonic() < deadline:
-            present = await self.agreed()
+            present = await self.agreed_view()
             if present is not None and name in present and (await self.running.cluster.status(name)).running:
                 joined, why = True, ""  # it was never removed
                 break
             if present is not None:
                 try:
-                    joined = await self._announce(sorted(await self.views())[0])
+                    joined = await self._add_and_start(sorted(await self.views())[0])
                     break
                 except Exception as error:  # an error in the target's hook: fetch the views and try again
                     why = str(error) or type(error).__name__
             await asyncio.sleep(ASK_EVERY_S)
-        says = await self.running.serves(name, max(1.0, deadline - time.monotonic())) if joined else why
-        shown = {name: {"out_s": round(out_s, 2), "joined": joined, "in_place": not says}}
-        evidence: Evidence = {"exercised": self.left and not says, "in_place": not says, "nodes": shown, "member": shown[name]}
-        return {**evidence, "why": f"{name} did not join again: {says}"} if says else evidence
+        problem = await self.running.serves(name, max(1.0, deadline - time.monotonic())) if joined else why
+        report = {name: {"out_s": round(out_s, 2), "joined": joined, "in_place": not problem}}
+        evidence: Evidence = {"exercised": self.has_left and not problem, "in_place": not problem, "nodes": report, "member": report[name]}
+        return {**evidence, "why": f"{name} did not join again: {problem}"} if problem else evidence
 
-    async def _announce(self, via: str) -> bool:
+    async def _add_and_start(self, via: str) -> bool:
         name, cluster = self.node.name, self.running.cluster
         await cluster.kill([name])
         target = await asked(self.members.join, self.running.access(via), self.node, cluster.runs(name))

@@ -57,17 +57,17 @@ class Partition:
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose mostly one isolated node, half of the time the primary. That suffices for 88 % of known failures (OSDI 2018)."""
-        odd = [("one", {"shape": "bridge"}), ("", {"shape": "majorities-ring"})] if len(nodes) > 3 else []
-        drawn: list[tuple[Any, dict[str, Any]]] = [
+        partial_shapes = [("one", {"shape": "bridge"}), ("", {"shape": "majorities-ring"})] if len(nodes) > 3 else []
+        options: list[tuple[Any, dict[str, Any]]] = [
             ("one", {"shape": "split"}),
             ("one", {"shape": "split"}),
             ("primary-or-one", {"shape": "split"}),
             ("primary-or-one", {"shape": "split"}),
             ("", {"shape": "halves"}),
             ("primary-or-one", {"shape": "one-way", "direction": rng.choice(["out", "in"])}),
-            *odd,
+            *partial_shapes,
         ]
-        return rng.choice(drawn)
+        return rng.choice(options)
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Block the pairs that result from the shape and the selected nodes."""
@@ -88,13 +88,17 @@ class Partition:
             rest = view.rng.sample([node for node in nodes if node not in first], len(nodes) - len(first))
             return partition_shapes.majorities_ring(first + rest) if shape == "majorities-ring" else partition_shapes.bridge(first + rest)
         side = list(targets) or await resolve(shape if shape in SIDES else "one", view)
-        here, there = joined(side, [node for node in nodes if node not in side], params["clients_with"])
-        if not there and shape != "alone":
+        this_side, other_side = joined(side, [node for node in nodes if node not in side], params["clients_with"])
+        if not other_side and shape != "alone":
             raise NoTarget("all nodes are on one side, so nothing would be cut")
         if shape == "one-way":
-            return partition_shapes.one_way(here, there) if params["direction"] == "out" else partition_shapes.one_way(there, here)
+            return (
+                partition_shapes.one_way(this_side, other_side)
+                if params["direction"] == "out"
+                else partition_shapes.one_way(other_side, this_side)
+            )
         between = partition_shapes.alone(side, nodes) if shape == "alone" else []
-        return sorted({*between, *partition_shapes.split(here, [*here, *there])})
+        return sorted({*between, *partition_shapes.split(this_side, [*this_side, *other_side])})
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Restore the links, unless another fault blocks them."""

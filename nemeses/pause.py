@@ -37,11 +37,11 @@ class Pause:
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Stop the selected nodes, leaving out those without processes. The fault is skipped if none has any."""
         evidence = await plane.pause(token, targets)
-        down = [node for node, shown in evidence.get("nodes", {}).items() if not shown["pids"]]
+        down = [node for node, report in evidence.get("nodes", {}).items() if not report["pids"]]
         if down and len(down) == len(targets):
             await plane.undo(token)
             return Outcome("skipped", f"{', '.join(down)} had no process to stop: down already", evidence)
-        if down and all(shown["in_place"] for node, shown in evidence["nodes"].items() if node not in down):
+        if down and all(report["in_place"] for node, report in evidence["nodes"].items() if node not in down):
             return Outcome("injected", evidence={**evidence, "in_place": True, "left_out": down})
         return await proved(plane, token, evidence)
 

@@ -43,8 +43,8 @@ class Truncate:
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Truncate files of the selected nodes."""
-        whole = {**params, "layout": "any", "chunk_kib": 64}
-        return await strike(plane, token, targets, "cut", whole, view, bytes=max(1, int(params["bytes"])))
+        all_params = {**params, "layout": "any", "chunk_kib": 64}
+        return await strike(plane, token, targets, "cut", all_params, view, bytes=max(1, int(params["bytes"])))
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Start the node; the removed bytes stay lost."""

@@ -51,29 +51,35 @@ class Upgrade:
         running = view.running
         if running is None:
             return Outcome("skipped", "there is no target here that could be started in another version")
-        to = {node: _wanted(running, node, params["version"]) for node in targets}
-        refused = [f"{node}: {version}" for node, (version, good) in to.items() if not good]
-        nodes = [node for node, (_, good) in to.items() if good]
+        new_versions = {node: _wanted(running, node, params["version"]) for node in targets}
+        refused = [f"{node}: {version}" for node, (version, is_possible) in new_versions.items() if not is_possible]
+        nodes = [node for node, (_, is_possible) in new_versions.items() if is_possible]
         if not nodes:
             return Outcome("skipped", "; ".join(refused))
-        left = {node: running.cluster.runs(node).opt["version"] for node in nodes}
+        old_versions = {node: running.cluster.runs(node).opt["version"] for node in nodes}
 
         async def change(node: str) -> None:
-            await running.cluster.become(node, running.cluster.runs(node).at(to[node][0]))
+            await running.cluster.become(node, running.cluster.runs(node).at(new_versions[node][0]))
 
         outcome = await take_turns(plane, token, [[n] for n in nodes] if params["how"] == "rolling" else [nodes], params, view, change)
         for node in nodes:
             if node in outcome.evidence["nodes"]:
-                outcome.evidence["nodes"][node].update(before=left[node], **await self._says(running, node))
-        wrong = [n for n, each in outcome.evidence["nodes"].items() if each["in_place"] and each.get("says") not in ("", to[n][0])]
+                outcome.evidence["nodes"][node].update(before=old_versions[node], **await self._reported_version(running, node))
+        wrong = [
+            n for n, each in outcome.evidence["nodes"].items() if each["in_place"] and each.get("says") not in ("", new_versions[n][0])
+        ]
         if outcome.result == "injected" and wrong:
-            says = outcome.evidence["nodes"][wrong[0]]["says"]
-            return Outcome("failed", f"{wrong[0]} says that it runs {says}, not {to[wrong[0]][0]}", {**outcome.evidence, "in_place": False})
+            reported = outcome.evidence["nodes"][wrong[0]]["says"]
+            return Outcome(
+                "failed",
+                f"{wrong[0]} says that it runs {reported}, not {new_versions[wrong[0]][0]}",
+                {**outcome.evidence, "in_place": False},
+            )
         if refused and outcome.result == "injected":
             outcome.evidence["left_out"] = [node for node in targets if node not in nodes]
         return outcome
 
-    async def _says(self, running: Running, node: str) -> dict[str, str]:
+    async def _reported_version(self, running: Running, node: str) -> dict[str, str]:
         try:
             return {"says": await asked(running.target.version, running.access(node))}
         except Exception as error:  # the target's hook may raise anything, and the node may be down
@@ -84,12 +90,12 @@ class Upgrade:
         return Outcome("healed", evidence=await plane.undo(token))
 
 
-def _wanted(running: Running, node: str, asked: str) -> tuple[str, bool]:
+def _wanted(running: Running, node: str, requested: str) -> tuple[str, bool]:
     """Return (the version that this node should run, True), or (why it keeps its version, False)."""
-    versions, now = list(running.target.versions), running.cluster.runs(node).opt["version"]
-    if asked == now or (not asked and now == versions[-1]):
-        return f"it runs {now} already" if asked else f"{now} is the newest of {', '.join(versions)}", False
-    wanted = asked or versions[versions.index(now) + 1]
+    versions, current = list(running.target.versions), running.cluster.runs(node).opt["version"]
+    if requested == current or (not requested and current == versions[-1]):
+        return f"it runs {current} already" if requested else f"{current} is the newest of {', '.join(versions)}", False
+    wanted = requested or versions[versions.index(current) + 1]
     if wanted not in versions:
         return f"there is no version {wanted}; there are {', '.join(versions)}", False
     return wanted, True

@@ -55,8 +55,8 @@ def recognise(container: Container) -> Instance | None:
         return None
     words = [*argv, *container.words()]
     urls = option_of(words, "--listen-client-urls", "-listen-client-urls") or container.env.get("ETCD_LISTEN_CLIENT_URLS", "")
-    found = [urlsplit(url.strip()) for url in urls.split(",") if url.strip().startswith("http")]
-    chosen = next((url for url in found if url.scheme == "http"), found[0] if found else None)
+    client_urls = [urlsplit(url.strip()) for url in urls.split(",") if url.strip().startswith("http")]
+    chosen = next((url for url in client_urls if url.scheme == "http"), client_urls[0] if client_urls else None)
     port = chosen.port if chosen is not None else None
     password = container.env.get("ETCD_ROOT_PASSWORD", "")
     options: dict[str, Any] = {"user": "root", "password": password} if password else {}
@@ -68,20 +68,20 @@ def recognise(container: Container) -> Instance | None:
 async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
     """Query all members. Raise UsageError for several clusters or a refused login, and SetupError if a member does not answer."""
     answers = await asyncio.gather(*(_ask(node, site, options) for node in site.nodes))
-    said = {node.name: answer.status for node, answer in zip(site.nodes, answers, strict=True)}
-    if len({status["header"]["cluster_id"] for status in said.values()}) > 1:
+    statuses = {node.name: answer.status for node, answer in zip(site.nodes, answers, strict=True)}
+    if len({status["header"]["cluster_id"] for status in statuses.values()}) > 1:
         names = display_names(site.nodes)
         raise UsageError(f"{names} are members of several clusters", "nothing was touched", "test one: --service")
-    leaderless = [display_name(node) for node in site.nodes if not int(said[node.name].get("leader", 0))]
+    leaderless = [display_name(node) for node in site.nodes if not int(statuses[node.name].get("leader", 0))]
     keys = max(answer.keys for answer in answers)
-    found = Survey(
-        roles={name: "primary" if each["header"]["member_id"] == each.get("leader") else "replica" for name, each in said.items()},
-        versions={name: str(status["version"]) for name, status in said.items()},
+    report = Survey(
+        roles={name: "primary" if each["header"]["member_id"] == each.get("leader") else "replica" for name, each in statuses.items()},
+        versions={name: str(status["version"]) for name, status in statuses.items()},
         holds=counted(keys, "key") if keys else "",
         trouble=f"{', '.join(leaderless)} has no leader" if leaderless else "",
         faults=SAFE,
     )
-    return _add_quota(found, {display_name(node): answer for node, answer in zip(site.nodes, answers, strict=True)})
+    return _add_quota(report, {display_name(node): answer for node, answer in zip(site.nodes, answers, strict=True)})
 
 
 async def tidy(site: Site, options: Mapping[str, Any], prefix: str) -> int:
@@ -101,7 +101,7 @@ async def tidy(site: Site, options: Mapping[str, Any], prefix: str) -> int:
 
 async def _ask(node: Node, site: Site, options: Mapping[str, Any]) -> _Member:
     """Read a member's status, key count and quota, and check that the user may write."""
-    access, called = Access(node, site, options, stretch(ASK_S)), display_name(node)
+    access, node_name = Access(node, site, options, stretch(ASK_S)), display_name(node)
     client = EtcdClient(access)
     try:
         await client.open()
@@ -110,7 +110,7 @@ async def _ask(node: Node, site: Site, options: Mapping[str, Any]) -> _Member:
             return member
         try:
             if int(member.status.get("leader", 0)) and not await client.may_write(site.run_id or "splitbrain"):
-                raise AccessError(f"{called} lets this user write nothing", UNTOUCHED, LOGIN_HINT)
+                raise AccessError(f"{node_name} lets this user write nothing", UNTOUCHED, LOGIN_HINT)
         except Indefinite:  # it may just have lost its quorum; if so, its status says so by now
             member = member._replace(status=await client.status())
             if int(member.status.get("leader", 0)):
@@ -118,31 +118,31 @@ async def _ask(node: Node, site: Site, options: Mapping[str, Any]) -> _Member:
         return member
     except (Definite, Indefinite, OSError) as error:
         if "CommonName" in str(error):
-            seen = f"{called} has logins enabled, and then its JSON gateway refuses a client certificate with a common name (CN)"
-            raise AccessError(seen, UNTOUCHED, f"give -o cert=FILE -o key=FILE of one without a CN; {LOGIN_HINT}") from error
+            message = f"{node_name} has logins enabled, and then its JSON gateway refuses a client certificate with a common name (CN)"
+            raise AccessError(message, UNTOUCHED, f"give -o cert=FILE -o key=FILE of one without a CN; {LOGIN_HINT}") from error
         if "authentication is not enabled" in str(error):
-            raise AccessError(f"{called} has no logins", UNTOUCHED, "leave out -o user and -o password") from error
+            raise AccessError(f"{node_name} has no logins", UNTOUCHED, "leave out -o user and -o password") from error
         if any(word in str(error) for word in ("etcdserver: auth", "auth token", "user name", "permission denied")):
-            raise AccessError(f"{called} refuses the login: {error}", UNTOUCHED, LOGIN_HINT) from error
+            raise AccessError(f"{node_name} refuses the login: {error}", UNTOUCHED, LOGIN_HINT) from error
         raise await explain_silence(access, node.port("client", CLIENT_PORT), error) from error
     finally:
         client.close()
 
 
-def _add_quota(found: Survey, members: Mapping[str, _Member]) -> Survey:
+def _add_quota(report: Survey, members: Mapping[str, _Member]) -> Survey:
     """Return the survey with the consequences of alarms and quotas added. `members` is keyed by container name."""
     if alarm := next((member.alarm for member in members.values() if member.alarm), ""):
-        way_out = f"{SPACE_HINT}; then: etcdctl alarm disarm" if "NOSPACE" in alarm else ""
-        return found._replace(trouble=f"it refuses writes because of an alarm: {alarm}", way_out=way_out)
+        hint = f"{SPACE_HINT}; then: etcdctl alarm disarm" if "NOSPACE" in alarm else ""
+        return report._replace(trouble=f"it refuses writes because of an alarm: {alarm}", way_out=hint)
     limited = [name for name, member in members.items() if member.quota]
     if not limited:
-        return found
+        return report
     name = min(limited, key=lambda each: members[each].free)
     member = members[name]
-    says = (
+    message = (
         f"{name} has {max(member.free, 0) / MIB:.1f} of {member.quota / MIB:.1f} MiB left (quota-backend-bytes): if a run's writes "
         "fill that, the cluster refuses all writes until its alarm is disarmed"
     )
     if member.nearly_full:
-        return found._replace(unsafe=says, way_out=SPACE_HINT)
-    return found._replace(warnings=(says,)) if member.free < WARN_BELOW else found
+        return report._replace(unsafe=message, way_out=SPACE_HINT)
+    return report._replace(warnings=(message,)) if member.free < WARN_BELOW else report

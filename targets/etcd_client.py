@@ -71,7 +71,7 @@ class EtcdClient:
 
     async def read(self, key: str, ext: Ext = None) -> Any:
         """Return a register's value, or None if it was never written."""
-        answer = await self.call("kv/range", self._range(key))
+        answer = await self.call("kv/range", self._range_request(key))
         return value_of(answer["kvs"][0]) if answer.get("kvs") else None
 
     async def write(self, key: str, value: Any, ext: Ext = None) -> None:
@@ -80,8 +80,8 @@ class EtcdClient:
 
     async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool:
         """Compare and set, comparing values as JSON text. An old value of None means that the key must not exist."""
-        wanted = {"target": "VALUE", "value": _json(old)} if old is not None else {"target": "VERSION", "version": 0}
-        compare = {"key": key_text(key), "result": "EQUAL", **wanted}
+        condition = {"target": "VALUE", "value": _json(old)} if old is not None else {"target": "VERSION", "version": 0}
+        compare = {"key": key_text(key), "result": "EQUAL", **condition}
         answer = await self.call("kv/txn", {"compare": [compare], "success": [{"requestPut": put_of(key, new)}]})
         return bool(answer.get("succeeded"))
 
@@ -89,7 +89,7 @@ class EtcdClient:
         """Read all keys in one txn; if there are writes, commit them in a second one if no key has changed in between."""
         keys = list(dict.fromkeys(key for _, key, _ in micro_ops))
         for _ in range(TRIES):
-            values, revisions = await self._snapshot(keys)
+            values, revisions = await self._read_snapshot(keys)
             done, written = _perform(micro_ops, values)
             if not written:
                 return done
@@ -99,9 +99,9 @@ class EtcdClient:
                 return done
         raise Definite(f"a key changed during the transaction, {TRIES} times")
 
-    async def _snapshot(self, keys: Sequence[str]) -> tuple[dict[str, Any], dict[str, str]]:
+    async def _read_snapshot(self, keys: Sequence[str]) -> tuple[dict[str, Any], dict[str, str]]:
         """Return the values and mod_revisions of the keys at one revision. Missing keys are left out."""
-        answer = await self.call("kv/txn", {"success": [{"requestRange": self._range(key)} for key in keys]})
+        answer = await self.call("kv/txn", {"success": [{"requestRange": self._range_request(key)} for key in keys]})
         values, revisions = {}, {}
         for key, response in zip(keys, answer["responses"], strict=True):
             for pair in response["response_range"].get("kvs", ()):
@@ -115,13 +115,15 @@ class EtcdClient:
     async def elements(self, name: str, ext: Ext = None) -> Sequence[Any]:
         """Return all elements of a set, decoded from the key names at one revision."""
         start = f"{name}/"
-        return [msgspec.json.decode(b64decode(pair["key"])[len(start.encode()) :]) for pair in await self._pages(start, keys_only=True)]
+        return [
+            msgspec.json.decode(b64decode(pair["key"])[len(start.encode()) :]) for pair in await self._read_prefix(start, keys_only=True)
+        ]
 
     async def dump(self, prefix: str = "", ext: Ext = None) -> Mapping[str, Any]:
         """Return this member's local copy of the data."""
-        return {b64decode(pair["key"]).decode(): value_of(pair) for pair in await self._pages(prefix, serializable=True)}
+        return {b64decode(pair["key"]).decode(): value_of(pair) for pair in await self._read_prefix(prefix, serializable=True)}
 
-    async def _pages(self, prefix: str, keys_only: bool = False, serializable: bool = False) -> list[dict[str, Any]]:
+    async def _read_prefix(self, prefix: str, keys_only: bool = False, serializable: bool = False) -> list[dict[str, Any]]:
         """Return all key-value pairs with a prefix. Later pages are read at the revision of the first."""
         start = prefix.encode() or b"\0"
         end = start[:-1] + bytes((start[-1] + 1,)) if prefix else b"\0"  # from \0 to \0: all keys
@@ -138,8 +140,8 @@ class EtcdClient:
 
     async def status(self) -> Mapping[str, Any]:
         """Return the member's status, including `header.member_id`, `leader` and `raftTerm`."""
-        says: Mapping[str, Any] = await self.call("maintenance/status", {})
-        return says
+        status_fields: Mapping[str, Any] = await self.call("maintenance/status", {})
+        return status_fields
 
     async def read_quota(self) -> int:
         """Return the database size in bytes at which this member refuses writes, or 0 if its metrics do not report it."""
@@ -149,14 +151,14 @@ class EtcdClient:
 
     async def count(self) -> int:
         """Return the total number of keys."""
-        every = {"key": b64encode(b"\0").decode(), "range_end": b64encode(b"\0").decode()}
-        return int((await self.call("kv/range", {**every, "count_only": True, "serializable": True})).get("count", 0))
+        all_keys = {"key": b64encode(b"\0").decode(), "range_end": b64encode(b"\0").decode()}
+        return int((await self.call("kv/range", {**all_keys, "count_only": True, "serializable": True})).get("count", 0))
 
     async def may_write(self, key: str) -> bool:
         """Return whether this user may write the key. Nothing is written: etcd checks permissions before the always-false condition."""
-        never = {"key": key_text(key), "result": "LESS", "target": "VERSION", "version": 0}
+        impossible = {"key": key_text(key), "result": "LESS", "target": "VERSION", "version": 0}
         try:
-            await self.call("kv/txn", {"compare": [never], "success": [{"requestPut": put_of(key, 0)}]})
+            await self.call("kv/txn", {"compare": [impossible], "success": [{"requestPut": put_of(key, 0)}]})
         except Definite as error:
             if "permission denied" in str(error):
                 return False
@@ -179,12 +181,12 @@ class EtcdClient:
         status, answer = await self.http.post(f"/v3/{method}", body)
         if status == 200 and isinstance(answer, dict):
             return answer
-        said = str(answer.get("message") or answer.get("error")) if isinstance(answer, dict) else "an answer that is not etcd's"
-        if said == "etcdserver: invalid auth token":  # a member forgets its tokens when it restarts
+        message = str(answer.get("message") or answer.get("error")) if isinstance(answer, dict) else "an answer that is not etcd's"
+        if message == "etcdserver: invalid auth token":  # a member forgets its tokens when it restarts
             self.http.authorization = ""
-        raise (Definite if said in DEFINITE else Indefinite)(f"{status} {said}")
+        raise (Definite if message in DEFINITE else Indefinite)(f"{status} {message}")
 
-    def _range(self, key: str) -> dict[str, Any]:
+    def _range_request(self, key: str) -> dict[str, Any]:
         return {"key": key_text(key), "serializable": self.serializable}
 
 

@@ -40,21 +40,21 @@ class CoordinatingClient(EtcdClient):
 
     async def acquire(self, name: str, ext: Ext = None) -> Any:
         """Try to take a lock that is held until it is released."""
-        return await self._take(name, "0", float("inf"))
+        return await self._try_lock(name, "0", float("inf"))
 
     async def lease(self, name: str, ext: Ext = None) -> Any:
         """Try to take a lock that is held until it is released or its lease expires."""
         try:
-            if await self._token(name):
+            if await self._read_holder_token(name):
                 return False
             until = time.monotonic() + LEASE_S
             granted = await self.call("lease/grant", {"TTL": LEASE_S})
         except Indefinite as error:
             raise Definite(f"the lock was not asked for: {error}") from error
-        return await self._take(name, granted["ID"], until)
+        return await self._try_lock(name, granted["ID"], until)
 
-    async def _take(self, name: str, lease: str, until: float) -> Any:
-        token = await self._if_created(name, 0, {"requestPut": {**put_of(name, True), "lease": lease}})
+    async def _try_lock(self, name: str, lease: str, until: float) -> Any:
+        token = await self._request_if_created_at(name, 0, {"requestPut": {**put_of(name, True), "lease": lease}})
         if not token:
             return False
         self._held[name] = _Held(token, until)
@@ -63,7 +63,7 @@ class CoordinatingClient(EtcdClient):
     async def release(self, name: str, ext: Ext = None) -> None:
         """Delete the lock's key. Raise Definite if this client no longer holds the lock."""
         held = self._held.get(name)
-        if held is None or not await self._if_created(name, held.token, {"requestDeleteRange": {"key": key_text(name)}}):
+        if held is None or not await self._request_if_created_at(name, held.token, {"requestDeleteRange": {"key": key_text(name)}}):
             raise Definite(LOST)
         del self._held[name]
 
@@ -71,7 +71,7 @@ class CoordinatingClient(EtcdClient):
         """Return whether this client holds the lock: with fencing by asking etcd, else by the client's own clock."""
         if (held := self._held.get(name)) is None:
             return False
-        return await self._token(name) == held.token if self.fencing else time.monotonic() < held.until
+        return await self._read_holder_token(name) == held.token if self.fencing else time.monotonic() < held.until
 
     async def use(self, name: str, ext: Ext = None) -> int:
         """Read the number that the lock protects, write the next one, and return it."""
@@ -81,15 +81,15 @@ class CoordinatingClient(EtcdClient):
         number = int(await self.read(key) or 0) + 1
         if not self.fencing:
             await self.write(key, number)
-        elif not await self._if_created(name, self._held[name].token, {"requestPut": put_of(key, number)}):
+        elif not await self._request_if_created_at(name, self._held[name].token, {"requestPut": put_of(key, number)}):
             raise Definite(LOST)
         return number
 
-    async def _token(self, name: str) -> int:
+    async def _read_holder_token(self, name: str) -> int:
         """Return the fencing token of the lock's holder, or 0 if the lock is free."""
         return next((int(pair["create_revision"]) for pair in (await self.call("kv/range", {"key": key_text(name)})).get("kvs", ())), 0)
 
-    async def _if_created(self, key: str, revision: int, request: Mapping[str, Any]) -> int:
+    async def _request_if_created_at(self, key: str, revision: int, request: Mapping[str, Any]) -> int:
         """Execute a request only if the key was created at this revision (0: it does not exist). Return the new revision, else 0."""
         compare = {"key": key_text(key), "result": "EQUAL", "target": "CREATE", "create_revision": revision}
         answer = await self.call("kv/txn", {"compare": [compare], "success": [request]})
@@ -131,13 +131,13 @@ def _revision(answer: Mapping[str, Any]) -> int:
     return int(answer["header"]["revision"])
 
 
-def _event(told: Mapping[str, Any]) -> dict[str, Any]:
-    pair, deleted = told["kv"], told.get("type") == "DELETE"
+def _event(event: Mapping[str, Any]) -> dict[str, Any]:
+    pair, deleted = event["kv"], event.get("type") == "DELETE"
     return {
         "revision": int(pair["mod_revision"]),
         "key": b64decode(pair["key"]).decode(),
         "kind": "delete" if deleted else "put",
         "value": None if deleted else value_of(pair),
         "create": not deleted and pair["create_revision"] == pair["mod_revision"],
-        **({"prev": value_of(told["prev_kv"])} if "prev_kv" in told else {}),  # a compaction may have removed it
+        **({"prev": value_of(event["prev_kv"])} if "prev_kv" in event else {}),  # a compaction may have removed it
     }

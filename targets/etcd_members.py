@@ -22,19 +22,19 @@ class EtcdMembers:
 
     async def view(self, access: Access) -> Sequence[str] | None:
         """Return the nodes whose peer URLs this member lists."""
-        listed = {url for member in await self._list(access) for url in member.get("peerURLs", ())}
+        listed = {url for member in await self._list_members(access) for url in member.get("peerURLs", ())}
         return [node.name for node in access.site.nodes if self._peer_url(access.site, node) in listed]
 
     async def leave(self, access: Access, node: Node) -> None:
         """Remove the member that has this node's peer URL."""
-        for member in await self._list(access):
+        for member in await self._list_members(access):
             if self._peer_url(access.site, node) in member.get("peerURLs", ()):
                 await self._call(access, "cluster/member/remove", {"ID": member["ID"]})
 
     async def join(self, access: Access, node: Node, runs: Target) -> Target:
         """Announce the node, unless it is announced already. A member with that URL and a name is the old one, and is removed first."""
         url, announced = self._peer_url(access.site, node), False
-        for member in await self._list(access):
+        for member in await self._list_members(access):
             if url in member.get("peerURLs", ()):
                 announced = not member.get("name")
                 if not announced:
@@ -46,7 +46,7 @@ class EtcdMembers:
         joining.members = tuple(members or ())  # type: ignore[attr-defined]  # `runs` is always an Etcd
         return joining
 
-    async def _list(self, access: Access) -> list[dict[str, Any]]:
+    async def _list_members(self, access: Access) -> list[dict[str, Any]]:
         return list((await self._call(access, "cluster/member/list", {})).get("members", ()))
 
     async def _call(self, access: Access, method: str, body: dict[str, Any]) -> Any:

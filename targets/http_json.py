@@ -38,17 +38,17 @@ class JsonConnection:
         """Connect. Raise ConnectionRefusedError if the port is closed, and Definite for any other failure."""
         try:
             async with asyncio.timeout(self.timeout_s):
-                self.streams = await self._connected()
+                self.streams = await self._connect()
         except ConnectionRefusedError:
             raise
         except OSError as error:  # includes TimeoutError
             raise Definite(f"not sent, no connection: {str(error) or type(error).__name__}") from error
 
-    async def _connected(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Open the TCP connection, retrying early: a SYN to a node that is just starting is lost, and Linux resends it only after 1 s."""
-        for patience_s in FIRST_TRIES_S:
+        for attempt_timeout_s in FIRST_TRIES_S:
             try:
-                async with asyncio.timeout(patience_s):
+                async with asyncio.timeout(attempt_timeout_s):
                     return await asyncio.open_connection(self.host, self.port, limit=HEAD_LIMIT, ssl=self._tls)
             except TimeoutError:
                 continue
@@ -70,27 +70,27 @@ class JsonConnection:
 
     async def exchange(self, path: str, body: Any) -> tuple[int, bytes]:
         """Send a JSON body, and return the status and the raw response body. Raise Indefinite if the response is missing."""
-        reader, writer = await self._usable()
-        request, whole = self._request(path, body), False
+        reader, writer = await self._ensure_connected()
+        request, reusable = self._build_request(path, body), False
         try:
             writer.write(request)
             async with asyncio.timeout(self.timeout_s):
-                status, keep, answer = await _response(reader)
-            whole = keep
+                status, keep_alive, answer = await _response(reader)
+            reusable = keep_alive
             return status, answer
         except (TimeoutError, OSError, EOFError, ValueError, asyncio.LimitOverrunError) as error:
-            said = "no answer in time" if isinstance(error, TimeoutError) else str(error) or type(error).__name__
-            raise Indefinite(f"sent, then: {said}") from error
+            reason = "no answer in time" if isinstance(error, TimeoutError) else str(error) or type(error).__name__
+            raise Indefinite(f"sent, then: {reason}") from error
         finally:
-            if not whole:  # also if the caller was cancelled
+            if not reusable:  # also if the caller was cancelled
                 self.close()
 
     async def stream(self, path: str, body: Any, *more: Any) -> AsyncGenerator[Any, None]:
         """Send JSON messages, and yield each line of the streamed response, without a timeout. The connection is closed at the end."""
-        reader, writer = await self._usable()
+        reader, writer = await self._ensure_connected()
         try:
             # Without `Connection: close`, Go's servers discard the unread part of a request when they begin to respond.
-            writer.write(self._request(path, body, *more, fields=b"Connection: close\r\n"))
+            writer.write(self._build_request(path, body, *more, fields=b"Connection: close\r\n"))
             status, fields = await _head(reader)
             if status != 200 or fields.get("transfer-encoding", "").lower() != "chunked":
                 raise Indefinite(f"status {status}, and no stream")
@@ -104,14 +104,14 @@ class JsonConnection:
         finally:
             self.close()
 
-    async def _usable(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def _ensure_connected(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         if self.streams is None or self.streams[0].at_eof() or self.streams[1].is_closing():
             self.close()
             await self.open()
         assert self.streams is not None
         return self.streams
 
-    def _request(self, path: str, *bodies: Any, fields: bytes = b"") -> bytes:
+    def _build_request(self, path: str, *bodies: Any, fields: bytes = b"") -> bytes:
         content = b"\n".join(map(msgspec.json.encode, bodies))
         head = self.host_line + fields + (f"Authorization: {self.authorization}\r\n".encode() if self.authorization else b"")
         return b"POST %s HTTP/1.1\r\n%sContent-Length: %d\r\n\r\n%s" % (path.encode(), head, len(content), content)
@@ -127,11 +127,11 @@ async def _head(reader: asyncio.StreamReader) -> tuple[int, dict[str, str]]:
 async def _response(reader: asyncio.StreamReader) -> tuple[int, bool, bytes]:
     """Read a response. Return its status, whether the connection may be reused, and its body."""
     status, fields = await _head(reader)
-    keep = fields.get("connection", "").lower() != "close"
+    keep_alive = fields.get("connection", "").lower() != "close"
     if fields.get("transfer-encoding", "").lower() == "chunked":
-        return status, keep, await _chunks(reader)
+        return status, keep_alive, await _chunks(reader)
     if "content-length" in fields:
-        return status, keep, await reader.readexactly(int(fields["content-length"]))
+        return status, keep_alive, await reader.readexactly(int(fields["content-length"]))
     return status, False, await reader.read()
 
 

@@ -28,9 +28,9 @@ async def explain_silence(
     name = access.node.label or access.node.name
     if (found := await diagnose_tls(name, access.endpoint(port), access.options, preamble)) is not None:
         return AccessError(found.seen, found.left, found.way_out)
-    plain = "; if it does not use TLS, leave out the options tls, cert, key and ca" if uses_tls(access.options) else ""
+    tls_hint = "; if it does not use TLS, leave out the options tls, cert, key and ca" if uses_tls(access.options) else ""
     text = str(error).removeprefix("not sent: ") or type(error).__name__
-    return SetupError(f"{name} does not answer: {text}", UNTOUCHED, f"docker logs {name}{plain}")
+    return SetupError(f"{name} does not answer: {text}", UNTOUCHED, f"docker logs {name}{tls_hint}")
 
 
 async def run_preflight(surveying: Awaitable[Survey]) -> Sequence[str]:

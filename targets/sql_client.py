@@ -79,11 +79,11 @@ class SqlClient(Objects):
     def __init__(self, access: Access) -> None:
         super().__init__()
         self.access = access
-        self._wires: dict[str, Connection] = {}  # keyed by "own" and "primary"
-        self.follows = False  # the client's own node is a replica
+        self._connections: dict[str, Connection] = {}  # keyed by "own" and "primary"
+        self.own_is_replica = False  # the client's own node is a replica
         self.table_prefix = ""  # set by `use_run_tables` if the run's tables share a schema or database with other tables
-        self._open: Connection | None = None  # the connection of the transaction in progress
-        self._failure = ""  # the first error in that transaction
+        self._txn_connection: Connection | None = None  # the connection of the transaction in progress
+        self._txn_error = ""  # the first error in that transaction
 
     @abstractmethod
     async def connect(self, access: Access) -> Connection:
@@ -94,11 +94,11 @@ class SqlClient(Objects):
         """Return whether the server replicates from another one."""
 
     @abstractmethod
-    async def leading(self) -> Sequence[Node]:
+    async def find_primaries(self) -> Sequence[Node]:
         """Return the nodes that accept writes."""
 
     @abstractmethod
-    async def enter(self, connection: Connection, makes: bool) -> None:
+    async def use_run_tables(self, connection: Connection, makes: bool) -> None:
         """Point the connection at the run's tables. If `makes` is true, create those that are missing."""
 
     @abstractmethod
@@ -109,7 +109,7 @@ class SqlClient(Objects):
         """Connect to the primary. Raise Definite outside a run (`splitbrain diff`), where no tables may be created."""
         if not self.access.site.run_id:
             raise Definite("only what a run wrote can be compared, and only in servers that the run started")
-        await self._to("primary")
+        await self._get_connection("primary")
 
     @classmethod
     async def create_tables(cls, access: Access) -> None:
@@ -123,39 +123,39 @@ class SqlClient(Objects):
 
     async def close(self) -> None:
         """Close all connections."""
-        for wire in self._wires.values():
-            await wire.close()
+        for connection in self._connections.values():
+            await connection.close()
 
-    async def _to(self, whom: str) -> Connection:
+    async def _get_connection(self, whom: str) -> Connection:
         """Return the "own" or the "primary" connection, reconnecting if it is missing or broken."""
-        if whom in self._wires and not self._wires[whom].broken:
-            return self._wires[whom]
-        await self._drop(whom)
+        if whom in self._connections and not self._connections[whom].broken:
+            return self._connections[whom]
+        await self._disconnect(whom)
         try:
             return await self._reconnect(whom)
         except BaseException as error:
-            await self._drop(whom)  # a connection that is only half set up must not be used
+            await self._disconnect(whom)  # a connection that is only half set up must not be used
             if isinstance(error, Indefinite):
                 raise Definite(f"not sent: {error}") from error
             raise
 
     async def _reconnect(self, whom: str) -> Connection:
         """Connect to the client's own node. If the primary is wanted and that node is a replica, connect to the primary instead."""
-        found = self._wires[whom] = await self.connect(self.access)
+        connection = self._connections[whom] = await self.connect(self.access)
         if whom == "own":
-            self.follows = await self.is_replica(found)
-        elif await self.is_replica(found):
-            await self._drop(whom)
-            leading = await self.leading()
-            if not leading:
+            self.own_is_replica = await self.is_replica(connection)
+        elif await self.is_replica(connection):
+            await self._disconnect(whom)
+            primaries = await self.find_primaries()
+            if not primaries:
                 raise Definite("not sent: no node is the primary")
-            found = self._wires[whom] = await self.connect(self.access._replace(node=leading[0]))
-        await self.enter(found, whom == "primary")
-        return found
+            connection = self._connections[whom] = await self.connect(self.access._replace(node=primaries[0]))
+        await self.use_run_tables(connection, whom == "primary")
+        return connection
 
-    async def _drop(self, whom: str) -> None:
-        if whom in self._wires:
-            await self._wires.pop(whom).close()
+    async def _disconnect(self, whom: str) -> None:
+        if whom in self._connections:
+            await self._connections.pop(whom).close()
 
     async def ask_write(self, statement: str, *values: Any) -> Rows:
         """Execute a statement on the primary. Outside a transaction it commits by itself."""
@@ -163,66 +163,68 @@ class SqlClient(Objects):
 
     async def ask_read(self, statement: str, *values: Any) -> Rows:
         """Execute a read-only statement on the node that the option `reads` selects."""
-        return await self.ask(self._reads_at, statement, *values)
+        return await self.ask(self._read_route, statement, *values)
 
     async def ask_own(self, statement: str, *values: Any) -> Rows:
         """Execute a statement on this client's own node."""
         return await self.ask("own", statement, *values)
 
     @property
-    def _reads_at(self) -> str:
+    def _read_route(self) -> str:
         return "own" if self.access.options["reads"] == "any" else "primary"
 
     async def ask(self, whom: str, statement: str, *values: Any) -> Rows:
         """Execute a statement in the open transaction, or else on the "own" or the "primary" connection."""
-        if self._open is not None and self._failure:  # the server may have rolled back, and would commit this statement on its own
-            raise Definite(self._failure)
-        wire = self._open or await self._to(whom)
+        if (
+            self._txn_connection is not None and self._txn_error
+        ):  # the server may have rolled back, and would commit this statement on its own
+            raise Definite(self._txn_error)
+        connection = self._txn_connection or await self._get_connection(whom)
         if self.table_prefix:
             statement = TABLE_NAME.sub(rf"\1 {self.table_prefix}", statement)
         try:
-            return await wire.ask(statement, *values)
+            return await connection.ask(statement, *values)
         except (Definite, Indefinite) as error:
-            self._failure = str(error) or type(error).__name__
+            self._txn_error = str(error) or type(error).__name__
             if isinstance(error, Indefinite) or str(error).startswith(self.READ_ONLY):  # after a demotion, look for the new primary
-                await self._drop(whom)
+                await self._disconnect(whom)
             raise
 
-    async def at_once(self, body: Callable[[], Answer[Any]], writes: bool = True) -> Any:
+    async def in_transaction(self, body: Callable[[], Answer[Any]], writes: bool = True) -> Any:
         """Run `body` as a transaction, or as part of the open one. Every failure before COMMIT was sent is raised as Definite."""
-        if self._open is not None:
+        if self._txn_connection is not None:
             return await _call(body)
-        whom = "primary" if writes else self._reads_at
-        wire = await self._to(whom)
-        self._open, self._failure = wire, ""
+        whom = "primary" if writes else self._read_route
+        connection = await self._get_connection(whom)
+        self._txn_connection, self._txn_error = connection, ""
         try:
             await self.begin(whom)
             answer = await _call(body)
-            if self._failure:  # the body caught the error
-                raise Definite(self._failure)
+            if self._txn_error:  # the body caught the error
+                raise Definite(self._txn_error)
         except (Definite, Indefinite) as error:
             await self._roll_back(whom)
             raise Definite(str(error)) from error
         except BaseException:
-            await self._drop(whom)
+            await self._disconnect(whom)
             raise
         finally:
-            self._open = None
+            self._txn_connection = None
         try:
-            await wire.ask("commit")
+            await connection.ask("commit")
         except BaseException as error:
-            await self._drop(whom)
+            await self._disconnect(whom)
             if isinstance(error, Indefinite) and not writes:
                 raise Definite(str(error)) from error
             raise
         return answer
 
     async def _roll_back(self, whom: str) -> None:
-        if whom in self._wires:
+        if whom in self._connections:
             try:
-                await self._wires[whom].ask("rollback")
+                await self._connections[whom].ask("rollback")
             except (Definite, Indefinite):
-                await self._drop(whom)
+                await self._disconnect(whom)
 
     async def read(self, key: str, ext: Ext = None) -> Any:
         """Return a register's value, or None if it was never written."""
@@ -237,15 +239,15 @@ class SqlClient(Objects):
         if old is None:
             return await self.insert_new("insert into things (name, value) values (%s, %s)", key, json.dumps(new))
         statement = "update things set value = %s where name = %s and value = %s"
-        return await self.changes(statement, json.dumps(new), key, json.dumps(old))
+        return await self.update_rows(statement, json.dumps(new), key, json.dumps(old))
 
     async def txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> list[list[Any]]:
         """Run a transaction of list appends and reads, with one statement for each."""
-        return await self._micro_ops(micro_ops, LIST, self.append_to, _items)
+        return await self._run_micro_ops(micro_ops, LIST, self.append_to, _items)
 
     async def rw_txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> list[list[Any]]:
         """Run a transaction of register writes and reads, with one statement for each."""
-        return await self._micro_ops(micro_ops, REGISTER, self.put, _value)
+        return await self._run_micro_ops(micro_ops, REGISTER, self.put, _value)
 
     async def put(self, key: str, value: Any) -> None:
         """Write a register, within the open transaction if there is one."""
@@ -259,44 +261,45 @@ class SqlClient(Objects):
         longer = [*_items(await self.ask_write(LIST, key)), value]
         await self.ask_write(self.PUT.format("items"), key, json.dumps(longer)[1:-1])
 
-    async def _micro_ops(
-        self, micro_ops: Sequence[MicroOp], read: str, write: Callable[[str, Any], Awaitable[None]], shown: Callable[[Any], Any]
+    async def _run_micro_ops(
+        self, micro_ops: Sequence[MicroOp], read: str, write: Callable[[str, Any], Awaitable[None]], decode: Callable[[Any], Any]
     ) -> list[list[Any]]:
         writes = any(f != "r" for f, _, _ in micro_ops)
-        whom = "primary" if writes else self._reads_at
+        whom = "primary" if writes else self._read_route
 
         async def body() -> list[list[Any]]:
             done = []
             for f, key, value in micro_ops:
                 if f == "r":
-                    done.append([f, key, shown(await self.ask(whom, read, key))])
+                    done.append([f, key, decode(await self.ask(whom, read, key))])
                 else:
                     await write(key, value)
                     done.append([f, key, value])
             return done
 
-        return list(await self.at_once(body, writes))
+        return list(await self.in_transaction(body, writes))
 
     async def transaction(self, body: Callable[[OpenTransaction], Answer[Any]], ext: Ext = None) -> Any:
         """Run an interactive transaction. It goes to the primary, since it is not yet known whether it will write."""
-        return await self.at_once(lambda: body(_Open(self)))
+        return await self.in_transaction(lambda: body(_Open(self)))
 
     async def transfer(self, source: str, target: str, amount: int, ext: Ext = None) -> None:
         """Move an amount between two accounts by reading both balances and writing the new ones."""
 
         async def body(txn: OpenTransaction) -> None:
-            opened: Any = txn
-            held = {account: await opened.get(account) or 0 for account in (source, target)}
-            await opened.put(source, held[source] - amount)
-            await opened.put(target, held[target] + amount)
+            transaction: Any = txn
+            balances = {account: await transaction.get(account) or 0 for account in (source, target)}
+            await transaction.put(source, balances[source] - amount)
+            await transaction.put(target, balances[target] + amount)
 
         await self.transaction(body)
 
     async def balances(self, accounts: Sequence[str], ext: Ext = None) -> dict[str, int]:
         """Return the accounts' balances, read by one statement and so from one snapshot."""
-        places = ", ".join(["%s"] * len(accounts))
+        placeholders = ", ".join(["%s"] * len(accounts))
         return {
-            name: int(value) for name, value in await self.ask_read(f"select name, value from things where name in ({places})", *accounts)
+            name: int(value)
+            for name, value in await self.ask_read(f"select name, value from things where name in ({placeholders})", *accounts)
         }
 
     async def increase(self, name: str, amount: int, ext: Ext = None) -> None:
@@ -333,8 +336,8 @@ class _Open:
 
 
 async def _call(body: Callable[[], Answer[Any]]) -> Any:
-    made = body()
-    return await made if inspect.isawaitable(made) else made
+    result = body()
+    return await result if inspect.isawaitable(result) else result
 
 
 def _value(rows: Sequence[Sequence[Any]]) -> Any:

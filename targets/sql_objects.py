@@ -38,7 +38,7 @@ class Objects(abc.ABC):
         """Execute a statement on the client's own node, which may be a replica."""
 
     @abc.abstractmethod
-    async def changes(self, statement: str, *values: Any) -> bool:
+    async def update_rows(self, statement: str, *values: Any) -> bool:
         """Execute an UPDATE or DELETE on the primary, and return whether it matched a row."""
 
     @abc.abstractmethod
@@ -46,11 +46,11 @@ class Objects(abc.ABC):
         """Execute an INSERT on the primary, and return False if the key already exists."""
 
     @abc.abstractmethod
-    async def at_once(self, body: Callable[[], Answer[Any]], writes: bool = True) -> Any:
+    async def in_transaction(self, body: Callable[[], Answer[Any]], writes: bool = True) -> Any:
         """Run the statements of `body` as one transaction."""
 
     @abc.abstractmethod
-    async def take(self, name: str, order: str) -> Any:
+    async def take_first(self, name: str, order: str) -> Any:
         """Remove and return a queue's first value in the given SQL order, or None if it is empty."""
 
     @abc.abstractmethod
@@ -63,7 +63,7 @@ class Objects(abc.ABC):
 
     async def remove(self, name: str, element: Any, ext: Ext = None) -> bool:
         """Take an element out of a set; False if it was not there."""
-        return await self.changes("delete from members where name = %s and element = %s", name, json.dumps(element))
+        return await self.update_rows("delete from members where name = %s and element = %s", name, json.dumps(element))
 
     async def contains(self, name: str, element: Any, ext: Ext = None) -> bool:
         """Return whether the element is in the set."""
@@ -79,7 +79,7 @@ class Objects(abc.ABC):
 
     async def dequeue(self, name: str, ext: Ext = None) -> Any:
         """Remove and return the oldest value, or None if there is none."""
-        return await self.take(name, "id")
+        return await self.take_first(name, "id")
 
     async def push(self, name: str, value: Any, ext: Ext = None) -> None:
         """Put a value on a stack."""
@@ -87,7 +87,7 @@ class Objects(abc.ABC):
 
     async def pop(self, name: str, ext: Ext = None) -> Any:
         """Remove and return the newest value, or None if there is none."""
-        return await self.take(name, "id desc")
+        return await self.take_first(name, "id desc")
 
     async def insert(self, name: str, value: int, ext: Ext = None) -> None:
         """Put a number into a priority queue."""
@@ -95,7 +95,7 @@ class Objects(abc.ABC):
 
     async def take_largest(self, name: str, ext: Ext = None) -> int | None:
         """Remove and return the largest number, or None if there is none."""
-        found = await self.take(name, "cast(value as decimal(20)) desc")
+        found = await self.take_first(name, "cast(value as decimal(20)) desc")
         return None if found is None else int(found)
 
     async def acquire(self, name: str, ext: Ext = None) -> Any:
@@ -108,8 +108,8 @@ class Objects(abc.ABC):
 
     async def release(self, name: str, ext: Ext = None) -> None:
         """Release a lock. If the statement is refused, the lock is still held, so the token is forgotten only after success."""
-        ours = "update locks set held = false where name = %s and token = %s and held"
-        if name not in self._tokens or not await self.changes(ours, name, self._tokens[name]):
+        release_sql = "update locks set held = false where name = %s and token = %s and held"
+        if name not in self._tokens or not await self.update_rows(release_sql, name, self._tokens[name]):
             raise Definite("not released: this client does not have the lock any more")
         del self._tokens[name]
 
@@ -123,14 +123,14 @@ class Objects(abc.ABC):
             await self.ask_write(f"insert into rows{table} (id, name) values (%s, %s)", row, key)
             return True
 
-        return bool(await self.at_once(body))
+        return bool(await self.in_transaction(body))
 
     async def dump(self, prefix: str = "", ext: Ext = None) -> Mapping[str, Any]:
         """Return this node's local copy of the registers, lists and sets."""
-        held: dict[str, Any] = {}
+        contents: dict[str, Any] = {}
         for name, value, items, element in await self.ask_own(DUMP, len(prefix), prefix, len(prefix), prefix):
             if element is not None:
-                held.setdefault(name, []).append(json.loads(element))
+                contents.setdefault(name, []).append(json.loads(element))
             else:
-                held[name] = json.loads(value if value is not None else f"[{items}]")
-        return held
+                contents[name] = json.loads(value if value is not None else f"[{items}]")
+        return contents

@@ -21,18 +21,18 @@ def explain_tls_error(called: str, error: Exception, options: Mapping[str, Any])
     """Return an error with a hint for the node named `called`, or None if TLS is not the cause."""
     text, files = str(error).lower(), read_files(options)
     if "has group or world access" in text:
-        seen, hint = f"libpq does not use the key {files.key}, which other users may read", f"chmod 600 {shlex.quote(files.key)}"
+        message, hint = f"libpq does not use the key {files.key}, which other users may read", f"chmod 600 {shlex.quote(files.key)}"
     elif "certificate verify failed" in text and files.ca:
-        seen, hint = f"the certificate of {called} is not accepted with ca={files.ca}", "give the CA that signed it, or leave out -o ca"
-    elif files.cert and any(words in text for words in REJECTED):
-        seen = f"{called} rejects the client certificate {files.cert}"
+        message, hint = f"the certificate of {called} is not accepted with ca={files.ca}", "give the CA that signed it, or leave out -o ca"
+    elif files.cert and any(phrase in text for phrase in REJECTED):
+        message = f"{called} rejects the client certificate {files.cert}"
         hint = "give -o cert=FILE -o key=FILE of a certificate for this user that the server's CA has signed and that has not expired"
-    elif any(words in text for words in WANTED):
-        seen, hint = f"{called} wants a client certificate", CERTIFICATE_HINT
+    elif any(phrase in text for phrase in WANTED):
+        message, hint = f"{called} wants a client certificate", CERTIFICATE_HINT
     elif "insecure transport" in text:
-        seen, hint = f"{called} accepts only TLS connections", "add -o tls=true"
+        message, hint = f"{called} accepts only TLS connections", "add -o tls=true"
     elif uses_tls(options) and "server" in text and ("does not support ssl" in text or "doesn't support" in text):
-        seen, hint = f"{called} does not offer TLS", "leave out the options tls, cert, key and ca"
+        message, hint = f"{called} does not offer TLS", "leave out the options tls, cert, key and ca"
     else:
         return None
-    return AccessError(seen, "nothing was touched", hint)
+    return AccessError(message, "nothing was touched", hint)

@@ -73,9 +73,9 @@ def _load_context(files: TlsFiles) -> ssl.SSLContext:
         if files.cert:
             context.load_cert_chain(files.cert, files.key, password=lambda: _refuse_passphrase(files.key))
     except OSError as error:
-        named = f"{files.cert} with {files.key}" if files.key != files.cert else files.cert
-        seen = f"options cert and key: {named} {_explain_load(error, 'certificate with a matching key')}"
-        raise UsageError(seen, way_out="give -o cert=FILE -o key=FILE, a certificate and its own private key") from error
+        paths = f"{files.cert} with {files.key}" if files.key != files.cert else files.cert
+        message = f"options cert and key: {paths} {_explain_load(error, 'certificate with a matching key')}"
+        raise UsageError(message, way_out="give -o cert=FILE -o key=FILE, a certificate and its own private key") from error
     return context
 
 
@@ -98,20 +98,20 @@ async def diagnose_tls(
     """
     context = _load_context(read_files(options))
     outcome = await asyncio.to_thread(_try_handshake, address, context, preamble)
-    seen = hint = ""
+    message = hint = ""
     if isinstance(outcome, ssl.SSLCertVerificationError):
-        seen = f"the certificate of {name} is not accepted with ca={options['ca']}: {outcome.verify_message}"
+        message = f"the certificate of {name} is not accepted with ca={options['ca']}: {outcome.verify_message}"
         hint = "give the CA that signed it, or leave out -o ca"
     elif _is_certificate_alert(outcome) and options.get("cert"):
-        seen = f"{name} rejects the client certificate {options['cert']}"
+        message = f"{name} rejects the client certificate {options['cert']}"
         hint = "give -o cert=FILE -o key=FILE of a client certificate that the server's CA has signed and that has not expired"
     elif _is_certificate_alert(outcome):
-        seen, hint = f"{name} wants a client certificate", CERTIFICATE_HINT
+        message, hint = f"{name} wants a client certificate", CERTIFICATE_HINT
     elif outcome is None and not uses_tls(options):
-        seen, hint = f"{name} accepts only TLS connections", "add -o tls=true"
+        message, hint = f"{name} accepts only TLS connections", "add -o tls=true"
     elif outcome is not None and uses_tls(options) and any(reason in str(outcome) for reason in NOT_TLS):
-        seen, hint = f"{name} does not speak TLS on this port", "leave out the options tls, cert, key and ca"
-    return UsageError(seen, "nothing was touched", hint) if seen else None
+        message, hint = f"{name} does not speak TLS on this port", "leave out the options tls, cert, key and ca"
+    return UsageError(message, "nothing was touched", hint) if message else None
 
 
 def _try_handshake(address: tuple[str, int], context: ssl.SSLContext, preamble: Callable[[socket.socket], object] | None) -> OSError | None:

@@ -52,14 +52,14 @@ class BankWorkload(Workload):
 
     def load(self) -> Any:
         """Generate transfers and reads without end."""
-        return Drawn(self.context.seed, self._draw)
+        return Drawn(self.context.seed, self._sample_op)
 
-    def _draw(self, dice: Dice, n: int) -> Mapping[str, Any]:
+    def _sample_op(self, dice: Dice, n: int) -> Mapping[str, Any]:
         if dice.below(READ_OF) == 0:
             return {"f": "read"}
         source, step = dice.below(len(self.accounts)), 1 + dice.below(len(self.accounts) - 1)
-        target = self.accounts[(source + step) % len(self.accounts)]
-        return {"f": "transfer", "value": {"from": self.accounts[source], "to": target, "amount": 1 + dice.below(MOST)}}
+        destination = self.accounts[(source + step) % len(self.accounts)]
+        return {"f": "transfer", "value": {"from": self.accounts[source], "to": destination, "amount": 1 + dice.below(MOST)}}
 
     def final(self) -> Any:
         """Read all accounts on every node, with retries."""
@@ -68,12 +68,12 @@ class BankWorkload(Workload):
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""
         if self.interactive:
-            return client.transaction(lambda txn: as_called(self._steps(txn, op)), ext=op.ext)
+            return client.transaction(lambda txn: as_called(self._run_interactively(txn, op)), ext=op.ext)
         if op.f == "read":
             return client.balances(self.accounts, ext=op.ext)
         return client.transfer(op.value["from"], op.value["to"], op.value["amount"], ext=op.ext)
 
-    def _steps(self, txn: OpenTransaction, op: Op) -> Steps:
+    def _run_interactively(self, txn: OpenTransaction, op: Op) -> Steps:
         balances = {}
         for account in self.accounts if op.f == "read" else (op.value["from"], op.value["to"]):
             balances[account] = (yield txn.get(account)) or 0

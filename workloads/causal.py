@@ -104,14 +104,14 @@ class _Talks(Generator):
         if not ctx.free:
             return PENDING, self
         rules, process, dice = self.rules, ctx.process_of[ctx.free[0]], Dice(self.rules.seed, self.n)
-        slot, line, writing = self._next(process, dice)
+        slot, line, writing = self._choose_step(process, dice)
         talk = self.talks[slot]
         value = {"key": f"{rules.prefix}t{talk.number}.{line}", "value": 1 if writing else None}
         node = dice.choice(rules.nodes) if rules.nodes else None
         op = Op(-1, ctx.time, process, INVOKE, "write" if writing else "read", value, None, node)
-        return op, self._after(slot, talk, line, process, writing)
+        return op, self._advance(slot, talk, line, process, writing)
 
-    def _next(self, process: Any, dice: Dice) -> tuple[int, int, bool]:
+    def _choose_step(self, process: Any, dice: Dice) -> tuple[int, int, bool]:
         """Return the process's next step: (index of a conversation, line, whether to write it)."""
         number, line, seen = self.at.get(process, (-1, 0, False))
         slot = next((i for i, talk in enumerate(self.talks) if seen and talk.number == number), -1)
@@ -122,7 +122,7 @@ class _Talks(Generator):
         slot = dice.below(len(self.talks))
         return slot, max(0, self.talks[slot].lines - 1), self.talks[slot].lines == 0
 
-    def _after(self, slot: int, talk: _Talk, line: int, process: Any, writing: bool) -> _Talks:
+    def _advance(self, slot: int, talk: _Talk, line: int, process: Any, writing: bool) -> _Talks:
         following = _Talk(talk.number, talk.lines + writing, talk.ops + 1)
         if following.ops >= OPS:
             following = _Talk(max(other.number for other in self.talks) + 1)

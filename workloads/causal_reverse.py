@@ -42,12 +42,12 @@ class CausalReverseWorkload(Workload):
         """Generate inserts and reads without end."""
         ops = max(2, int(self.context.options.get("table", 100)))
 
-        def draw(dice: Dice, n: int) -> Mapping[str, Any]:
+        def sample_op(dice: Dice, n: int) -> Mapping[str, Any]:
             reading = dice.below(READ_OF) == 0
             value = {"key": f"{self.context.prefix}t{n // ops}", "value": None if reading else n}
             return {"f": "read" if reading else "write", "value": value}
 
-        return Drawn(self.context.seed, draw)
+        return Drawn(self.context.seed, sample_op)
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""

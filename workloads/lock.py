@@ -50,13 +50,13 @@ class LockWorkload(Workload):
     def load(self) -> Any:
         """Generate operations without end, one lock per group of threads. Threads that do not fill a whole group stay idle."""
         busy = self.context.concurrency // self.group * self.group
-        return on_threads(lambda t: isinstance(t, int) and t < busy, concurrent_keys(self.group, self._lock, self._of_lock))
+        return on_threads(lambda t: isinstance(t, int) and t < busy, concurrent_keys(self.group, self._name_lock, self._make_lock_load))
 
-    def _lock(self, number: int) -> str:
+    def _name_lock(self, number: int) -> str:
         return f"{self.context.prefix}lock{number}"
 
-    def _of_lock(self, lock: str) -> Generator:
-        seed = self.context.seed * 1_000_003 + int(lock[len(self._lock(0)) - 1 :])
+    def _make_lock_load(self, lock: str) -> Generator:
+        seed = self.context.seed * 1_000_003 + int(lock[len(self._name_lock(0)) - 1 :])
         return _LockLoad(seed, self.use, OPS - Dice(seed).below(OPS // 2))
 
     def apply(self, client: Any, op: Op) -> Any:

@@ -42,10 +42,10 @@ class MonotonicWorkload(Workload):
         """Generate increments and reads without end."""
         reads = float(self.context.options.get("reads", 0.5))
 
-        def draw(dice: Dice, n: int) -> Mapping[str, Any]:
+        def sample_op(dice: Dice, n: int) -> Mapping[str, Any]:
             return {"f": "read" if dice.random() < reads else "inc"}
 
-        return Drawn(self.context.seed, draw)
+        return Drawn(self.context.seed, sample_op)
 
     def final(self) -> Any:
         """Read the number on every node, with retries."""

@@ -153,7 +153,7 @@ class _Customers(Generator):
         self.rules, self.n, self.offered, self.opening, self.live = rules, n, offered, opening, live
         self.changeable, self.unheard = changeable, unheard
 
-    def _next(self, **changed: Any) -> _Customers:
+    def _replace(self, **changed: Any) -> _Customers:
         fields = {name: changed.get(name, getattr(self, name)) for name in self.__slots__ if name != "rules"}
         return _Customers(self.rules, **fields)
 
@@ -162,35 +162,35 @@ class _Customers(Generator):
             return PENDING, self
         rules, dice = self.rules, Dice(self.rules.seed, self.n)
         live = tuple(each for each in self.live if each.until > ctx.time)
-        more: dict[str, Any] = {"n": self.n + 1, "live": live}
-        drawn = dice.random()
+        changes: dict[str, Any] = {"n": self.n + 1, "live": live}
+        sample = dice.random()
         if len(live) + self.opening < LIVE:
             units = dice.choice((FEW, MANY))
             f, value = "offer", {"offer": f"{rules.prefix}{self.offered}", "units": units, "lasts": dice.choice(LASTS_S)}
-            more.update(offered=self.offered + 1, opening=self.opening + 1)
-        elif drawn < rules.reads or not (live or self.unheard):
+            changes.update(offered=self.offered + 1, opening=self.opening + 1)
+        elif sample < rules.reads or not (live or self.unheard):
             first = max(1, self.offered - 1)
             f, value = "read", {"offers": [f"{rules.prefix}{(self.n * READ_AT_ONCE + i) % first}" for i in range(min(READ_AT_ONCE, first))]}
-        elif drawn < rules.reads + rules.changes and self.changeable:
+        elif sample < rules.reads + rules.changes and self.changeable:
             offer, order, text = self.changeable[0]
             f, value = "change", {"offer": offer, "order": order, "text": text + 1}
-            more["changeable"] = self.changeable[1:]
+            changes["changeable"] = self.changeable[1:]
         elif self.unheard:
             f, value = "order", dict(zip(("offer", "order"), self.unheard[0]))
-            more["unheard"] = self.unheard[1:]
+            changes["unheard"] = self.unheard[1:]
         else:
             f, value = "order", {"offer": dice.choice(live).offer, "order": str(self.n)}
-        return Op(-1, ctx.time, ctx.process_of[ctx.free[0]], INVOKE, f, value), self._next(**more)
+        return Op(-1, ctx.time, ctx.process_of[ctx.free[0]], INVOKE, f, value), self._replace(**changes)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         if event.type == INVOKE or event.f not in ("offer", "order", "change"):
             return self
-        value, good = event.value, event.type == OK
+        value, succeeded = event.value, event.type == OK
         if event.f == "offer":
             until = event.time + round(value["lasts"] * SECOND) + AFTER_NS
-            return self._next(opening=self.opening - 1, live=(*self.live, _Live(value["offer"], until)) if good else self.live)
+            return self._replace(opening=self.opening - 1, live=(*self.live, _Live(value["offer"], until)) if succeeded else self.live)
         if event.f == "order" and event.type == INFO:
-            return self._next(unheard=(*self.unheard, (value["offer"], value["order"])))
-        if not good or len(self.changeable) >= CHANGEABLE:
+            return self._replace(unheard=(*self.unheard, (value["offer"], value["order"])))
+        if not succeeded or len(self.changeable) >= CHANGEABLE:
             return self  # a change after one with an unknown outcome could be overtaken by it
-        return self._next(changeable=(*self.changeable, _Text(value["offer"], value["order"], value.get("text", 0))))
+        return self._replace(changeable=(*self.changeable, _Text(value["offer"], value["order"], value.get("text", 0))))

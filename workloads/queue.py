@@ -53,12 +53,12 @@ class QueueWorkload(Workload):
     def load(self) -> Any:
         """Generate operations without end, one queue per group of threads. Threads that do not fill a whole group stay idle."""
         busy = self.context.concurrency // self.group * self.group
-        return on_threads(lambda t: isinstance(t, int) and t < busy, concurrent_keys(self.group, self._key, self._of_key))
+        return on_threads(lambda t: isinstance(t, int) and t < busy, concurrent_keys(self.group, self._key, self._make_key_load))
 
     def _key(self, number: int) -> str:
         return f"{self.context.prefix}q{number}"
 
-    def _of_key(self, key: str) -> Generator:
+    def _make_key_load(self, key: str) -> Generator:
         number = int(key[len(self._key(0)) - 1 :])
         return _KeyLoad(self, self.context.seed * 1_000_003 + number, max(2, int(self.context.options.get("ops", 100))))
 
@@ -69,11 +69,11 @@ class QueueWorkload(Workload):
     def final(self) -> Any:
         """Drain the latest queues on every node."""
 
-        def emptied(node: str) -> list[Generator]:
+        def drains(node: str) -> list[Generator]:
             keys = list(self.used)[-FINAL_KEYS:]
             return [until_empty({"f": self.take[0], "value": {"key": key, "value": None}, "node": node}) for key in keys]
 
-        return on_every_node(self.context.nodes, self.context.concurrency, emptied) if self.used else None
+        return on_every_node(self.context.nodes, self.context.concurrency, drains) if self.used else None
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""

@@ -69,8 +69,8 @@ class RegisterWorkload(Workload):
         self.ops_per_key = max(2, int(context.options.get("ops_per_key", 50)))
         self.group = group_size(len(context.nodes), context.concurrency)
         if len(self.parts) > self.group:  # the last parts would never run, and the test may depend on them
-            seen = f"parts names {len(self.parts)} threads, and a key has only {self.group} here"
-            raise UsageError(seen, way_out="about two threads a node share a key: --concurrency 2n, more --nodes, or fewer parts")
+            problem = f"parts names {len(self.parts)} threads, and a key has only {self.group} here"
+            raise UsageError(problem, way_out="about two threads a node share a key: --concurrency 2n, more --nodes, or fewer parts")
         self.used: dict[str, None] = {}  # keys in order of first use
 
     @classmethod
@@ -81,23 +81,23 @@ class RegisterWorkload(Workload):
     def load(self) -> Any:
         """Generate operations without end, one key per group of threads. Threads that do not fill a whole group stay idle."""
         busy = self.context.concurrency // self.group * self.group
-        keyed = concurrent_keys(self.group, self._key, self._of_key)
+        keyed = concurrent_keys(self.group, self._key, self._make_key_load)
         return keyed if busy == self.context.concurrency else on_threads(lambda t: isinstance(t, int) and t < busy, keyed)
 
     def _key(self, number: int) -> str:
         return f"{self.context.prefix}r{number}"
 
-    def _of_key(self, key: str) -> Generator:
+    def _make_key_load(self, key: str) -> Generator:
         number = int(key[len(self._key(0)) - 1 :])
         seed = self.context.seed * 1_000_003 + number
         long = number % LONG_EVERY == LONG_EVERY - 1 and not self.parts  # parts are short: with more keys they run more often
-        most = self.ops_per_key * (LONG_TIMES if long else 1)
-        ops = most - Dice(seed).below(max(1, most // 2))  # different lengths, so that groups do not change keys at the same time
-        cast = self._cast(number, ops)
+        max_ops = self.ops_per_key * (LONG_TIMES if long else 1)
+        ops = max_ops - Dice(seed).below(max(1, max_ops // 2))  # different lengths, so that groups do not change keys at the same time
+        cast = self._assign_scripts(number, ops)
         readers = self.group // 2 if self.group > 2 else 0  # a race needs two writers
         return _KeyLoad(_KeyRules(seed, self.cas, self.group, readers, tuple(self.context.nodes), cast), ops)
 
-    def _cast(self, number: int, ops: int) -> tuple[str, ...]:
+    def _assign_scripts(self, number: int, ops: int) -> tuple[str, ...]:
         """Return each thread's script for a key, in the letters of `parts`. Scripts rotate over keys, so each runs on every node."""
         if self.parts:
             return tuple(self.parts[min((place + number) % self.group, len(self.parts) - 1)] for place in range(self.group))
@@ -220,13 +220,13 @@ class _KeyLoad(Generator):
         assert isinstance(thread, int)
         process, node, played = ctx.process_of[thread], None, self.played
         if rules.cast:
-            reading, node, played = self._play(thread)
+            reading, node, played = self._follow_script(thread)
         elif rules.readers:
             reading = thread % rules.group < rules.readers
         else:
             reading = (self.written + self.reads) // rules.group % 2 == 1  # all write, then all read
         if not reading:
-            f, value = self._change()
+            f, value = self._choose_change()
             op = Op(-1, ctx.time, process, INVOKE, f, value, None, node)
             return op, _KeyLoad(rules, self.left - 1, self.written + 1, self.reads, self.crashed, self.recent, played)
         if not rules.cast and rules.readers < len(rules.nodes):
@@ -235,7 +235,7 @@ class _KeyLoad(Generator):
         op = Op(-1, ctx.time, process, INVOKE, "read", None, None, node)
         return op, _KeyLoad(rules, self.left - 1, self.written, self.reads + 1, self.crashed, self.recent, played)
 
-    def _play(self, thread: int) -> tuple[bool, str, Mapping[int, tuple[int, int]]]:
+    def _follow_script(self, thread: int) -> tuple[bool, str, Mapping[int, tuple[int, int]]]:
         """Take the next letter of a thread's script. Return whether it reads, on which node, and the new positions of all threads."""
         rules, (done, moves) = self.rules, self.played.get(thread, (0, 0))
         part = rules.cast[thread % rules.group]
@@ -244,7 +244,7 @@ class _KeyLoad(Generator):
         node = rules.nodes[(thread + moves) % len(rules.nodes)]  # worker i is on node i
         return letter in "rR", node, {**self.played, thread: (done + 1, moves)}
 
-    def _change(self) -> tuple[str, Any]:
+    def _choose_change(self) -> tuple[str, Any]:
         """Return a write of the next value, or a cas to it from one of the last values, most often the latest."""
         value = self.written + 1
         if self.rules.cas and self.recent:
@@ -257,6 +257,8 @@ class _KeyLoad(Generator):
         if event.type == INFO:
             return _KeyLoad(self.rules, self.left, self.written, self.reads, self.crashed + 1, self.recent, self.played)
         if self.rules.cas and event.type == OK and event.f != "read":
-            left = event.value[1] if event.f == "cas" else event.value
-            return _KeyLoad(self.rules, self.left, self.written, self.reads, self.crashed, (*self.recent, left)[-REMEMBERED:], self.played)
+            written = event.value[1] if event.f == "cas" else event.value
+            return _KeyLoad(
+                self.rules, self.left, self.written, self.reads, self.crashed, (*self.recent, written)[-REMEMBERED:], self.played
+            )
         return self

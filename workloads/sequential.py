@@ -96,20 +96,20 @@ class _Load(Generator):
         process, live, fresh = ctx.process_of[ctx.free[0]], self.live, self.fresh
         f, keys = self.doing.get(process, ("", ()))
         if not keys:
-            f, keys, live, fresh = self._part()
+            f, keys, live, fresh = self._take_task()
         doing = {**self.doing, process: (f, keys[1:])}
         op = Op(-1, ctx.time, process, INVOKE, f, {"key": keys[0], "value": 1 if f == "write" else None})
         return op, _Load(self.seed, self.prefix, live, fresh, doing, self.n + 1)
 
-    def _part(self) -> tuple[str, tuple[str, ...], tuple[tuple[int, int], ...], int]:
+    def _take_task(self) -> tuple[str, tuple[str, ...], tuple[tuple[int, int], ...], int]:
         """Return the next task as (f, keys), followed by the new `live` and `fresh`."""
         at, live, fresh = self.n % len(self.live), list(self.live), self.fresh
-        number, part = live[at]
-        live[at] = (number, part + 1)
-        if part + 1 == len(WRITERS) + READERS:
+        number, task = live[at]
+        live[at] = (number, task + 1)
+        if task + 1 == len(WRITERS) + READERS:
             live[at], fresh = (fresh, 0), fresh + 1
-        if part < len(WRITERS):
-            return "write", tuple(self._key(number, i) for i in WRITERS[part]), tuple(live), fresh
+        if task < len(WRITERS):
+            return "write", tuple(self._key(number, i) for i in WRITERS[task]), tuple(live), fresh
         order = Dice(self.seed, self.n).choice(ORDERS)
         return "read", tuple(self._key(number, i) for i in order), tuple(live), fresh
 

@@ -104,10 +104,10 @@ class _Adds(Generator):
         if not ctx.free:
             return PENDING, self
         process, rules = ctx.process_of[ctx.free[0]], self.rules
-        drawn = Dice(rules.seed, self.n).random() if rules.reads or rules.removes else 1.0
-        if drawn < rules.reads:
+        sample = Dice(rules.seed, self.n).random() if rules.reads or rules.removes else 1.0
+        if sample < rules.reads:
             return Op(-1, ctx.time, process, INVOKE, "read"), _Adds(rules, self.n + 1, self.added, self.acked)
-        if drawn < rules.reads + rules.removes and len(self.acked) > SPREAD:
+        if sample < rules.reads + rules.removes and len(self.acked) > SPREAD:
             op = Op(-1, ctx.time, process, INVOKE, "remove", self.acked[0])
             return op, _Adds(rules, self.n + 1, self.added, self.acked[1:])
         return Op(-1, ctx.time, process, INVOKE, "add", self.added), _Adds(rules, self.n + 1, self.added + 1, self.acked)

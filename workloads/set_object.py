@@ -44,16 +44,16 @@ class SetObjectWorkload(Workload):
         """Generate operations without end, one set per group of threads. Threads that do not fill a whole group stay idle."""
         group = group_size(len(self.context.nodes), self.context.concurrency)
         busy = self.context.concurrency // group * group
-        keyed = concurrent_keys(group, lambda number: f"{self.context.prefix}set{number}", self._of_set)
+        keyed = concurrent_keys(group, lambda number: f"{self.context.prefix}set{number}", self._make_set_load)
         return on_threads(lambda t: isinstance(t, int) and t < busy, keyed)
 
-    def _of_set(self, name: str) -> Generator:
+    def _make_set_load(self, name: str) -> Generator:
         options = {key: option.default for key, option in self.options.items()} | dict(self.context.options)
 
-        def draw(dice: Dice, n: int) -> Mapping[str, Any]:
+        def sample_op(dice: Dice, n: int) -> Mapping[str, Any]:
             return {"f": dice.choice(("add", "remove", "contains", "contains")), "value": dice.below(max(1, int(options["elements"])))}
 
-        return limit(max(2, int(options["ops"])), Drawn(self.context.seed * 1_000_003 + int(name.rpartition("set")[2]), draw))
+        return limit(max(2, int(options["ops"])), Drawn(self.context.seed * 1_000_003 + int(name.rpartition("set")[2]), sample_op))
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""
@@ -61,8 +61,8 @@ class SetObjectWorkload(Workload):
 
     def complete(self, op: Op, answer: Any) -> Completion:
         """Return the completion, with the client's answer or, if there is none, the element."""
-        says = bool(answer) if op.f == "contains" or (op.f == "remove" and answer is not None) else op.value["value"]
-        return Completion(value={"key": op.value["key"], "value": says})
+        result = bool(answer) if op.f == "contains" or (op.f == "remove" and answer is not None) else op.value["value"]
+        return Completion(value={"key": op.value["key"], "value": result})
 
     def judges(self) -> list[CheckerSpec]:
         """Check that one order explains every answer."""

@@ -97,7 +97,7 @@ class AckQueueWorkload(TotalQueueWorkload):
     def __init__(self, context: WorkloadContext) -> None:
         super().__init__(context)
         self.abandoned = float(context.options.get("abandoned", 0.0))
-        self.in_hand: dict[int, tuple[Any, Any, Any]] = {}  # thread -> its unacknowledged delivery: client, element, token
+        self.unacknowledged: dict[int, tuple[Any, Any, Any]] = {}  # thread -> its unacknowledged delivery: client, element, token
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
@@ -106,18 +106,18 @@ class AckQueueWorkload(TotalQueueWorkload):
 
     def final(self) -> Any:
         """Acknowledge all open deliveries, whose elements other clients would not get, and then drain the queue."""
-        acks = [on_threads(_is(at), insist({"f": "ack", "value": element}, tries=3)) for at, (_, element, _) in self.in_hand.items()]
+        acks = [on_threads(_is(at), insist({"f": "ack", "value": element}, tries=3)) for at, (_, element, _) in self.unacknowledged.items()]
         return phases(any_of(*acks), super().final()) if acks else super().final()
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""
         thread = int(op.process) % self.context.concurrency
         if op.f == "ack":
-            holder, _, token = self.in_hand.get(thread, (None, None, None))
+            holder, _, token = self.unacknowledged.get(thread, (None, None, None))
             if holder is not client:  # its connection has ended, or a blocking dequeue returned after its timeout
                 raise Indefinite("the element was not delivered to this client, and is delivered again")
             return client.ack(self.queue, token, ext=op.ext)
-        self.in_hand.pop(thread, None)
+        self.unacknowledged.pop(thread, None)
         return as_called(self._deliver(client, op, thread)) if op.f == "dequeue" else super().apply(client, op)
 
     def _deliver(self, client: Any, op: Op, thread: int) -> Steps:
@@ -126,7 +126,7 @@ class AckQueueWorkload(TotalQueueWorkload):
         if element is not None:
             if Dice(self.context.seed, op.index).random() < self.abandoned:
                 raise Indefinite("the client went away before it acknowledged")
-            self.in_hand[thread] = client, element, (ext or {}).get("delivery")
+            self.unacknowledged[thread] = client, element, (ext or {}).get("delivery")
         return element
 
     def complete(self, op: Op, answer: Any) -> Completion:
@@ -135,7 +135,7 @@ class AckQueueWorkload(TotalQueueWorkload):
             return Completion(FAIL, None, "nothing was delivered")
         if op.f != "ack":
             return super().complete(op, answer)
-        self.in_hand.pop(int(op.process) % self.context.concurrency, None)
+        self.unacknowledged.pop(int(op.process) % self.context.concurrency, None)
         return Completion(value=op.value)
 
 
@@ -158,7 +158,7 @@ class _Load(Generator):
         self.seed, self.backlog, self.acks, self.n, self.put, self.inside = seed, backlog, acks, n, put, inside
         self.given = given or {}
 
-    def _next(self, **changed: Any) -> _Load:
+    def _replace(self, **changed: Any) -> _Load:
         return _Load(**{name: changed.get(name, getattr(self, name)) for name in self.__slots__})
 
     def op(self, ctx: Context) -> tuple[Any, Any]:
@@ -167,17 +167,17 @@ class _Load(Generator):
         process = ctx.process_of[ctx.free[0]]
         if process in self.given:
             given = {other: element for other, element in self.given.items() if other != process}
-            return Op(-1, ctx.time, process, INVOKE, "ack", self.given[process]), self._next(n=self.n + 1, given=given)
+            return Op(-1, ctx.time, process, INVOKE, "ack", self.given[process]), self._replace(n=self.n + 1, given=given)
         if self.inside < self.backlog and Dice(self.seed, self.n).below(2):
-            return Op(-1, ctx.time, process, INVOKE, "enqueue", self.put), self._next(n=self.n + 1, put=self.put + 1)
-        return Op(-1, ctx.time, process, INVOKE, "dequeue"), self._next(n=self.n + 1)
+            return Op(-1, ctx.time, process, INVOKE, "enqueue", self.put), self._replace(n=self.n + 1, put=self.put + 1)
+        return Op(-1, ctx.time, process, INVOKE, "dequeue"), self._replace(n=self.n + 1)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         if event.type == FAIL and event.f == "ack":  # retry, because no other client gets the element meanwhile
-            return self._next(given={**self.given, event.process: event.value})
+            return self._replace(given={**self.given, event.process: event.value})
         if event.type != OK or event.f == "ack" or (event.f == "dequeue" and event.value is None):
             return self
         if event.f == "enqueue":
-            return self._next(inside=self.inside + 1)
+            return self._replace(inside=self.inside + 1)
         given = {**self.given, event.process: event.value} if self.acks else self.given
-        return self._next(inside=self.inside - 1, given=given)
+        return self._replace(inside=self.inside - 1, given=given)

@@ -56,20 +56,20 @@ class _Load(Generator):
         assert isinstance(thread, int)
         process = ctx.process_of[thread]
         if thread >= len(self.keys):
-            asked = {"key": self._name(Dice(self.seed, self.turn).below(len(self.keys))), "value": None}
-            return Op(-1, ctx.time, process, INVOKE, "read", asked), _Load(self.seed, self.prefix, self.keys, self.turn + 1)
+            request = {"key": self._name_key(Dice(self.seed, self.turn).below(len(self.keys))), "value": None}
+            return Op(-1, ctx.time, process, INVOKE, "read", request), _Load(self.seed, self.prefix, self.keys, self.turn + 1)
         number, last = self.keys[thread]
-        value = {"key": self._name(thread), "value": last + 1}
-        return Op(-1, ctx.time, process, INVOKE, "write", value), self._with(thread, (number, last + 1))
+        value = {"key": self._name_key(thread), "value": last + 1}
+        return Op(-1, ctx.time, process, INVOKE, "write", value), self._with_key(thread, (number, last + 1))
 
     def update(self, ctx: Context, event: Op) -> Generator:
         thread = ctx.thread_of(event)
         if event.type != INFO or not isinstance(thread, int) or thread >= len(self.keys):
             return self
-        return self._with(thread, (self.keys[thread][0] + 1, 0))
+        return self._with_key(thread, (self.keys[thread][0] + 1, 0))
 
-    def _name(self, thread: int) -> str:
+    def _name_key(self, thread: int) -> str:
         return f"{self.prefix}{thread}-{self.keys[thread][0]}"
 
-    def _with(self, thread: int, key: tuple[int, int]) -> _Load:
+    def _with_key(self, thread: int, key: tuple[int, int]) -> _Load:
         return _Load(self.seed, self.prefix, (*self.keys[:thread], key, *self.keys[thread + 1 :]), self.turn)

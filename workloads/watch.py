@@ -123,37 +123,37 @@ def _has(deliveries: Any, value: Any) -> bool:
 
 async def _collect(stream: Any, seconds: float, until: Any) -> list[Any] | Compacted:
     """Collect events for some seconds, or until a value arrives. If the stream breaks, return the events received so far."""
-    came: list[Any] = []
+    received: list[Any] = []
     try:
         async with asyncio.timeout(seconds):
             stream = await stream if inspect.isawaitable(stream) else stream
             async for item in stream:
-                came += [item] if item is not None else []
+                received += [item] if item is not None else []
                 if until is not None and item is not None and _has([item], until):
                     break
     except TimeoutError:
         pass
     except Compacted as error:
-        return came or error
+        return received or error
     except Exception:
-        if not came:
+        if not received:
             raise
     finally:
         if hasattr(stream, "aclose"):
             await stream.aclose()
-    return came
+    return received
 
 
 def _collect_blocking(stream: Iterator[Any], seconds: float, until: Any) -> list[Any] | Compacted:
-    came, end = list[Any](), time.monotonic() + seconds
+    received, end = list[Any](), time.monotonic() + seconds
     try:
         for item in stream:
-            came += [item] if item is not None else []
+            received += [item] if item is not None else []
             if time.monotonic() > end or (until is not None and item is not None and _has([item], until)):
                 break
     except Compacted as error:
-        return came or error
-    return came
+        return received or error
+    return received
 
 
 def _compacted(event: Op) -> int | None:

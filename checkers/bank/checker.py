@@ -58,20 +58,20 @@ class Bank:
             elif act.ok:
                 reads.append(_whole(act))
         reads.sort(key=lambda read: read.ret)
-        whole = [read for read in reads if _total(read) is not None]
-        total = self.total if self.total is not None or not whole else _total(whole[0])
+        complete_reads = [read for read in reads if _total(read) is not None]
+        total = self.total if self.total is not None or not complete_reads else _total(complete_reads[0])
         findings = Findings(context.expected, SEVERITY)
-        lasting = ("repeatable-read",) if len({frozenset(read.given) for read in reads}) == 1 else ()
-        overdrawn = self.negative or not any(map(_total, whole))  # with a total of 0, transfers can only create debts
+        extra_models = ("repeatable-read",) if len({frozenset(read.given) for read in reads}) == 1 else ()
+        allow_negative = self.negative or not any(map(_total, complete_reads))  # with a total of 0, transfers can only create debts
         worst: dict[str, list[tuple[float, Act]]] = {}
         for read in reads:
-            if (found := first_wrong(read, self.accounts, total, overdrawn)) is not None:
-                type_, how_bad = found
-                worst.setdefault(type_, []).append((how_bad, read))
-                reference = whole[0] if self.total is None and whole else None
-                models = (*RULES_OUT[type_], *lasting) if RULES_OUT[type_] else ()
-                findings.add(type_, models, partial(self._tell, type_, read, total, reference))
-        totals = [sum(read.given.values()) for read in whole]
+            if (found := first_wrong(read, self.accounts, total, allow_negative)) is not None:
+                type_, severity = found
+                worst.setdefault(type_, []).append((severity, read))
+                reference = complete_reads[0] if self.total is None and complete_reads else None
+                models = (*RULES_OUT[type_], *extra_models) if RULES_OUT[type_] else ()
+                findings.add(type_, models, partial(self._explain, type_, read, total, reference))
+        totals = [sum(read.given.values()) for read in complete_reads]
         facts: dict[str, Any] = {"reads": len(reads), "transfers": outcomes, "total": total}
         if totals:
             facts.update(lowest_total=min(totals), highest_total=max(totals))
@@ -81,8 +81,8 @@ class Bank:
                 facts[type_] = {"count": len(bad), "first": bad[0][1].ret, "worst": deepest.ret, "last": bad[-1][1].ret}
         seen = any(read.given for read in reads)
         unknown = "" if any(any(read.given.values()) for read in reads) else "every balance that was read is 0, so no transfer was observed"
-        said = "" if self.total is not None else f"no total was given: reads were compared with the first one's, {total}"
-        return findings.verdict(facts, unknown if seen else "no read that succeeded has an account", said if seen else "")
+        note = "" if self.total is not None else f"no total was given: reads were compared with the first one's, {total}"
+        return findings.verdict(facts, unknown if seen else "no read that succeeded has an account", note if seen else "")
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield the option values, for negative balances and the total, under which the anomalies might disappear."""
@@ -93,7 +93,7 @@ class Bank:
             total = found.most_common(1)[0][0]
             yield Otherwise({"total": total}, f"assumes a total of {self.total}; if it is {total}: -o total={total}")
 
-    def _tell(self, type_: str, read: Act, total: int | None, reference: Act | None) -> Anomaly:
+    def _explain(self, type_: str, read: Act, total: int | None, reference: Act | None) -> Anomaly:
         ops, witness = list(read.ops), {"read": read.call, "balances": read.given, "negative": self.negative}
         if type_ == UNEXPECTED:
             what = f"has {_listed(_unexpected(read, self.accounts or frozenset()))}, which the bank does not have"

@@ -48,28 +48,32 @@ class Causal:
             return verdict
         findings = Findings(context.expected, [LINK, WRITE, READ])
         facts = {"keys": 0, "ok": 0, "overlapping": 0}
-        overlap = ""
-        told = False
+        unknown_reason = ""
+        observed = False
         for key, acts in acts_by_key(history).items():
             for act in acts:
                 if act.f not in OPS:
                     raise strange(act, f"{act.f!r} is none of {', '.join(OPS)}")
             facts["keys"] += 1
             facts["ok"] += sum(act.ok for act in acts)
-            told = told or any(act.ok and ((act.f != "write" and act.given is not None) or act.ext is not None) for act in acts)
+            observed = observed or any(act.ok and ((act.f != "write" and act.given is not None) or act.ext is not None) for act in acts)
             if (pair := overlapping(acts)) is not None:
                 facts["overlapping"] += 1
-                overlap = overlap or f"{in_key(key)}ops #{pair[0].call} and #{pair[1].call} overlap, so their order is unknown"
+                unknown_reason = (
+                    unknown_reason or f"{in_key(key)}ops #{pair[0].call} and #{pair[1].call} overlap, so their order is unknown"
+                )
                 continue
             try:
                 wrong = first_wrong(acts)
             except TooMany:
-                overlap = overlap or f"{in_key(key)}its crashed writes leave more than {MOST_STATES:,} possible states"
+                unknown_reason = unknown_reason or f"{in_key(key)}its crashed writes leave more than {MOST_STATES:,} possible states"
                 continue
             if wrong is not None:
                 models = ALONE if wrong[1] == READ and _of_one_process(acts, wrong[0]) else MODELS
                 findings.add(wrong[1], models, partial(_tell, wrong[1], key, wrong[0], wrong[2]))
-        return findings.verdict(facts, overlap or ("" if told else "no read returned a value, and no op has a link: nothing was observed"))
+        return findings.verdict(
+            facts, unknown_reason or ("" if observed else "no read returned a value, and no op has a link: nothing was observed")
+        )
 
 
 def _of_one_process(acts: Sequence[Act], last: Act) -> bool:
@@ -124,9 +128,9 @@ def _with_crashed(states: list[State], pending: Sequence[Act]) -> list[State]:
     while waiting:
         state = waiting.pop()
         for write in pending:
-            if write.call not in state.crashed and (made := struck(state, write)) not in found:
-                found[made] = None
-                waiting.append(made)
+            if write.call not in state.crashed and (next_state := struck(state, write)) not in found:
+                found[next_state] = None
+                waiting.append(next_state)
                 if len(found) > MOST_STATES:
                     raise TooMany
     return list(found)

@@ -69,8 +69,8 @@ class Counter:
             if any(act.ok and act.ret < read.call for act in (*reads, *(add for add, _ in adds))):
                 return  # an add that was lost or applied twice looks the same, and another initial value would hide it
             start = self.starts + read.given - (high if read.given > high else low)
-            says = f"assumes that the counter starts as {self.starts}; if it starts as {start}: -o initial={start}"
-            yield Otherwise({"initial": start}, says)
+            hint = f"assumes that the counter starts as {self.starts}; if it starts as {start}: -o initial={start}"
+            yield Otherwise({"initial": start}, hint)
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, in O(n log n). Counts are of reads.
@@ -92,7 +92,7 @@ class Counter:
             ever = (sum(n for _, n in adds if n < 0), sum(n for _, n in adds if n > 0))
             possible = [read for read in reads if ever[0] <= read.given <= ever[1]]
             own = by_process(adds, possible, ever)
-            sound, found = [], bounds(adds, reads)
+            in_bounds, found = [], bounds(adds, reads)
             final = too_few(at_end, found, context)
             if not context.phases and not context.is_run:
                 final, undecided = _find_final(history, adds, found, context)
@@ -104,17 +104,17 @@ class Counter:
                 if not ever[0] <= value <= ever[1]:
                     findings.add(IMPOSSIBLE, (), partial(_tell, IMPOSSIBLE, key, Bounded(bounded.read, *ever), start=self.starts))
                 elif not bounded.low <= value <= bounded.high:
-                    alone = own[bounded.read.call]
-                    tell = _describe_final if bounded.read.call in final and is_eventual(context.expected) else _tell
-                    told = partial(tell, OUTSIDE, key, bounded, alone, self.starts)
-                    findings.add(OUTSIDE, alone.models or LINEARIZABLE, told, always=bounded.read.call in final)
+                    session_check = own[bounded.read.call]
+                    explain = _describe_final if bounded.read.call in final and is_eventual(context.expected) else _tell
+                    build = partial(explain, OUTSIDE, key, bounded, session_check, self.starts)
+                    findings.add(OUTSIDE, session_check.models or LINEARIZABLE, build, always=bounded.read.call in final)
                 else:
-                    sound.append(bounded.read)
+                    in_bounds.append(bounded.read)
             for later in possible:
                 back, demands = own[later.call].back, own[later.call].demands
                 if back and demands is not None:
                     findings.add(BACKWARDS, back, partial(_tell_pair, key, demands[0], later, demands[1], "process", self.starts))
-            for earlier, later, between in went_back(adds, sound) if ever[0] == 0 else ():
+            for earlier, later, between in went_back(adds, in_bounds) if ever[0] == 0 else ():
                 if not own[later.call].back:
                     findings.add(BACKWARDS, LINEARIZABLE, partial(_tell_pair, key, earlier, later, between, "realtime", self.starts))
         facts: dict[str, Any] = {"adds": outcomes, "reads": len(values), "outside": sum(findings.counts.values()), "furthest": furthest}
@@ -163,12 +163,12 @@ def too_few(at_end: AtEnd, found: Sequence[Bounded], context: CheckContext) -> f
     last = {one.read.node: one for one in found if start is not None and one.read.began >= start and one.read.node is not None}
     if not last:
         return frozenset()
-    lacking = {node: max(0, one.low - one.read.given) for node, one in sorted(last.items())}
-    everywhere = min(lacking.values())
+    shortfall = {node: max(0, one.low - one.read.given) for node, one in sorted(last.items())}
+    everywhere = min(shortfall.values())
     at_end.acknowledged += max(0, min(one.low for one in last.values()))
     at_end.on_no_node += everywhere
-    at_end.on_some_nodes += max(lacking.values()) - everywhere
-    for node, amount in lacking.items():
+    at_end.on_some_nodes += max(shortfall.values()) - everywhere
+    for node, amount in shortfall.items():
         if amount > everywhere:
             at_end.not_on[node] = at_end.not_on.get(node, 0) + amount - everywhere
     at_end.nodes = sorted({*at_end.nodes, *last})
@@ -197,17 +197,17 @@ def _show(read: Act, start: int) -> str:
 
 def by_process(adds: Adds, reads: Sequence[Act], ever: tuple[int, int]) -> dict[int, Own]:
     """Compare each read with its own process's ops, in O(n log n). Return the results by invocation index."""
-    mine: dict[int | str, list[tuple[Act, int | None]]] = {}
+    sessions: dict[int | str, list[tuple[Act, int | None]]] = {}
     for act, amount in sorted([*adds, *((read, None) for read in reads)], key=lambda entry: entry[0].call):
-        mine.setdefault(act.process, []).append((act, amount))
+        sessions.setdefault(act.process, []).append((act, amount))
     found: dict[int, Own] = {}
-    for line in mine.values():
+    for session in sessions.values():
         # The process's subtractions and additions that are still to come.
-        later = [sum(n for _, n in line if n is not None and n < 0), sum(n for _, n in line if n is not None and n > 0)]
+        later = [sum(n for _, n in session if n is not None and n < 0), sum(n for _, n in session if n is not None and n > 0)]
         done = [0, 0]  # certain subtractions, certain additions
         highest: Act | None = None
         demand: tuple[Act, int] | None = None  # the earlier read that implies the highest minimum, and the adds since
-        for act, amount in line:
+        for act, amount in session:
             if amount is not None:
                 later[amount > 0] -= amount
                 if act.ok:
@@ -255,16 +255,16 @@ def went_back(adds: Adds, reads: Sequence[Act]) -> list[tuple[Act, Act, int]]:
     events: list[tuple[int, int, Any]] = [(act.ret, 0, (act.call, amount)) for act, amount in adds if amount]
     events += [(read.ret, 1, read) for read in reads]
     events += [(read.call, 2, read) for read in reads]
-    demands = _Demands()
+    tracker = _Demands()
     found = []
     for _, kind, what in sorted(events, key=lambda event: event[0]):
         if kind == 0:
-            demands.added(*what)
+            tracker.record_add(*what)
         elif kind == 1:
-            demands.read(what)
-        elif demands.earlier and what.given < demands.top:
-            earlier = demands.earlier[demands.last]
-            found.append((earlier, what, demands.top - earlier.given))
+            tracker.record_read(what)
+        elif tracker.earlier and what.given < tracker.top:
+            earlier = tracker.earlier[tracker.last]
+            found.append((earlier, what, tracker.top - earlier.given))
     return found
 
 
@@ -284,7 +284,7 @@ class _Demands:
         self.newer: list[int] = []
         self.last, self.top = -1, 0
 
-    def read(self, read: Act) -> None:
+    def record_read(self, read: Act) -> None:
         """Record a completed read."""
         if self.earlier and read.given <= self.top:
             return
@@ -297,9 +297,9 @@ class _Demands:
             self.newer[self.last] = len(self.newer) - 1
         self.last, self.top = len(self.earlier) - 1, read.given
 
-    def added(self, began: int, amount: int) -> None:
+    def record_add(self, began: int, amount: int) -> None:
         """Record a completed add that began at this position."""
-        at = self._in_chain(bisect_left(self.ends, began) - 1)
+        at = self._find_in_chain(bisect_left(self.ends, began) - 1)
         if at < 0:
             return
         if at == self.last:
@@ -317,7 +317,7 @@ class _Demands:
             self.gaps[beyond] += gap
             after = beyond
 
-    def _in_chain(self, at: int) -> int:
+    def _find_in_chain(self, at: int) -> int:
         start = at
         while at >= 0 and self.older[at] != at:
             at = self.older[at]
@@ -390,9 +390,9 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 @remembered
 def _split_acts(history: History, key: Any, initial: int) -> tuple[dict[int, Act], list[Act]]:
     """Return, for the verifier, the successful reads by invocation with null as the initial value, and the adds that did not fail."""
-    mine = of_key(history, key)
-    reads = {act.call: act._replace(given=initial) if act.given is None else act for act in mine if act.f == "read" and act.ok}
-    return reads, [act for act in mine if act.f == "add" and act.outcome != FAIL]
+    key_ops = of_key(history, key)
+    reads = {act.call: act._replace(given=initial) if act.given is None else act for act in key_ops if act.f == "read" and act.ok}
+    return reads, [act for act in key_ops if act.f == "add" and act.outcome != FAIL]
 
 
 def _own_proved(anomaly: Anomaly, read: Act, adds: Sequence[Act]) -> bool:

@@ -24,16 +24,16 @@ class Echo:
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with the facts "sent" and "came_back"."""
         findings = Findings(context.expected, [WRONG])
-        sent = came = 0
+        sent = returned = 0
         for key, acts in acts_by_key(history).items():
             for act in acts:
                 if act.f != "echo":
                     raise strange(act, f"{act.f!r} is not `echo`")
                 sent += 1
-                came += act.ok
+                returned += act.ok
                 if act.ok and ident(act.given) != ident(act.asked):
                     findings.add(WRONG, (), partial(_tell, key, act))
-        return findings.verdict({"sent": sent, "came_back": came}, "" if came else "nothing came back")
+        return findings.verdict({"sent": sent, "came_back": returned}, "" if returned else "nothing came back")
 
 
 def _tell(key: Any, act: Act) -> Anomaly:

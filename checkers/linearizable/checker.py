@@ -71,7 +71,7 @@ class LinearizableRegister(Strict):
             "nil": self.nil,
         }
         weaker = None if model in STRICT else checker_of(model, self.sessions, options)
-        verdict = self.strictly(history)
+        verdict = self.check_linearizable(history)
         if model in STRICT or verdict.valid is True:
             return verdict
         return judge(weaker, model, history, context, verdict)

@@ -48,49 +48,49 @@ def compiled_search(operations: Sequence[Operation], prepared: Prepared, initial
 
     from splitbrain.checkers.linearizable.frontier import SPENT, STUCK, explore
 
-    left = SPEED * budget
+    budget_left = SPEED * budget
 
-    def run(places: Sequence[int], beam: int) -> tuple[int, int, bool, Any]:
-        nonlocal left
-        how = (arrays.events, arrays.ops, arrays.last, arrays.crashed, np.array(places, np.int64), beam, left, arrays.initial)
-        answer, event, spent, cut, states = explore(*how)
-        left -= spent
+    def run(offsets: Sequence[int], beam: int) -> tuple[int, int, bool, Any]:
+        nonlocal budget_left
+        arguments = (arrays.events, arrays.ops, arrays.last, arrays.crashed, np.array(offsets, np.int64), beam, budget_left, arrays.initial)
+        answer, event, spent, truncated, states = explore(*arguments)
+        budget_left -= spent
         if answer == SPENT:
             raise OutOfBudget
-        return answer, event, bool(cut), states
+        return answer, event, bool(truncated), states
 
-    def told(event: int, states: Any) -> Stuck:
+    def stuck_at(event: int, states: Any) -> Stuck:
         return _stuck(prepared, event, [*arrays.values, LOST], states)
 
     if len(crashed) > FEW:
         # Without counter fields, crashed ops are never used up. If even that gets stuck, there is no linearization.
         answer, event, _, states = run([0] * len(shift), 0)
         if answer == STUCK:
-            return True, told(event, states)
+            return True, stuck_at(event, states)
         for beam in BEAMS:
-            answer, event, cut, states = run(shift, beam)
+            answer, event, truncated, states = run(shift, beam)
             # A beam search is conclusive if it reaches the end, or if it never had to drop a configuration.
-            if answer != STUCK or not cut:
-                return True, told(event, states) if answer == STUCK else None
+            if answer != STUCK or not truncated:
+                return True, stuck_at(event, states) if answer == STUCK else None
     answer, event, _, states = run(shift, 0)
-    return True, told(event, states) if answer == STUCK else None
+    return True, stuck_at(event, states) if answer == STUCK else None
 
 
 def _stuck(prepared: Prepared, event: int, values: list[Any], states: Any) -> Stuck:
     """Return the `Stuck` record for an event. The pending operations are recovered by replaying the events before it."""
     live, kinds, events = prepared
     pending: dict[int, Operation] = {}
-    there: dict[int, Operation] = {}
+    crashed_kinds: dict[int, Operation] = {}
     for _, is_return, at in events[:event]:
         if at < 0:
-            there[-at - 1] = kinds[-at - 1]
+            crashed_kinds[-at - 1] = kinds[-at - 1]
         elif is_return:
             del pending[at]
         else:
             pending[at] = live[at]
     op = pending.pop(events[event][2])
-    held = sorted((value for value, is_there in zip(values, states, strict=True) if is_there), key=repr)
-    return Stuck(op, held[:10], [*pending.values(), *(there[kind] for kind in sorted(there))])
+    possible = sorted((value for value, is_possible in zip(values, states, strict=True) if is_possible), key=repr)
+    return Stuck(op, possible[:10], [*pending.values(), *(crashed_kinds[kind] for kind in sorted(crashed_kinds))])
 
 
 def _arrays(operations: Sequence[Operation], prepared: Prepared, initial: Any) -> Arrays | None:

@@ -43,7 +43,7 @@ class Crashed:
 
         If `boundless`, operations are never used up. `beam`, unless 0, limits the number of configurations kept per state.
         """
-        self.beam, self.cut = beam, False
+        self.beam, self.truncated = beam, False
         self.kinds, self.available = kinds, [0] * len(kinds)
         self.writes = [(op.a, kind) for kind, op in enumerate(kinds) if op.f == WRITE]
         self.cas: dict[Any, list[tuple[Any, int]]] = {}
@@ -52,17 +52,17 @@ class Crashed:
                 self.cas.setdefault(op.a, []).append((op.b, kind))
         self.write_of, self.cas_of = dict(self.writes), {(op.a, op.b): kind for kind, op in enumerate(kinds) if op.f == CAS}
         self.width = most.bit_length() + 1
-        compared = self._compared()
-        self.counts = len(compared) * self.width
-        self.one = [1 << self.counts + kind * self.width for kind in range(len(kinds))]
+        compared = self._list_compared_sets()
+        self.counts_shift = len(compared) * self.width
+        self.increment = [1 << self.counts_shift + kind * self.width for kind in range(len(kinds))]
         for field, members in enumerate(compared):
             for kind in members:
-                self.one[kind] += 1 << field * self.width
+                self.increment[kind] += 1 << field * self.width
         if boundless:
-            self.one = [0] * len(kinds)
+            self.increment = [0] * len(kinds)
         self.guard = sum(1 << field * self.width + self.width - 1 for field in range(len(compared)))
 
-    def _compared(self) -> list[tuple[int, ...]]:
+    def _list_compared_sets(self) -> list[tuple[int, ...]]:
         """Return the sets of kinds whose sums of used operations are compared."""
         sets: list[tuple[int, ...]] = []
         grouped: set[int] = set()
@@ -70,52 +70,52 @@ class Crashed:
             cas = [kind for (_, new), kind in self.cas_of.items() if new == value]
             if cas and len(cas) <= EXACT:
                 # Hall's condition: the write together with each subset of the cas to the same value.
-                sets += [(write, *some) for size in range(len(cas) + 1) for some in combinations(cas, size)]
+                sets += [(write, *subset) for size in range(len(cas) + 1) for subset in combinations(cas, size)]
                 grouped.update([write, *cas])
         return sets + [(kind,) for kind in range(len(self.kinds)) if kind not in grouped]
 
-    def left(self, used: Uses) -> list[bool]:
+    def find_remaining(self, used: Uses) -> list[bool]:
         """Return for each kind whether an unused operation is left."""
-        counts, field = used >> self.counts, (1 << self.width) - 1
+        counts, field = used >> self.counts_shift, (1 << self.width) - 1
         return [(counts >> kind * self.width) & field < count for kind, count in enumerate(self.available)]
 
-    def table(self) -> Table:
+    def new_table(self) -> Table:
         """Return an empty table of configurations."""
         return Table(self)
 
-    def leads(self, value: Any, strings: bool) -> bool:
+    def may_need(self, value: Any, strings: bool) -> bool:
         """Return whether a crashed operation may depend on the register holding this value."""
         return value in self.cas or (strings and bool(self.kinds))
 
-    def chains(self, state: Any, used: Uses, unseen: bool) -> list[tuple[Any, Uses, bool]]:
+    def find_chains(self, state: Any, used: Uses, unseen: bool) -> list[tuple[Any, Uses, bool]]:
         """Return (value, uses afterwards, whether a write was used) for each useful chain of crashed operations from the state.
 
         A chain is a cas or a write, followed by any number of cas. `unseen` means that a pending write could take effect unobserved right
         before a write, so that even a chain back to the same state is useful.
         """
-        left = self.left(used)
+        left = self.find_remaining(used)
 
-        def free(kind: int | None) -> bool:
+        def is_available(kind: int | None) -> bool:
             return kind is not None and left[kind]
 
         found: list[tuple[Any, Uses, bool]] = []
         paths: deque[tuple[tuple[Any, ...], Uses, bool]] = deque()  # short chains first
         for value, kind in self.cas.get(state, ()):
             if value != state and left[kind]:
-                paths.append(((state, value), used + self.one[kind], False))
+                paths.append(((state, value), used + self.increment[kind], False))
         for value, kind in self.writes:
             if (unseen or value != state) and left[kind]:
-                paths.append(((state, value), used + self.one[kind], True))
+                paths.append(((state, value), used + self.increment[kind], True))
         while paths:
             path, after, wrote = paths.popleft()
             found.append((path[-1], after, wrote))
             for value, kind in self.cas.get(path[-1], ()):
                 # Skip a cas that revisits a value, is used up, or leads to a value that a single write could have set.
-                if value in path[wrote and unseen :] or not left[kind] or (wrote and free(self.write_of.get(value))):
+                if value in path[wrote and unseen :] or not left[kind] or (wrote and is_available(self.write_of.get(value))):
                     continue
                 # Skip it also if a cas from an earlier value of the chain is a shortcut.
-                if not any(free(self.cas_of.get((earlier, value))) for earlier in path[wrote:-1]):
-                    paths.append(((*path, value), after + self.one[kind], wrote))
+                if not any(is_available(self.cas_of.get((earlier, value))) for earlier in path[wrote:-1]):
+                    paths.append(((*path, value), after + self.increment[kind], wrote))
         return found
 
 
@@ -124,31 +124,33 @@ class Table:
 
     def __init__(self, crashed: Crashed) -> None:
         self.crashed = crashed
-        self.of_state: dict[Any, list[tuple[Any, int, int, Uses]]] = {}
+        self.by_state: dict[Any, list[tuple[Any, int, int, Uses]]] = {}
 
     def keep(self, config: tuple[Any, int, int, Uses]) -> bool:
         """Add a configuration and drop those that it subsumes. Return False if it is subsumed itself, or the beam is full.
 
         A configuration subsumes another if its satisfied ops are a superset, its applied ops a subset, and it used no more crashed ops.
         """
-        _, acted, content, used = config
-        chain = self.of_state.setdefault(config[0], [])
+        _, applied, satisfied, used = config
+        chain = self.by_state.setdefault(config[0], [])
         guard = self.crashed.guard
         guarded = used | guard  # a field's guard bit survives a subtraction exactly if that field is at least the subtracted one
-        for _, did, there, spent in chain:
-            if not content & ~there and not did & ~acted and (guarded - spent) & guard == guard:
+        for _, other_applied, other_satisfied, other_used in chain:
+            if not satisfied & ~other_satisfied and not other_applied & ~applied and (guarded - other_used) & guard == guard:
                 return False
         if self.crashed.beam and len(chain) >= self.crashed.beam:
-            self.crashed.cut = True
+            self.crashed.truncated = True
             return False
-        chain[:] = [other for other in chain if other[2] & ~content or acted & ~other[1] or ((other[3] | guard) - used) & guard != guard]
+        chain[:] = [
+            other for other in chain if other[2] & ~satisfied or applied & ~other[1] or ((other[3] | guard) - used) & guard != guard
+        ]
         chain.append(config)
         return True
 
-    def holds(self, config: tuple[Any, int, int, Uses]) -> bool:
+    def contains(self, config: tuple[Any, int, int, Uses]) -> bool:
         """Return whether the configuration is still in the table."""
-        return config in self.of_state[config[0]]
+        return config in self.by_state[config[0]]
 
     def all(self) -> list[tuple[Any, int, int, Uses]]:
         """Return all configurations."""
-        return [config for chain in self.of_state.values() for config in chain]
+        return [config for chain in self.by_state.values() for config in chain]

@@ -40,7 +40,7 @@ class EventualRegister:
         for key, operations in by_key(history, self.options["keyed"], "nothing", self.options["register"]).items():
             # Operations are in order of invocation, so each node's last final read remains.
             final = list({final_calls[op.call]: op for op in operations if op.f == READ and op.call in final_calls}.values())
-            if obstacle := self._find_unwritten(operations) or self._find_unsettled(operations, final):
+            if obstacle := self._find_unwritten(operations) or self._find_unconverged(operations, final):
                 return Verdict("unknown", reason=f"key {show(key)}: {obstacle}; {UNDECIDED}; --consistency linearizable shows a proof")
             converged += bool(final)
         if not converged:
@@ -58,7 +58,7 @@ class EventualRegister:
                 return f"{op.text()}, but nobody had written {show(op.a)}"
         return ""
 
-    def _find_unsettled(self, operations: Sequence[Operation], final: Sequence[Operation]) -> str:
+    def _find_unconverged(self, operations: Sequence[Operation], final: Sequence[Operation]) -> str:
         """Describe final reads that differ, or that show a value which an acknowledged write should have replaced; else return ""."""
         if not final:
             return ""

@@ -67,19 +67,19 @@ def sift(columns: Columns, keyed: str = "auto") -> Sifted | None:
     writing = columns.fs.index("write") if "write" in columns.fs else -1
     gather(columns.kind, columns.f, writing, columns.key, columns.value, columns.null, partner, bits, ends, *ops)
 
-    def judged(low: int, high: int) -> list[_Group | None]:
+    def check_groups(low: int, high: int) -> list[_Group | None]:
         groups = range(*np.searchsorted(begins, (low, high)))
         return [_judged((columns.keys >> bits) + 1, *(column[begins[n] : ends[n]] for column in ops)) for n in groups]
 
-    every = [group for part in in_parts(judged, int(calls.sum())) for group in part]
-    found = [group for group in every if group is not None]
-    if len(found) < len(every) or not found:
+    results = [group for part in in_parts(check_groups, int(calls.sum())) for group in part]
+    found = [group for group in results if group is not None]
+    if len(found) < len(results) or not found:
         return None
     begun = np.concatenate([group.begun for group in found])
     done = partner[begun]
-    proof = np.sort(np.concatenate((begun, done[done >= 0])))
+    witness_ops = np.sort(np.concatenate((begun, done[done >= 0])))
     bad = np.flatnonzero(np.bincount(columns.key[begun]))
-    return Sifted(sum(group.keys for group in found), bad, any(group.observed for group in found), proof)
+    return Sifted(sum(group.keys for group in found), bad, any(group.observed for group in found), witness_ops)
 
 
 def _judged(
@@ -92,11 +92,11 @@ def _judged(
     from splitbrain.checkers.linearizable.kernels import clusters
 
     writes = int(np.count_nonzero(write))
-    most = writes + keys
-    low, high, of_key = np.empty(most, np.int64), np.empty(most, np.int64), np.empty(most, np.int64)
-    forward = np.empty(most, np.bool_)
+    max_zones = writes + keys
+    low, high, of_key = np.empty(max_zones, np.int64), np.empty(max_zones, np.int64), np.empty(max_zones, np.int64)
+    forward = np.empty(max_zones, np.bool_)
     table = np.full(1 << max(4, (2 * writes).bit_length()), -1, np.int32)
-    of_zone, of_op, wrong = np.empty(most, np.int64), np.empty(len(call), np.int64), np.zeros(most + 1, np.bool_)
+    of_zone, of_op, wrong = np.empty(max_zones, np.int64), np.empty(len(call), np.int64), np.zeros(max_zones + 1, np.bool_)
     zones = clusters(call, ret, key, value, null, write, writes, table, keys, low, high, forward, of_key, of_zone, of_op, wrong)
     if zones < 0:
         return None
@@ -110,8 +110,8 @@ def _keys_are_plain(columns: Columns, keyed: str) -> bool:
     if not columns.pairs:
         return keyed == "auto"
     reads = columns.fs.index("read") if "read" in columns.fs else -1
-    asking = (columns.kind == 0) & (columns.f == reads)
-    return bool(asking.any() and columns.null[asking].all())
+    read_calls = (columns.kind == 0) & (columns.f == reads)
+    return bool(read_calls.any() and columns.null[read_calls].all())
 
 
 def _compare(low: NDArray[np.int64], high: NDArray[np.int64], forward: NDArray[np.bool_], key: NDArray[np.int64]) -> NDArray[np.int64]:

@@ -54,17 +54,17 @@ SIZE, CUT = 0, 1  # entries of a table's `meta`: the number of rows, and whether
 
 
 @njit(cache=True, nogil=True)
-def _keep(heads, rows, note, state, acted, content, used, guard, beam):  # type: ignore[no-untyped-def]
+def _keep(heads, rows, meta, state, applied, satisfied, used, guard, beam):  # type: ignore[no-untyped-def]
     """Add a configuration to a table and unlink those that it subsumes, unless it is subsumed itself or the beam is full."""
-    alike, before = 0, -1
+    kept, before = 0, -1
     at = heads[state]
     while at >= 0:
         following = rows[at, NEXT]
-        there, did, spent = rows[at, CONTENT], rows[at, ACTED], rows[at, USED]
+        row_satisfied, row_applied, row_used = rows[at, CONTENT], rows[at, ACTED], rows[at, USED]
         # `guard` has the top bit of each counter. All survive the subtraction exactly if no subtracted counter is larger.
-        if content & ~there == 0 and did & ~acted == 0 and ((used | guard) - spent) & guard == guard:
+        if satisfied & ~row_satisfied == 0 and row_applied & ~applied == 0 and ((used | guard) - row_used) & guard == guard:
             return
-        if there & ~content == 0 and acted & ~did == 0 and ((spent | guard) - used) & guard == guard:
+        if row_satisfied & ~satisfied == 0 and applied & ~row_applied == 0 and ((row_used | guard) - used) & guard == guard:
             # The row is only marked, not reused, because `explore` is iterating over the rows as its work queue.
             rows[at, ALIVE] = 0
             if before < 0:
@@ -72,23 +72,23 @@ def _keep(heads, rows, note, state, acted, content, used, guard, beam):  # type:
             else:
                 rows[before, NEXT] = following
         else:
-            alike += 1
+            kept += 1
             before = at
         at = following
-    if beam > 0 and alike >= beam:
-        note[CUT] = 1
+    if beam > 0 and kept >= beam:
+        meta[CUT] = 1
         return
-    size = note[SIZE]
-    rows[size, STATE], rows[size, ACTED], rows[size, CONTENT], rows[size, USED] = state, acted, content, used
+    size = meta[SIZE]
+    rows[size, STATE], rows[size, ACTED], rows[size, CONTENT], rows[size, USED] = state, applied, satisfied, used
     rows[size, NEXT], rows[size, ALIVE] = heads[state], 1
     heads[state] = size
-    note[SIZE] = size + 1
+    meta[SIZE] = size + 1
 
 
 @njit(cache=True, nogil=True)
-def _room(rows, note, more):  # type: ignore[no-untyped-def]
+def _room(rows, meta, more):  # type: ignore[no-untyped-def]
     """Return the rows, copied into a larger array if there is no room for `more` new ones."""
-    size = note[SIZE]
+    size = meta[SIZE]
     if size + more <= len(rows):
         return rows
     larger = np.empty((2 * len(rows) + more, 6), np.int64)
@@ -99,10 +99,10 @@ def _room(rows, note, more):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def _clear(heads, rows, note):  # type: ignore[no-untyped-def]
-    for at in range(note[SIZE]):
+def _clear(heads, rows, meta):  # type: ignore[no-untyped-def]
+    for at in range(meta[SIZE]):
         heads[rows[at, STATE]] = -1
-    note[SIZE] = 0
+    meta[SIZE] = 0
 
 
 @njit(cache=True, nogil=True)
@@ -152,8 +152,8 @@ def _returned(ops, at, bit, match, waits, same, pending, count):  # type: ignore
 
 
 @njit(cache=True, nogil=True)
-def _enter(state, acted, content, used, was_content, now, bit, guard, beam, last, match, same,  # type: ignore[no-untyped-def]
-           heads_r, rows_r, note_r, heads_a, rows_a, note_a):  # fmt: skip
+def _enter(state, applied, satisfied, used, was_satisfied, now, bit, guard, beam, last, match, same,  # type: ignore[no-untyped-def]
+           heads_r, rows_r, meta_r, heads_a, rows_a, meta_a):  # fmt: skip
     """Mark every operation that the state satisfies, then add the configuration to the reached table, the arrived table, or both.
 
     It has arrived if the returning operation (`bit`) is satisfied. If that was already so before the last step (`was_satisfied`), arriving
@@ -163,17 +163,17 @@ def _enter(state, acted, content, used, was_content, now, bit, guard, beam, last
     # Merge all values that no later op needs into one state.
     if state < len(last) and last[state] < now:
         state = len(last)
-    content |= match[state] | (same[state] & ~acted)
-    if content & bit:
-        if not was_content or acted & bit:
-            _keep(heads_a, rows_a, note_a, state, acted & ~bit, content & ~bit, used, guard, beam)
-        if acted & bit:
+    satisfied |= match[state] | (same[state] & ~applied)
+    if satisfied & bit:
+        if not was_satisfied or applied & bit:
+            _keep(heads_a, rows_a, meta_a, state, applied & ~bit, satisfied & ~bit, used, guard, beam)
+        if applied & bit:
             return
-    _keep(heads_r, rows_r, note_r, state, acted, content, used, guard, beam)
+    _keep(heads_r, rows_r, meta_r, state, applied, satisfied, used, guard, beam)
 
 
 @njit(cache=True, nogil=True)
-def _useful(state, acted, content, used, k, unseen, shift, crashed, available, match, waits, leads):  # type: ignore[no-untyped-def]
+def _useful(state, applied, satisfied, used, k, unseen, shift, crashed, available, match, waits, leads):  # type: ignore[no-untyped-def]
     """Return the state after a crashed operation of kind `k`, or -1 if it cannot be applied or no operation could observe the result.
 
     A write of the current value is useful only because pending writes (`unseen`) may go unobserved right before it.
@@ -184,49 +184,49 @@ def _useful(state, acted, content, used, k, unseen, shift, crashed, available, m
     if shift[k + 1] > shift[k] and ((used >> shift[k]) & ((np.int64(1) << (shift[k + 1] - shift[k])) - 1)) >= available[k]:
         return np.int64(-1)
     to = crashed[k, B] if crashed[k, F] == CAS else crashed[k, A]
-    if to == state and (crashed[k, F] == CAS or unseen & ~content == 0):
+    if to == state and (crashed[k, F] == CAS or unseen & ~satisfied == 0):
         return np.int64(-1)
-    if not (match[to] & ~content or waits[to] & ~acted or leads[to]):
+    if not (match[to] & ~satisfied or waits[to] & ~applied or leads[to]):
         return np.int64(-1)
     return to
 
 
 @njit(cache=True, nogil=True)
 def _follow(done, turn, target, now, bit, unseen, guard, beam, shift, last, match, waits, same,  # type: ignore[no-untyped-def]
-            leads, ops, pending, count, tried, crashed, available, heads_r, rows_r, note_r, heads_a, rows_a, note_a):  # fmt: skip
+            leads, ops, pending, count, tried, crashed, available, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a):  # fmt: skip
     """Add all successors of reached row `done`: each applies one more pending or crashed operation.
 
     `target` is the returning operation. `unseen` is the mask of all pending writes, which may take effect unobserved right before another
     write.
     """
-    state, acted, content, used = rows_r[done, STATE], rows_r[done, ACTED], rows_r[done, CONTENT], rows_r[done, USED]
-    was = content & bit != 0
+    state, applied, satisfied, used = rows_r[done, STATE], rows_r[done, ACTED], rows_r[done, CONTENT], rows_r[done, USED]
+    was_satisfied = satisfied & bit != 0
     for p in range(count):
         at = pending[p]
-        mine, f = np.int64(1) << ops[at, SLOT], ops[at, F]
+        op_bit, f = np.int64(1) << ops[at, SLOT], ops[at, F]
         # Of equal, equally satisfied ops only the first is tried. `pending` is sorted, so that is the one that returns
         # first.
-        kind = 2 * ops[at, CLASS] + (f == WRITE and content & mine != 0)
-        if acted & mine or tried[kind] == turn:
+        kind = 2 * ops[at, CLASS] + (f == WRITE and satisfied & op_bit != 0)
+        if applied & op_bit or tried[kind] == turn:
             continue
         tried[kind] = turn
         if f == CAS:
             if ops[at, A] == state:
-                _enter(ops[at, B], acted | mine, content | mine, used, was, now, bit, guard, beam, last, match, same,
-                       heads_r, rows_r, note_r, heads_a, rows_a, note_a)  # fmt: skip
+                _enter(ops[at, B], applied | op_bit, satisfied | op_bit, used, was_satisfied, now, bit, guard, beam, last, match, same,
+                       heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
             continue
         to = ops[at, A]
         # Apply a write only at its own return, or if another op needs its value.
-        if at == target or match[to] & ~content or waits[to] & ~acted or leads[to]:
-            _enter(to, acted | mine, content | unseen, used, was, now, bit, guard, beam, last, match, same,
-                   heads_r, rows_r, note_r, heads_a, rows_a, note_a)  # fmt: skip
+        if at == target or match[to] & ~satisfied or waits[to] & ~applied or leads[to]:
+            _enter(to, applied | op_bit, satisfied | unseen, used, was_satisfied, now, bit, guard, beam, last, match, same,
+                   heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
     for k in range(len(crashed)):
-        to = _useful(state, acted, content, used, k, unseen, shift, crashed, available, match, waits, leads)
+        to = _useful(state, applied, satisfied, used, k, unseen, shift, crashed, available, match, waits, leads)
         if to >= 0:
-            using = used + (np.int64(1) << shift[k]) if shift[k + 1] > shift[k] else used
-            more = content | unseen if crashed[k, F] == WRITE else content
-            _enter(to, acted, more, using, was, now, bit, guard, beam, last, match, same,
-                   heads_r, rows_r, note_r, heads_a, rows_a, note_a)  # fmt: skip
+            new_used = used + (np.int64(1) << shift[k]) if shift[k + 1] > shift[k] else used
+            new_satisfied = satisfied | unseen if crashed[k, F] == WRITE else satisfied
+            _enter(to, applied, new_satisfied, new_used, was_satisfied, now, bit, guard, beam, last, match, same,
+                   heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
 
 
 @njit(cache=True, nogil=True)
@@ -245,9 +245,9 @@ def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: 
     available, tried = np.zeros(kinds, np.int64), np.full(2 * len(ops) + 2, -1, np.int64)
     match, waits, same = np.zeros(values + 1, np.int64), np.zeros(values + 1, np.int64), np.zeros(values + 1, np.int64)
     pending, count = np.empty(64, np.int64), 0
-    heads_r, rows_r, note_r = np.full(values + 1, -1, np.int64), np.empty((256, 6), np.int64), np.zeros(2, np.int64)
-    heads_a, rows_a, note_a = np.full(values + 1, -1, np.int64), np.empty((256, 6), np.int64), np.zeros(2, np.int64)
-    front, many = np.zeros((1, 6), np.int64), 1
+    heads_r, rows_r, meta_r = np.full(values + 1, -1, np.int64), np.empty((256, 6), np.int64), np.zeros(2, np.int64)
+    heads_a, rows_a, meta_a = np.full(values + 1, -1, np.int64), np.empty((256, 6), np.int64), np.zeros(2, np.int64)
+    front, width = np.zeros((1, 6), np.int64), 1
     front[0, STATE], front[0, ALIVE] = initial, 1
     spent = 0
     for e in range(len(events)):
@@ -263,31 +263,31 @@ def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: 
         for p in range(count):
             if ops[pending[p], F] == WRITE:
                 unseen |= np.int64(1) << ops[pending[p], SLOT]
-        rows_r, rows_a = _room(rows_r, note_r, many), _room(rows_a, note_a, many)
-        for i in range(many):
+        rows_r, rows_a = _room(rows_r, meta_r, width), _room(rows_a, meta_a, width)
+        for i in range(width):
             if front[i, ALIVE] == 1:
                 _enter(front[i, STATE], front[i, ACTED], front[i, CONTENT], front[i, USED], False, now, bit, guard, beam,
-                       last, match, same, heads_r, rows_r, note_r, heads_a, rows_a, note_a)  # fmt: skip
+                       last, match, same, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
         # The reached table is also the work queue: expanding a row appends its successors.
         done = 0
-        while done < note_r[SIZE]:
-            content_read = (ops[at, F] == READ or ops[at, F] == NOT) and rows_r[done, CONTENT] & bit
-            if rows_r[done, ALIVE] == 1 and not content_read:
-                rows_r, rows_a = _room(rows_r, note_r, count + kinds), _room(rows_a, note_a, count + kinds)
+        while done < meta_r[SIZE]:
+            read_is_done = (ops[at, F] == READ or ops[at, F] == NOT) and rows_r[done, CONTENT] & bit
+            if rows_r[done, ALIVE] == 1 and not read_is_done:
+                rows_r, rows_a = _room(rows_r, meta_r, count + kinds), _room(rows_a, meta_a, count + kinds)
                 spent += 1
                 if spent > budget:
-                    return SPENT, e, spent, note_r[CUT] + note_a[CUT], states
+                    return SPENT, e, spent, meta_r[CUT] + meta_a[CUT], states
                 _follow(done, spent, at, now, bit, unseen, guard, beam, shift, last, match, waits, same, leads, ops, pending, count,
-                        tried, crashed, available, heads_r, rows_r, note_r, heads_a, rows_a, note_a)  # fmt: skip
+                        tried, crashed, available, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
             done += 1
-        if note_a[SIZE] == 0:
-            for i in range(many):
+        if meta_a[SIZE] == 0:
+            for i in range(width):
                 states[front[i, STATE]] |= front[i, ALIVE] == 1
-            return STUCK, e, spent, note_r[CUT] + note_a[CUT], states
+            return STUCK, e, spent, meta_r[CUT] + meta_a[CUT], states
         # The arrived configurations are the new frontier.
-        many = note_a[SIZE]
-        front = rows_a[:many].copy()
-        _clear(heads_r, rows_r, note_r)
-        _clear(heads_a, rows_a, note_a)
+        width = meta_a[SIZE]
+        front = rows_a[:width].copy()
+        _clear(heads_r, rows_r, meta_r)
+        _clear(heads_a, rows_a, meta_a)
         count = _returned(ops, at, bit, match, waits, same, pending, count)
-    return FOUND, len(events), spent, note_r[CUT] + note_a[CUT], states
+    return FOUND, len(events), spent, meta_r[CUT] + meta_a[CUT], states

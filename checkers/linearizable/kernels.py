@@ -72,11 +72,11 @@ def clusters(call, ret, key, value, null, write, writes, table, keys, low, high,
         wrong                         cluster -> whether one of its reads returned before its write was invoked
     """
     # For each cluster: the earliest return, the latest call, and the call of its write.
-    least, most = np.full(writes + keys, NEVER, np.int64), np.full(writes + keys, -1, np.int64)
+    min_ret, max_call = np.full(writes + keys, NEVER, np.int64), np.full(writes + keys, -1, np.int64)
     begin = np.full(writes + keys, -1, np.int64)
     of_key, of_value = np.empty(writes + keys, np.int64), np.zeros(writes + keys, np.int64)
     for k in range(keys):  # the initial value's cluster: written before everything
-        of_key[writes + k], least[writes + k] = k, -1
+        of_key[writes + k], min_ret[writes + k] = k, -1
     c = 0
     for i in range(len(call)):
         if write[i]:
@@ -85,7 +85,7 @@ def clusters(call, ret, key, value, null, write, writes, table, keys, low, high,
             if null[i] or table[place] >= 0:
                 return -1
             table[place] = c
-            begin[c], least[c], most[c] = call[i], ret[i], call[i]
+            begin[c], min_ret[c], max_call[c] = call[i], ret[i], call[i]
             of_op[i] = c
             c += 1
     for i in range(len(call)):
@@ -98,12 +98,12 @@ def clusters(call, ret, key, value, null, write, writes, table, keys, low, high,
                 if c >= 0:
                     wrong[c] = True
                 continue
-            least[c] = min(least[c], ret[i])
-            most[c] = max(most[c], call[i])
+            min_ret[c] = min(min_ret[c], ret[i])
+            max_call[c] = max(max_call[c], call[i])
     count = 0
     for c in range(writes + keys):
-        if least[c] < NEVER:  # otherwise an unobserved write with unknown outcome, which may not have happened
-            low[count], high[count] = min(least[c], most[c]), max(least[c], most[c])
-            forward[count], zone_key[count], of_zone[count] = least[c] < most[c], of_key[c], c
+        if min_ret[c] < NEVER:  # otherwise an unobserved write with unknown outcome, which may not have happened
+            low[count], high[count] = min(min_ret[c], max_call[c]), max(min_ret[c], max_call[c])
+            forward[count], zone_key[count], of_zone[count] = min_ret[c] < max_call[c], of_key[c], c
             count += 1
     return count

@@ -63,12 +63,12 @@ def prepare(operations: Sequence[Operation]) -> Prepared:
     # Drop crashed ops whose value nothing reads or compares. Dropping a cas can make others useless, so repeat. Failed
     # cas and appends can observe any value, so with those all are kept.
     while not keep_all:
-        asked = {op.a for op in operations if op.f in (READ, CAS) and not op.crashed} | {op.a for op in crashed if op.f == CAS}
-        useful = [op for op in crashed if (op.b if op.f == CAS else op.a) in asked]
+        needed = {op.a for op in operations if op.f in (READ, CAS) and not op.crashed} | {op.a for op in crashed if op.f == CAS}
+        useful = [op for op in crashed if (op.b if op.f == CAS else op.a) in needed]
         if len(useful) == len(crashed):
             break
         crashed = useful
-    live: list[Operation] = []
+    completed: list[Operation] = []
     kinds: dict[tuple[str, Any, Any], int] = {}
     examples: list[Operation] = []
     events: list[tuple[int, bool, int]] = []
@@ -79,9 +79,9 @@ def prepare(operations: Sequence[Operation]) -> Prepared:
         events.append((op.call, False, -1 - kind))
     for op in operations:
         if not op.crashed:
-            events += [(op.call, False, len(live)), (op.ret, True, len(live))]
-            live.append(op)
-    return live, examples, sorted(events)
+            events += [(op.call, False, len(completed)), (op.ret, True, len(completed))]
+            completed.append(op)
+    return completed, examples, sorted(events)
 
 
 def last_asked(operations: Sequence[Operation]) -> dict[Any, int]:

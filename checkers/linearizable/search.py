@@ -74,26 +74,26 @@ def _in_python(operations: Sequence[Operation], prepared: Prepared, initial: Any
     _, kinds, events = prepared
     crashed = sum(at < 0 for _, _, at in events)
     strings = any(op.f == APPEND for op in operations)
-    demand = None if exact else _Demand(operations)
+    liveness = None if exact else _Demand(operations)
     if crashed > FEW and not exact and not strings:
-        boundless = _Search(Crashed(kinds, crashed, boundless=True), demand, strings, budget)
+        boundless = _Search(Crashed(kinds, crashed, boundless=True), liveness, strings, budget)
         stuck = _run(prepared, boundless, initial)
         if stuck is not None:
             return stuck
         budget = boundless.budget
         for beam in BEAMS:
-            narrow = _Search(Crashed(kinds, crashed, beam=beam), demand, strings, budget)
+            narrow = _Search(Crashed(kinds, crashed, beam=beam), liveness, strings, budget)
             stuck = _run(prepared, narrow, initial)
             # A beam search is conclusive if it reaches the end, or if it never had to drop a configuration.
-            if stuck is None or not narrow.crashed.cut:
+            if stuck is None or not narrow.crashed.truncated:
                 return stuck
             budget = narrow.budget
-    return _run(prepared, _Search(Crashed(kinds, crashed), demand, strings, budget), initial)
+    return _run(prepared, _Search(Crashed(kinds, crashed), liveness, strings, budget), initial)
 
 
-def _run(prepared: Prepared, searching: _Search, initial: Any) -> Stuck | None:
+def _run(prepared: Prepared, search_pass: _Search, initial: Any) -> Stuck | None:
     """Make one pass over the events. Return the point where the frontier becomes empty, or None."""
-    live, kinds, events = prepared
+    completed, kinds, events = prepared
     bit_of: dict[int, int] = {}
     free_bits: list[int] = []
     bits = 0
@@ -101,26 +101,26 @@ def _run(prepared: Prepared, searching: _Search, initial: Any) -> Stuck | None:
     for now, is_return, at in events:
         # A crashed op never returns, so it needs no bit: one more of its kind is available from now on.
         if at < 0:
-            searching.crashed.available[-at - 1] += 1
+            search_pass.crashed.available[-at - 1] += 1
             continue
-        op = live[at]
+        op = completed[at]
         if not is_return:
             # Reuse the bits of returned ops, so that masks are only as wide as the concurrency.
             if free_bits:
                 bit = free_bits.pop()
             else:
                 bit, bits = 1 << bits, bits + 1
-            searching.pending[bit], bit_of[at] = op, bit
+            search_pass.pending[bit], bit_of[at] = op, bit
             continue
         bit = bit_of.pop(at)
         before = frontier
-        frontier = searching.act(frontier, bit, now)
+        frontier = search_pass.advance(frontier, bit, now)
         if not frontier:
             states = sorted({repr(config[0]): config[0] for config in before}.items())
-            others = [other for other in searching.pending.values() if other is not op]
-            others += [kind for kind, count in zip(kinds, searching.crashed.available, strict=True) if count]
+            others = [other for other in search_pass.pending.values() if other is not op]
+            others += [kind for kind, count in zip(kinds, search_pass.crashed.available, strict=True) if count]
             return Stuck(op, [state for _, state in states[:10]], others)
-        del searching.pending[bit]
+        del search_pass.pending[bit]
         free_bits.append(bit)
     return None
 
@@ -133,18 +133,18 @@ class _Demand:
         self.refusals = any(op.f == NOT for op in operations)
         self.last = last_asked(operations)
         self.texts = sorted(value for value in self.last if isinstance(value, str)) if self.appends else []
-        self.known: dict[Any, int] = {} if self.appends else self.last
+        self.cache: dict[Any, int] = {} if self.appends else self.last
 
     def canonical(self, state: Any, now: int) -> Any:
         """Return the state, or `LOST` if no operation that has yet to return needs it."""
         if state is LOST:
             return LOST
-        until = self.known.get(state)
+        until = self.cache.get(state)
         if until is None:
-            until = self.known[state] = self._until(state)
+            until = self.cache[state] = self._find_last_needed(state)
         return state if until >= now else LOST
 
-    def _until(self, state: Any) -> int:
+    def _find_last_needed(self, state: Any) -> int:
         until = self.last.get(state, -1)
         if self.appends and isinstance(state, str):
             # Appends can extend the state, so it is needed as long as any string that it is a prefix of. Those sort together.
@@ -158,94 +158,94 @@ class _Demand:
 class _Search:
     """One pass of the search: its pending operations, its remaining budget, and the transitions between configurations."""
 
-    def __init__(self, crashed: Crashed, demand: _Demand | None, strings: bool, budget: int) -> None:
-        self.crashed, self.demand, self.budget = crashed, demand, budget
+    def __init__(self, crashed: Crashed, liveness: _Demand | None, strings: bool, budget: int) -> None:
+        self.crashed, self.liveness, self.budget = crashed, liveness, budget
         self.pending: dict[int, Operation] = {}  # slot bit -> op
         self.strings = strings
 
-    def act(self, frontier: list[Config], bit: int, now: int) -> list[Config]:
+    def advance(self, frontier: list[Config], bit: int, now: int) -> list[Config]:
         """Return the frontier after the operation with this bit returns at `now`. The bit is cleared in all its configurations."""
-        self._sort()
-        demand, crashed, target = self.demand, self.crashed, self.pending[bit]
+        self._group_pending()
+        liveness, crashed, target = self.liveness, self.crashed, self.pending[bit]
         # `reached` has the configurations to expand. `arrived` has those in which the returning op is satisfied.
-        reached, arrived = crashed.table(), crashed.table()
+        reached, arrived = crashed.new_table(), crashed.new_table()
         waiting: list[Config] = []
 
-        def enter(state: Any, acted: int, content: int, used: Uses, was: bool) -> None:
+        def enter(state: Any, applied: int, satisfied: int, used: Uses, was_satisfied: bool) -> None:
             """Add a configuration unless it is subsumed. `was_satisfied`: the returning op was satisfied before the last step."""
-            if demand is not None:
-                state = demand.canonical(state, now)
-            content |= self._pleased(state, acted)
-            if content & bit:
+            if liveness is not None:
+                state = liveness.canonical(state, now)
+            satisfied |= self._satisfied_by(state, applied)
+            if satisfied & bit:
                 # If it was satisfied already, the predecessor has arrived, and this step can wait for a later return.
-                if not was or acted & bit:
-                    arrived.keep((state, acted & ~bit, content & ~bit, used))
+                if not was_satisfied or applied & bit:
+                    arrived.keep((state, applied & ~bit, satisfied & ~bit, used))
                 # Only a write that is satisfied but not yet applied can still lead to something new.
-                if acted & bit or target.f not in WRITING:
+                if applied & bit or target.f not in WRITING:
                     return
-            if reached.keep((state, acted, content, used)):
-                waiting.append((state, acted, content, used))
+            if reached.keep((state, applied, satisfied, used)):
+                waiting.append((state, applied, satisfied, used))
 
         for config in frontier:
             enter(*config, False)
         for config in waiting:  # `enter` appends to this list
-            if not reached.holds(config):
+            if not reached.contains(config):
                 continue  # it has been subsumed since
             self.budget -= 1
             if self.budget < 0:
                 raise OutOfBudget
-            was = bool(config[2] & bit)
-            for after in self._following(config, bit):
-                enter(*after, was)
+            was_satisfied = bool(config[2] & bit)
+            for after in self._successors(config, bit):
+                enter(*after, was_satisfied)
         return arrived.all()
 
-    def _sort(self) -> None:
+    def _group_pending(self) -> None:
         """Group the pending operations by what they do. Those that change the state are sorted by their return."""
-        self.quiet = [(bit, op) for bit, op in self.pending.items() if op.f in (READ, NOT)]
+        self.read_only = [(bit, op) for bit, op in self.pending.items() if op.f in (READ, NOT)]
         changing = sorted((op.ret, bit) for bit, op in self.pending.items() if op.f not in (READ, NOT))
         self.changing = [(bit, self.pending[bit]) for _, bit in changing]
         self.writes = sum(bit for bit, op in self.changing if op.f in WRITING)
-        self.looking = [(bit, op) for bit, op in self.changing if op.f not in WRITING]
-        self.pleased: dict[Any, tuple[int, int]] = {}
+        self.conditional = [(bit, op) for bit, op in self.changing if op.f not in WRITING]
+        self.satisfied_cache: dict[Any, tuple[int, int]] = {}
 
-    def _pleased(self, state: Any, acted: int) -> int:
+    def _satisfied_by(self, state: Any, applied: int) -> int:
         """Return the mask of operations that a state satisfies: matching reads and failed cas, and unapplied writes of that value."""
-        found = self.pleased.get(state)
+        found = self.satisfied_cache.get(state)
         if found is None:
-            right = sum(bit for bit, op in self.quiet if step(state, op)[0])
-            found = self.pleased[state] = right, sum(bit for bit, op in self.changing if op.f in WRITING and op.a == state)
-        return found[0] | (found[1] & ~acted)
+            matching = sum(bit for bit, op in self.read_only if step(state, op)[0])
+            found = self.satisfied_cache[state] = matching, sum(bit for bit, op in self.changing if op.f in WRITING and op.a == state)
+        return found[0] | (found[1] & ~applied)
 
-    def _looked_at(self, state: Any, acted: int, content: int) -> bool:
+    def _is_needed(self, state: Any, applied: int, satisfied: int) -> bool:
         """Return whether a pending operation needs a state: an unsatisfied read or failed cas that matches, a cas from it, an append."""
-        self._pleased(state, 0)
-        if self.pleased[state][0] & ~content:
+        self._satisfied_by(state, 0)
+        if self.satisfied_cache[state][0] & ~satisfied:
             return True
-        return any(not acted & bit and step(state, op)[0] for bit, op in self.looking)
+        return any(not applied & bit and step(state, op)[0] for bit, op in self.conditional)
 
-    def _following(self, config: Config, bit: int) -> list[Config]:
+    def _successors(self, config: Config, bit: int) -> list[Config]:
         """Return the configurations reached by applying one more pending operation, or a chain of crashed ones."""
-        state, acted, content, used = config
+        state, applied, satisfied, used = config
         found: list[Config] = []
         tried: set[tuple[Any, ...]] = set()
-        for mine, op in self.changing:
-            if acted & mine:
+        for op_bit, op in self.changing:
+            if applied & op_bit:
                 continue
             # Of identical, equally satisfied ops, try only the one that returns first.
-            kind = (op.f, op.a, op.b, content & mine)
+            kind = (op.f, op.a, op.b, satisfied & op_bit)
             if kind in tried:
                 continue
             tried.add(kind)
             legal, after = step(state, op)
             if op.f not in WRITING:
                 if legal:
-                    found.append((after, acted | mine, content | mine, used))
-            elif mine == bit or self._looked_at(after, acted, content) or self.crashed.leads(after, self.strings):
+                    found.append((after, applied | op_bit, satisfied | op_bit, used))
+            elif op_bit == bit or self._is_needed(after, applied, satisfied) or self.crashed.may_need(after, self.strings):
                 # Every other pending write may have taken effect unobserved right before this one, so all become satisfied.
-                found.append((after, acted | mine, content | self.writes, used))
-        for after, using, wrote in self._crashed_steps(state, used, unseen=bool(self.writes & ~content)):
-            if self.strings or self._looked_at(after, acted, content):
-                found.append((after, acted, content | self.writes if wrote else content, using))
+                found.append((after, applied | op_bit, satisfied | self.writes, used))
+        for after, new_used, wrote in self._crashed_steps(state, used, unseen=bool(self.writes & ~satisfied)):
+            if self.strings or self._is_needed(after, applied, satisfied):
+                found.append((after, applied, satisfied | self.writes if wrote else satisfied, new_used))
         return found
 
     def _crashed_steps(self, state: Any, used: Uses, *, unseen: bool) -> list[tuple[Any, Uses, bool]]:
@@ -256,7 +256,9 @@ class _Search:
         if not self.crashed.kinds:
             return []
         if not self.strings:
-            return self.crashed.chains(state, used, unseen)
-        left = self.crashed.left(used)
-        after = [(*step(state, op), used + self.crashed.one[kind], op.f) for kind, op in enumerate(self.crashed.kinds) if left[kind]]
-        return [(value, using, f == WRITE) for legal, value, using, f in after if legal and (value != state or (unseen and f == WRITE))]
+            return self.crashed.find_chains(state, used, unseen)
+        left = self.crashed.find_remaining(used)
+        after = [(*step(state, op), used + self.crashed.increment[kind], op.f) for kind, op in enumerate(self.crashed.kinds) if left[kind]]
+        return [
+            (value, new_used, f == WRITE) for legal, value, new_used, f in after if legal and (value != state or (unseen and f == WRITE))
+        ]

@@ -33,10 +33,10 @@ def tell_conflict(found: Conflict, operations: Sequence[Operation]) -> tuple[str
     if found.rule == "cycle":
         return "these changes form a cycle: " + "; ".join(op.text() for op in ops) + ".", None
     if found.rule == "order":
-        told = "; ".join(op.text() for op in ops if op.call >= 0)
+        descriptions = "; ".join(op.text() for op in ops if op.call >= 0)
         return (
             "the changes fix the order of these values, but an operation on a later value had returned before one on an earlier value "
-            f"began: {told}.",
+            f"began: {descriptions}.",
             _kind(ops),
         )
     return _tell_zones(found), _kind([op for op in ops if op.call >= 0])
@@ -112,35 +112,35 @@ def _value(op: Operation) -> str:
 def tell_stuck(stuck: Stuck, window: Sequence[Operation], operations: Sequence[Operation], initial: Any) -> tuple[str, str | None]:
     """Return the message and the kind of anomaly for a search that got stuck on a window of a key's operations."""
     held = next((op for op in window if op.f == HELD), None)
-    told = [op.text() for op in window if op is not held]
-    if len(told) > TOLD:
-        told = [*told[:2], f"… {len(told) - TOLD} more", *told[2 - TOLD :]]
+    descriptions = [op.text() for op in window if op is not held]
+    if len(descriptions) > TOLD:
+        descriptions = [*descriptions[:2], f"… {len(descriptions) - TOLD} more", *descriptions[2 - TOLD :]]
     begin = f"The register starts as {show(initial)}" if held is None else f"{held.text()}, so the register held {show(held.a)} then"
     states = " or ".join(show(state) for state in stuck.states)
     return (
-        f"these operations have no order: {'; '.join(told)}. {begin}; when {stuck.op.text()} returns, every order of what came before "
+        f"these operations have no order: {'; '.join(descriptions)}. {begin}; when {stuck.op.text()} returns, every order of what came before "
         f"leaves {states}, {_because(stuck)}."
     ), _stuck_kind(stuck, operations, initial)
 
 
 def next_ops(stuck: Stuck) -> list[dict[str, Any]]:
     """List, for the stuck operation and all other pending ones, the states in which each is legal, and why it is not in the others."""
-    told = []
+    descriptions = []
     for op in [stuck.op, *stuck.pending]:
         possible = [f"is {show(state)}" for state in stuck.states if step(state, op)[0]]
         why = f"it was refused, so the register did not hold {show(op.a)}" if op.f == NOT else f"it needs {show(op.a)}"
         impossible = [{"state": f"is {show(state)}", "why": why} for state in stuck.states if not step(state, op)[0]]
-        told.append({"call": op.call, "possible": possible, "impossible": impossible})
-    return told
+        descriptions.append({"call": op.call, "possible": possible, "impossible": impossible})
+    return descriptions
 
 
 def _because(stuck: Stuck) -> str:
     """Return a clause on why neither the stuck operation nor any pending one can take effect."""
     needs = [op for op in stuck.pending if op.f == CAS and not any(step(state, op)[0] for state in stuck.states)]
-    helpless = "".join(f", and {op.text()} needs {show(op.a)}" for op in needs[:2])
+    blocked_cas = "".join(f", and {op.text()} needs {show(op.a)}" for op in needs[:2])
     if stuck.op.f == NOT:
-        return f"which it asked for{helpless}"
-    return f"but it needs {show(stuck.op.a)}{helpless}"
+        return f"which it asked for{blocked_cas}"
+    return f"but it needs {show(stuck.op.a)}{blocked_cas}"
 
 
 def _stuck_kind(stuck: Stuck, operations: Sequence[Operation], initial: Any) -> str | None:

@@ -44,19 +44,19 @@ class Strict:
         self.model, self.keyed, self.failed_cas, self.budget = model, keyed, failed_cas, budget
         self.initial = "" if model == "kv" and initial is None else freeze(initial)
 
-    def strictly(self, history: History) -> Verdict:
+    def check_linearizable(self, history: History) -> Verdict:
         """Return the verdict on linearizability, whatever was promised."""
         if history.by_sessions:
             return Verdict("unknown", reason="only the order within each session is known, so real time proves nothing")
-        sifted = self._sift(history)
-        if sifted is not None:
-            few, total, observed = sifted
-            verdict = self._check(few, observed=observed)
+        prefiltered = self._prefilter(history)
+        if prefiltered is not None:
+            conflicting, total, observed = prefiltered
+            verdict = self._check(conflicting, observed=observed)
             verdict.facts |= {"keys": total, "by_zones": total}
             return verdict
         return self._check(noted(history, self.nil))
 
-    def _sift(self, history: History) -> tuple[History, int, bool] | None:
+    def _prefilter(self, history: History) -> tuple[History, int, bool] | None:
         """Run the fast path, if it applies. Return (a history of the conflicting ops, the number of keys, whether a read succeeded)."""
         initial = self.initial
         if history.columns is None or not (initial is None or type(initial) is int) or self.keyed == "tuple":
@@ -64,61 +64,61 @@ class Strict:
         from splitbrain.checkers.linearizable.fast import sift
 
         columns = columns_without_nil(history.columns) if self.nil == "unknown" else history.columns
-        sifted = sift(columns if initial is None else columns_starting_as(columns, initial))
-        if sifted is None:
+        prefiltered = sift(columns if initial is None else columns_starting_as(columns, initial))
+        if prefiltered is None:
             return None
-        return noted(History(history.columns.ops(sifted.ops)), self.nil), sifted.keys, sifted.observed
+        return noted(History(history.columns.ops(prefiltered.ops)), self.nil), prefiltered.keys, prefiltered.observed
 
     def _check(self, history: History, *, observed: bool = False) -> Verdict:
         """Check each key. `observed` says that a read is already known to have succeeded."""
         keys = by_key(history, self.keyed, self.failed_cas, self.model)
         bad: list[tuple[Any, Anomaly]] = []
-        spent: list[Any] = []
+        over_budget: list[Any] = []
         zoned = 0
         for key, operations in keys.items():
-            zoned += self._by_zones(operations)
+            zoned += self._can_use_zones(operations)
             try:
-                anomaly = self._judge(key, operations)
+                anomaly = self._check_key(key, operations)
             except OutOfBudget:
-                spent.append(key)
+                over_budget.append(key)
                 continue
             if anomaly is not None:
                 bad.append((key, anomaly))
         facts = {"keys": len(keys), "by_zones": zoned, "by_search": len(keys) - zoned}
         if bad:
-            return self._invalid(bad, facts)
-        if spent:
-            reason = f"{len(spent)} of {len(keys)} keys need more than {self.budget} configurations (first: {spent[0]!r})"
+            return self._build_invalid_verdict(bad, facts)
+        if over_budget:
+            reason = f"{len(over_budget)} of {len(keys)} keys need more than {self.budget} configurations (first: {over_budget[0]!r})"
             return Verdict("unknown", reason=reason, facts=facts)
         if not observed and not _answers(history, keys):
             return Verdict("unknown", reason="no read and no cas succeeded, so nothing was observed", facts=facts)
         return Verdict(True, holds=["linearizable"], facts=facts)
 
-    def _invalid(self, bad: list[tuple[Any, Anomaly]], facts: dict[str, Any]) -> Verdict:
+    def _build_invalid_verdict(self, bad: list[tuple[Any, Anomaly]], facts: dict[str, Any]) -> Verdict:
         anomalies = sorted((anomaly for _, anomaly in bad), key=lambda anomaly: (len(anomaly.ops), anomaly.ops))[:SHOWN]
         return Verdict(False, anomalies=anomalies, counts={"nonlinearizable": len(bad)}, not_models=list(RULED_OUT), facts=facts)
 
-    def _by_zones(self, operations: Sequence[Operation]) -> bool:
+    def _can_use_zones(self, operations: Sequence[Operation]) -> bool:
         return unique_values(operations, self.initial)
 
-    def _judge(self, key: Any, operations: list[Operation]) -> Anomaly | None:
-        if self._by_zones(operations):
+    def _check_key(self, key: Any, operations: list[Operation]) -> Anomaly | None:
+        if self._can_use_zones(operations):
             found = conflict(operations, self.initial)
             if found is None:
                 return None
             message, kind = tell_conflict(found, operations)
-            return self._anomaly(key, message, kind, _relaxed(found.ops, operations), found.rule)
+            return self._build_anomaly(key, message, kind, _relaxed(found.ops, operations), found.rule)
         stuck = search(operations, self.initial, self.budget)
         if stuck is None:
             return None
         window = smallest(operations, stuck, self.initial)
-        again = _again(window, self.initial, stuck)
-        message, kind = tell_stuck(again, window, operations, self.initial)
-        anomaly = self._anomaly(key, message, kind, window, "search")
-        anomaly.witness |= {"stuck": again.op.call, "next": next_ops(again)}
+        window_stuck = _again(window, self.initial, stuck)
+        message, kind = tell_stuck(window_stuck, window, operations, self.initial)
+        anomaly = self._build_anomaly(key, message, kind, window, "search")
+        anomaly.witness |= {"stuck": window_stuck.op.call, "next": next_ops(window_stuck)}
         return anomaly
 
-    def _anomaly(self, key: Any, message: str, kind: str | None, ops: Sequence[Operation], rule: str) -> Anomaly:
+    def _build_anomaly(self, key: Any, message: str, kind: str | None, ops: Sequence[Operation], rule: str) -> Anomaly:
         indices = sorted({index for op in ops for index in (op.index, op.done) if index >= 0})
         quoted = [
             {"f": op.f, "a": thaw(op.a), "b": thaw(op.b), "call": op.call, "ret": None if op.crashed else op.ret}
@@ -131,8 +131,8 @@ class Strict:
 
 def _answers(history: History, keys: Mapping[Any, Sequence[Operation]]) -> bool:
     """Return whether any client observed something: by a successful read or cas, or by a failed cas (which may mean little)."""
-    told = any(op.f in (READ, NOT) or (op.f == CAS and not op.crashed) for ops in keys.values() for op in ops)
-    return told or any(op.f == CAS and op.type == FAIL for op in history.ops)
+    observed_any = any(op.f in (READ, NOT) or (op.f == CAS and not op.crashed) for ops in keys.values() for op in ops)
+    return observed_any or any(op.f == CAS and op.type == FAIL for op in history.ops)
 
 
 def _relaxed(ops: Sequence[Operation], operations: Sequence[Operation]) -> list[Operation]:
@@ -146,9 +146,9 @@ def _again(window: Sequence[Operation], initial: Any, stuck: Stuck) -> Stuck:
     """Search the window again and return where it gets stuck, with the real states if they are cheap to find."""
     for exact in (True, False):
         try:
-            again = search(window, initial, TELLING, exact=exact)
+            window_stuck = search(window, initial, TELLING, exact=exact)
         except OutOfBudget:
             continue
-        assert again is not None, "the window of a history that has no linearization has none"
-        return again
+        assert window_stuck is not None, "the window of a history that has no linearization has none"
+        return window_stuck
     return stuck

@@ -27,13 +27,13 @@ def smallest(operations: Sequence[Operation], stuck: Stuck, initial: object) -> 
     # Cut the history at the failing return. Ops that are pending then count as crashed, so pending reads are dropped.
     window = [op if op.ret <= end else op._replace(ret=LATER) for op in operations if op.call < end]
     window = [op for op in window if op.f not in (READ, NOT) or not op.crashed]
-    effort = _Effort(initial)
+    searcher = _Effort(initial)
     for anchor in (True, False):
         if len(window) > SMALL:
-            window = _of_few_values(window, stuck, effort)
-            window = _anchored(window, stuck.op, effort) or window if anchor else window
-        window = _leave_out(window, stuck.op, effort)
-    return _leave_out(_demand_less(window, stuck.op, effort), stuck.op, effort)
+            window = _of_few_values(window, stuck, searcher)
+            window = _anchored(window, stuck.op, searcher) or window if anchor else window
+        window = _leave_out(window, stuck.op, searcher)
+    return _leave_out(_demand_less(window, stuck.op, searcher), stuck.op, searcher)
 
 
 class _Effort:
@@ -56,27 +56,27 @@ class _Effort:
             return False
 
 
-def _of_few_values(window: list[Operation], stuck: Stuck, effort: _Effort) -> list[Operation]:
+def _of_few_values(window: list[Operation], stuck: Stuck, searcher: _Effort) -> list[Operation]:
     """Try to keep only the writes and the operations that need one of a few values. A cas from another value is relaxed to a write."""
     near: list[object] = [stuck.op.a, *stuck.states, *(op.a for op in stuck.pending if op.f in (READ, CAS))]
     values = list(dict.fromkeys(near))
     for count in sorted({1, 2, len(values)}):
         few = set(values[:count])
         part = [_as_write(op) if op.f == CAS and op.a not in few else op for op in window if op.f not in (READ, NOT) or op.a in few]
-        asked = {op.a for op in part if op.f in (READ, CAS)}
+        needed = {op.a for op in part if op.f in (READ, CAS)}
         strict = any(op.f in (NOT, APPEND) for op in part)
-        part = [op for op in part if strict or not op.crashed or op.f in (READ, HELD) or op.written in asked]
-        if part != window and effort.fails(part):
+        part = [op for op in part if strict or not op.crashed or op.f in (READ, HELD) or op.written in needed]
+        if part != window and searcher.fails(part):
             return part
     return window
 
 
-def _demand_less(window: list[Operation], keep: Operation, effort: _Effort) -> list[Operation]:
+def _demand_less(window: list[Operation], keep: Operation, searcher: _Effort) -> list[Operation]:
     """Relax each cas to a write where the violation remains, so that the writes that it needed can be dropped."""
     for i, op in enumerate(window):
         if op.f == CAS and op.index != keep.index:
             part = [*window[:i], _as_write(op), *window[i + 1 :]]
-            if effort.fails(part):
+            if searcher.fails(part):
                 window = part
     return window
 
@@ -85,7 +85,7 @@ def _as_write(op: Operation) -> Operation:
     return op._replace(f=WRITE, a=op.b, b=None)
 
 
-def _anchored(window: list[Operation], stuck: Operation, effort: _Effort) -> list[Operation] | None:
+def _anchored(window: list[Operation], stuck: Operation, searcher: _Effort) -> list[Operation] | None:
     """Try to start the window at a late read, the anchor. Return None if no anchor works.
 
     At some moment during that read the register held the value that it returned, so earlier operations do not matter.
@@ -101,7 +101,7 @@ def _anchored(window: list[Operation], stuck: Operation, effort: _Effort) -> lis
         if any(op.f == CAS and op.call < anchor.ret for op in part):
             continue  # the cas may be before or after the anchor, so it can be neither kept nor dropped
         part = sorted([*part, anchor._replace(f=HELD)], key=lambda op: op.call)
-        if effort.fails(part):
+        if searcher.fails(part):
             return part
     return None
 
@@ -124,17 +124,17 @@ def _shows(op: Operation, text: object) -> bool:
     return op.written in text if op.f == APPEND else text.startswith(op.written)
 
 
-def _leave_out(window: list[Operation], keep: Operation, effort: _Effort) -> list[Operation]:
+def _leave_out(window: list[Operation], keep: Operation, searcher: _Effort) -> list[Operation]:
     """Drop operations while the violation remains, in chunks of halving size. `keep`, where the search got stuck, always stays."""
     chunk = len(window)
-    while effort.left and effort.tries:
-        loose = [op for i, op in enumerate(window) if op.index != keep.index and removable(op, window[:i] + window[i + 1 :])]
-        chunk = max(1, min(chunk, len(loose)))
+    while searcher.left and searcher.tries:
+        droppable = [op for i, op in enumerate(window) if op.index != keep.index and removable(op, window[:i] + window[i + 1 :])]
+        chunk = max(1, min(chunk, len(droppable)))
         changed = False
-        for start in range(0, len(loose), chunk):
-            without = {op.index for op in loose[start : start + chunk]}
+        for start in range(0, len(droppable), chunk):
+            without = {op.index for op in droppable[start : start + chunk]}
             rest = [op for op in window if op.index not in without]
-            if effort.fails(rest):
+            if searcher.fails(rest):
                 window, changed = rest, True
         if chunk == 1 and not changed:
             break

@@ -65,7 +65,7 @@ def _rest_does_not_matter(recorded: Sequence[Operation], quoted: Sequence[Operat
         return False
     end = max((op.ret for op in quoted if not op.crashed), default=-1)
     calls = {op.call for op in quoted}
-    asked = {op.a for op in quoted if op.f in (READ, CAS)}
+    needed = {op.a for op in quoted if op.f in (READ, CAS)}
     texts = [op.a for op in quoted if op.f == READ]
     appended = any(op.f == APPEND for op in quoted)
     strings = any(op.f == APPEND and op.call <= end and op.ret >= begin for op in recorded)
@@ -75,32 +75,32 @@ def _rest_does_not_matter(recorded: Sequence[Operation], quoted: Sequence[Operat
             continue
         if strict or (op.f == APPEND and any(op.written in text for text in texts)):
             return False
-        if op.f != APPEND and (any(text.startswith(op.written) for text in texts) if appended else op.written in asked):
+        if op.f != APPEND and (any(text.startswith(op.written) for text in texts) if appended else op.written in needed):
             return False
     return True
 
 
 def _some_order(ops: Sequence[Operation], initial: Any) -> bool:
     """Return whether some order of the operations is legal. Crashed ones need not take effect."""
-    dead: set[tuple[frozenset[int], Any]] = set()
+    dead_ends: set[tuple[frozenset[int], Any]] = set()
 
-    def complete(left: frozenset[int], state: Any) -> bool:
+    def can_complete(left: frozenset[int], state: Any) -> bool:
         first_return = min((ops[i].ret for i in left if not ops[i].crashed), default=None)
         if first_return is None:
             return True
-        if (left, state) in dead:
+        if (left, state) in dead_ends:
             return False
         for i in left:
             if ops[i].call < first_return:  # no remaining op had returned before it was called
                 legal, after = _step(state, ops[i])
-                if legal and complete(left - {i}, after):
+                if legal and can_complete(left - {i}, after):
                     return True
-        dead.add((left, state))
-        if len(dead) > MOST:
+        dead_ends.add((left, state))
+        if len(dead_ends) > MOST:
             raise TooManyOrders(f"{len(ops)} operations have too many orders to try them all")
         return False
 
-    return complete(frozenset(range(len(ops))), initial)
+    return can_complete(frozenset(range(len(ops))), initial)
 
 
 def _step(state: Any, op: Operation) -> tuple[bool, Any]:

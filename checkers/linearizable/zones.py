@@ -84,24 +84,24 @@ def _conflict(operations: Sequence[Operation], initial: Any) -> Conflict | None:
             observers.setdefault(op.a, []).append(op)
     observed = _really_observed(observers, writer)
     # For each value: its cluster, the write first, and the one cas that replaces it, if any.
-    groups: dict[Any, list[Operation]] = {}
+    clusters: dict[Any, list[Operation]] = {}
     following: dict[Any, Operation] = {}
     for value, write in writer.items():
         if write.crashed and value not in observed:
             continue
         if write.f == CAS and write.a not in writer:
             return Conflict("unwritten", [write])
-        groups[value] = [write, *(op for op in observers.get(value, ()) if op.f == READ)]
+        clusters[value] = [write, *(op for op in observers.get(value, ()) if op.f == READ)]
         changes = [op for op in observers.get(value, ()) if op.f == CAS and not (op.crashed and op.b not in observed)]
         if len(changes) > 1:
             return Conflict("two-cas", [write, *changes[:2]])
         if changes:
             following[value] = changes[0]
-    for value, group in groups.items():
-        for op in (*group[1:], *([following[value]] if value in following else ())):
-            if op.ret < group[0].call:
-                return Conflict("early-read", [group[0], op])
-    return _zones(groups, following, writer, initial)
+    for value, cluster in clusters.items():
+        for op in (*cluster[1:], *([following[value]] if value in following else ())):
+            if op.ret < cluster[0].call:
+                return Conflict("early-read", [cluster[0], op])
+    return _zones(clusters, following, writer, initial)
 
 
 def _really_observed(observers: dict[Any, list[Operation]], writer: dict[Any, Operation]) -> set[Any]:
@@ -119,18 +119,18 @@ def _really_observed(observers: dict[Any, list[Operation]], writer: dict[Any, Op
 
 
 def _zones(
-    groups: dict[Any, list[Operation]], following: dict[Any, Operation], writer: dict[Any, Operation], initial: Any
+    clusters: dict[Any, list[Operation]], following: dict[Any, Operation], writer: dict[Any, Operation], initial: Any
 ) -> Conflict | None:
     """Link the clusters into chains, check the order within each chain, and compare the zones of the chains."""
     zones = []
     used = 0
-    for value, group in groups.items():
-        if group[0].f == CAS:
+    for value, cluster in clusters.items():
+        if cluster[0].f == CAS:
             continue  # inside another chain
-        chain = [group]
+        chain = [cluster]
         link = following.get(value)
         while link is not None:
-            chain.append(groups[link.b])
+            chain.append(clusters[link.b])
             link = following.get(link.b)
         used += len(chain)
         if wrong := _inner_order(chain):
@@ -139,8 +139,8 @@ def _zones(
         least, most = min(ops, key=lambda op: op.ret), max(ops, key=lambda op: op.call)
         zones.append(_Zone(min(least.ret, most.call), max(least.ret, most.call), ops, least, most))
     # A cluster that no chain reached does not lead back to a write, so there is a cycle of cas.
-    if used < len(groups):
-        return Conflict("cycle", _circle([group[0] for group in groups.values()], writer))
+    if used < len(clusters):
+        return Conflict("cycle", _circle([cluster[0] for cluster in clusters.values()], writer))
     return _compare(zones)
 
 
@@ -166,25 +166,25 @@ def _inner_order(chain: list[list[Operation]]) -> Conflict | None:
     if len(chain) == 1:
         return None
     latest: Operation | None = None
-    for i, group in enumerate(chain):
-        for op in group:
+    for i, cluster in enumerate(chain):
+        for op in cluster:
             if latest is not None and op.ret < latest.call:
                 return Conflict("order", _links(chain[: i + 1], {latest, op}))
-        for op in group:
+        for op in cluster:
             if latest is None or op.call > latest.call:
                 latest = op
         # The cas that starts this cluster must also follow every op of the previous one.
-        if i and group[0].ret < max(member.call for member in chain[i - 1]):
+        if i and cluster[0].ret < max(member.call for member in chain[i - 1]):
             worst = max(chain[i - 1], key=lambda member: member.call)
-            return Conflict("order", _links(chain[: i + 1], {worst, group[0]}))
+            return Conflict("order", _links(chain[: i + 1], {worst, cluster[0]}))
     return None
 
 
 def _links(chain: list[list[Operation]], wanted: set[Operation]) -> list[Operation]:
     """Return the wanted operations and all writes and cas of the chain between them, in chain order."""
-    touched = [i for i, group in enumerate(chain) if wanted & set(group)]
+    touched = [i for i, cluster in enumerate(chain) if wanted & set(cluster)]
     between = chain[touched[0] : touched[-1] + 1]
-    return [op for group in between for op in group if op is group[0] or op in wanted]
+    return [op for cluster in between for op in cluster if op is cluster[0] or op in wanted]
 
 
 def _compare(zones: list[_Zone]) -> Conflict | None:

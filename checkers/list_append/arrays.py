@@ -81,7 +81,7 @@ class Names(NamedTuple):
             return self.columns.element(value)
         return int(value) if self.elements is None else self.elements[value]
 
-    def several(self, values: list[int]) -> tuple[Hashable, ...]:
+    def decode_elements(self, values: list[int]) -> tuple[Hashable, ...]:
         """Return the elements with these numbers."""
         if self.elements is None if self.columns is None else max(values, default=0) < STRING:
             return tuple(values)
@@ -100,20 +100,30 @@ def lists_of(history: History) -> Lists | None:
     if history.txns is not None:
         columns = history.txns
         process = columns.process[columns.call]
-        row = (columns.call, columns.ret, columns.done, columns.outcome, process, columns.first, columns.size, columns.f, columns.key)
+        txn_columns = (
+            columns.call,
+            columns.ret,
+            columns.done,
+            columns.outcome,
+            process,
+            columns.first,
+            columns.size,
+            columns.f,
+            columns.key,
+        )
         length, names, keys = columns.length.copy(), Names(columns), len(columns.key_texts[0])
-        held = (columns.value, columns.start, length, columns.elements)
+        value_columns = (columns.value, columns.start, length, columns.elements)
     else:
         try:
             paired = _pair(history)
-            row, held, names = _unfold(*paired)
+            txn_columns, value_columns, names = _unfold(*paired)
         except (KeyError, TypeError, ValueError, OverflowError):
             return None
-        length, keys = held[2], len(names.keys)
+        length, keys = value_columns[2], len(names.keys)
     rank = np.full(keys, -1, np.int64)
-    if not settle(row[3], row[5], row[6], row[7], row[8], length, rank):
+    if not settle(txn_columns[3], txn_columns[5], txn_columns[6], txn_columns[7], txn_columns[8], length, rank):
         return None
-    return Lists(*row, *held, rank, len(history), names)
+    return Lists(*txn_columns, *value_columns, rank, len(history), names)
 
 
 def _pair(history: History) -> tuple[list[int], list[int], list[int], list[str], list[int], list[bool], list[Any]]:
@@ -198,9 +208,9 @@ def _unfold(
     stored = np.maximum(lengths, 0).astype(np.int64)
     columns = [np.array(column, np.int64) for column in (call, ret, ends, processes)]
     numbers = np.array([_OUTCOMES.index(one) for one in outcome], np.int8)
-    row = (*columns[:3], numbers, columns[3], np.cumsum(sizes) - sizes, sizes, np.array(fs, np.int8), np.array(key, np.int32))
-    held = (codes[: len(value)], np.cumsum(stored) - stored, lengths, codes[len(value) :])
-    return row, held, Names(None, list(keys), elements)
+    txn_columns = (*columns[:3], numbers, columns[3], np.cumsum(sizes) - sizes, sizes, np.array(fs, np.int8), np.array(key, np.int32))
+    value_columns = (codes[: len(value)], np.cumsum(stored) - stored, lengths, codes[len(value) :])
+    return txn_columns, value_columns, Names(None, list(keys), elements)
 
 
 def _numbered(value: list[Any], flat: list[Any]) -> tuple[Ints, list[Hashable] | None]:

@@ -74,11 +74,11 @@ class ListAppend:
         Anomalies that the promised model prohibits come first, at most 8 of each type. Counts are of components for cycle types, and of
         transactions for the other types.
         """
-        verdict = self._judge(history, context)
+        verdict = self._check_history(history, context)
         verdict.at_end = appends_at_end(history, context)
         return verdict
 
-    def _judge(self, history: History, context: CheckContext) -> Verdict:
+    def _check_history(self, history: History, context: CheckContext) -> Verdict:
         expected = self.consistency or model_named(context.expected or STRICT)
         if history.by_sessions:
             txns = [txn._replace(ret=NEVER) for txn in read_txns(history)]
@@ -163,9 +163,9 @@ def judge(
         return compose(counts, anomalies, expected, facts, decided & BY_READS, CROWDED)
     # A snapshot model that allows these cycles may still depend on the order of unread appends.
     if found and not (violated := ruled_out(counts)) >= FAMILY:
-        open_, refuted = settle(txns, _groups(versions, edges), group(edges), ties(versions), violated)
-        if open_ is not None:
-            decided, undecided = decided - open_.models, open_.reason if expected in open_.models else undecided
+        unsettled, refuted = settle(txns, _groups(versions, edges), group(edges), ties(versions), violated)
+        if unsettled is not None:
+            decided, undecided = decided - unsettled.models, unsettled.reason if expected in unsettled.models else undecided
         if refuted is not None:
             counts[refuted.type] += 1
             anomalies.append(tell_either(refuted, versions, edges))
@@ -186,7 +186,7 @@ def find_cycles(versions: Versions, edges: Edges) -> list[Cycle]:
         return []
     nodes = [txn.number for txn in txns if versions.committed[txn.number]]
     # The components of the graph without rw edges prune the search for G-single-item.
-    calm = with_real_time(txns, nodes, (pair for pair, why in edges.items() if why.kind != RW))
-    rank = strong_components(calm)
+    without_rw = with_real_time(txns, nodes, (pair for pair, why in edges.items() if why.kind != RW))
+    rank = strong_components(without_rw)
     following = group(edges)
     return [cycle for members in groups for cycle in cycles(Region(txns, members, following, rank))]

@@ -65,11 +65,11 @@ def dependencies(versions: Versions, *, near: bool = False) -> Edges:
     """Return the evidence for each edge (from, to), without self-loops. With `near`, keep only nearby unread appends."""
     edges: Edges = {}
     for key in versions.keys.values():
-        for first, second, why in edges_of_key(versions, key, near=near):
+        for first, second, evidence in edges_of_key(versions, key, near=near):
             if first.number != second.number:
                 known = edges.get((first.number, second.number))
-                if known is None or why.kind < known.kind:
-                    edges[first.number, second.number] = why
+                if known is None or evidence.kind < known.kind:
+                    edges[first.number, second.number] = evidence
     return edges
 
 
@@ -85,8 +85,8 @@ def edges_of_key(versions: Versions, key: Key, *, near: bool = False) -> Iterato
         before, writer = placed[-1]
         for following, element in unread:
             yield writer, following, Why(WW, name, before, element, unread=True)
-    follower = _followers(key, {element for element, _ in placed})
-    calls = [writer.number for writer, _ in unread]
+    successor = _followers(key, {element for element, _ in placed})
+    writer_numbers = [writer.number for writer, _ in unread]
     for reading in key.readings:
         before = reading.elements[-1] if reading.elements else None
         if reading.elements:
@@ -94,8 +94,8 @@ def edges_of_key(versions: Versions, key: Key, *, near: bool = False) -> Iterato
             if append is not None and versions.committed[append.txn.number]:
                 yield append.txn, reading.txn, Why(WR, name, None, before)
         # Unread appends are in order of invocation; find the reader's position among them.
-        at = bisect_left(calls, reading.txn.number)
-        yield from _overwritten(key, reading, before, follower, unread if not near else nearest(unread, at))
+        at = bisect_left(writer_numbers, reading.txn.number)
+        yield from _overwritten(key, reading, before, successor, unread if not near else nearest(unread, at))
 
 
 def nearest(unread: Sequence[T], at: int) -> Sequence[T]:
@@ -105,24 +105,24 @@ def nearest(unread: Sequence[T], at: int) -> Sequence[T]:
 
 def _followers(key: Key, committed: set[Hashable]) -> dict[Hashable, Hashable]:
     """Map each element to the next committed element in the version order, or to None. The key None stands for the empty list."""
-    follower: dict[Hashable, Hashable] = {}
+    successor: dict[Hashable, Hashable] = {}
     following: Hashable = None
     for element in reversed(key.order):
-        follower[element] = following
+        successor[element] = following
         if element in committed:
             following = element
-    follower[None] = following
-    return follower
+    successor[None] = following
+    return successor
 
 
 def _overwritten(
-    key: Key, reading: Reading, before: Hashable, follower: dict[Hashable, Hashable], unread: Sequence[tuple[Txn, Hashable]]
+    key: Key, reading: Reading, before: Hashable, successor: dict[Hashable, Hashable], unread: Sequence[tuple[Txn, Hashable]]
 ) -> Iterator[tuple[Txn, Txn, Why]]:
     """Yield the rw edges from a read that ends with `before`: to the next version's writer, or else to all unread appends."""
     # The read contradicts the version order, so its successor is unknown.
-    if before not in follower:
+    if before not in successor:
         return
-    following = follower[before]
+    following = successor[before]
     if following is not None:
         yield reading.txn, key.appends[following].txn, Why(RW, key.name, before, following)
     else:

@@ -44,20 +44,20 @@ def _own(t, k, first, size, f, key, place):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _climb(t, k, what, row, edges, source, target, kind, up, down, begin):  # type: ignore[no-untyped-def]
+def _climb(t, k, edge_kind, row, edges, source, target, kind, up, down, begin):  # type: ignore[no-untyped-def]
     """Link t through the ladders to all unread appends of key k except its own. Return the new number of edges."""
     first, size, f, key, place = row
     if begin[k] == begin[k + 1]:
         return edges
     low, high = _own(t, k, first, size, f, key, place)
     if low < 0:
-        source[edges], target[edges], kind[edges] = t, up + begin[k], what
+        source[edges], target[edges], kind[edges] = t, up + begin[k], edge_kind
         return edges + 1
     if low > begin[k]:
-        source[edges], target[edges], kind[edges] = t, down + low - 1, what
+        source[edges], target[edges], kind[edges] = t, down + low - 1, edge_kind
         edges += 1
     if high + 1 < begin[k + 1]:
-        source[edges], target[edges], kind[edges] = t, up + high + 1, what
+        source[edges], target[edges], kind[edges] = t, up + high + 1, edge_kind
         edges += 1
     return edges
 
@@ -107,14 +107,14 @@ def graph(call, ret, row, length, owner, committed, bad, offset, placed, begin, 
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _note(found, noted, component, s, t, kind, before, element, at):  # type: ignore[no-untyped-def]
+def _note(found, recorded, component, s, t, kind, before, element, at):  # type: ignore[no-untyped-def]
     """Store an edge if it lies inside a component and `found` has room. Return the number of such edges, stored or not."""
     if s == t or component[s] != component[t]:
-        return noted
-    if noted < len(found):
-        found[noted, 0], found[noted, 1], found[noted, 2] = s, t, kind
-        found[noted, 3], found[noted, 4], found[noted, 5] = before, element, at
-    return noted + 1
+        return recorded
+    if recorded < len(found):
+        found[recorded, 0], found[recorded, 1], found[recorded, 2] = s, t, kind
+        found[recorded, 3], found[recorded, 4], found[recorded, 5] = before, element, at
+    return recorded + 1
 
 
 @njit(cache=True, nogil=True)
@@ -126,17 +126,17 @@ def named(row, length, owner, committed, bad, offset, placed, begin, listed, com
     appends, return -1. A positive `near` keeps only nearby appends, as in dependencies.py.
     """
     first, size, f, key, _ = row
-    noted = pairs = 0
+    recorded = pairs = 0
     for k in range(len(bad)):
         if bad[k] or offset[k] == offset[k + 1]:
             continue
         for j in range(offset[k] + 1, offset[k + 1]):
             a, b = placed[j - 1], placed[j]
-            noted = _note(found, noted, component, owner[a], owner[b], WW, a, b, j - offset[k])
+            recorded = _note(found, recorded, component, owner[a], owner[b], WW, a, b, j - offset[k])
         a = placed[offset[k + 1] - 1]
         for j in range(begin[k], begin[k + 1]):
             at = offset[k + 1] - offset[k] + j - begin[k]
-            noted = _note(found, noted, component, owner[a], owner[listed[j]], WW, a, listed[j], at)
+            recorded = _note(found, recorded, component, owner[a], owner[listed[j]], WW, a, listed[j], at)
     for t in range(len(first)):
         if not cyclic[t] or not committed[t]:
             continue
@@ -147,29 +147,29 @@ def named(row, length, owner, committed, bad, offset, placed, begin, listed, com
             at = offset[k] + length[m]
             a = placed[at - 1] if length[m] > 0 else np.int32(-1)
             if a >= 0:
-                noted = _note(found, noted, component, owner[a], t, WR, -1, a, m)
+                recorded = _note(found, recorded, component, owner[a], t, WR, -1, a, m)
             if at < offset[k + 1]:
-                noted = _note(found, noted, component, t, owner[placed[at]], RW, a, placed[at], m)
+                recorded = _note(found, recorded, component, t, owner[placed[at]], RW, a, placed[at], m)
             else:
                 low, end = begin[k], begin[k + 1]
                 pairs += end - low
                 if near == 0 and pairs > most:
                     return -1
-                skip, on = end, end  # take low..skip and on..end: all, or the first `near` and those around the reader
+                head_end, window_start = end, end  # take low..skip and on..end: all, or the first `near` and those around the reader
                 if near > 0:
                     place = low
-                    reach = end
+                    upper = end
                     # Binary search for the reader's position among the writers of the unread appends.
-                    while place < reach:
-                        middle = (place + reach) // 2
+                    while place < upper:
+                        middle = (place + upper) // 2
                         if owner[listed[middle]] < t:
                             place = middle + 1
                         else:
-                            reach = middle
-                    skip, on = min(end, low + near), max(low + near, place - near)
+                            upper = middle
+                    head_end, window_start = min(end, low + near), max(low + near, place - near)
                     end = min(end, place + near)
-                for j in range(low, skip):
-                    noted = _note(found, noted, component, t, owner[listed[j]], RW, a, listed[j], m)
-                for j in range(on, end):
-                    noted = _note(found, noted, component, t, owner[listed[j]], RW, a, listed[j], m)
-    return noted
+                for j in range(low, head_end):
+                    recorded = _note(found, recorded, component, t, owner[listed[j]], RW, a, listed[j], m)
+                for j in range(window_start, end):
+                    recorded = _note(found, recorded, component, t, owner[listed[j]], RW, a, listed[j], m)
+    return recorded

@@ -28,35 +28,41 @@ def tell_either(refuted: Refuted, versions: Versions, edges: Edges) -> Anomaly:
     numbers = list(dict.fromkeys(number for line in refuted.lines[::-1] for number, _, _ in line.steps))
     names = {number: f"T{i + 1}" for i, number in enumerate(numbers)}
     txns = {number: versions.numbered[number] for number in numbers}
-    told = []
+    witness_lines = []
     for line in refuted.lines:
         steps = [_assumed(refuted, versions, names, at) if at[1] == ASSUMED else edge_of(at, names, versions, edges) for at in line.steps]
         key = plain(refuted.keys[line.first, line.second])
-        told.append({"first": names[line.first], "second": names[line.second], "key": key, "edges": steps})
-    said = [_lemma(line, one, refuted, versions) for line, one in zip(refuted.lines[:-2], told, strict=False)]
-    said += [_case(one) for one in told[-2:]]
+        witness_lines.append({"first": names[line.first], "second": names[line.second], "key": key, "edges": steps})
+    sentences = [_lemma(line, one, refuted, versions) for line, one in zip(refuted.lines[:-2], witness_lines, strict=False)]
+    sentences += [_case(one) for one in witness_lines[-2:]]
     last = refuted.lines[-1]
-    two = f"Both {names[last.first]} and {names[last.second]} appended to {show(refuted.keys[last.first, last.second])}"
-    message = f"{cast_of(txns, names)}. {two}, and no read shows which came first. {'. '.join(said)}. Both cases are contradictions."
-    found = anomaly(refuted.type, message, {names[number]: txn for number, txn in txns.items()}, value_of, {"edges": [], "lines": told})
+    both_appended = f"Both {names[last.first]} and {names[last.second]} appended to {show(refuted.keys[last.first, last.second])}"
+    message = f"{cast_of(txns, names)}. {both_appended}, and no read shows which came first. {'. '.join(sentences)}. Both cases are contradictions."
+    found = anomaly(
+        refuted.type, message, {names[number]: txn for number, txn in txns.items()}, value_of, {"edges": [], "lines": witness_lines}
+    )
     first = weakest(refuted.models)
     found.rules_out = first + sorted(refuted.models - set(first))
     return found
 
 
-def _case(told: dict[str, Any]) -> str:
-    return f"If {told['first']} came first: {_proved(told)}; so {told['second']} comes before {told['first']}"
+def _case(witness_line: dict[str, Any]) -> str:
+    return (
+        f"If {witness_line['first']} came first: {_proved(witness_line)}; so {witness_line['second']} comes before {witness_line['first']}"
+    )
 
 
-def _lemma(line: Line, told: dict[str, Any], refuted: Refuted, versions: Versions) -> str:
-    first, second, key = told["first"], told["second"], refuted.keys[line.first, line.second]
+def _lemma(line: Line, witness_line: dict[str, Any], refuted: Refuted, versions: Versions) -> str:
+    first, second, key = witness_line["first"], witness_line["second"], refuted.keys[line.first, line.second]
     order = f"{second}'s {_element(line.second, key, versions)} came before {first}'s {_element(line.first, key, versions)} in {show(key)}"
-    return f"{order}, for otherwise: {_proved(told)}; so {second} would come before {first}"
+    return f"{order}, for otherwise: {_proved(witness_line)}; so {second} would come before {first}"
 
 
-def _proved(told: dict[str, Any]) -> str:
+def _proved(witness_line: dict[str, Any]) -> str:
     """Join the explanations of all edges except the one that the line refutes."""
-    return "; ".join(edge["why"] for edge in told["edges"] if (edge["from"], edge["to"]) != (told["first"], told["second"]))
+    return "; ".join(
+        edge["why"] for edge in witness_line["edges"] if (edge["from"], edge["to"]) != (witness_line["first"], witness_line["second"])
+    )
 
 
 def _assumed(refuted: Refuted, versions: Versions, names: dict[int, str], step: tuple[int, int, int]) -> dict[str, Any]:

@@ -23,7 +23,7 @@ def appends_at_end(history: History, context: CheckContext) -> list[AtEnd]:
     if start is None:
         return []
     appended: dict[Hashable, dict[Hashable, tuple[int, int]]] = {}  # key -> element -> invocation and acknowledgement of its append
-    shown: dict[Hashable, dict[str, frozenset[Hashable]]] = {}
+    final_reads: dict[Hashable, dict[str, frozenset[Hashable]]] = {}
     first: dict[Hashable, int] = {}  # key -> when its final reads began
     calls = _calls(history, start)
     for invoke, done in calls:
@@ -35,14 +35,14 @@ def appends_at_end(history: History, context: CheckContext) -> list[AtEnd]:
                 appended.setdefault(ident(key), {})[ident(value)] = (invoke.index, done.index)
             elif final and kind == "r":
                 assert invoke.node is not None
-                shown.setdefault(ident(key), {})[invoke.node] = frozenset(map(ident, value or ()))
+                final_reads.setdefault(ident(key), {})[invoke.node] = frozenset(map(ident, value or ()))
                 first.setdefault(ident(key), invoke.index)
-    read = {node for by_node in shown.values() for node in by_node}
+    read = {node for by_node in final_reads.values() for node in by_node}
     found, lost = AtEnd("appends"), dict[Hashable, dict[Hashable, tuple[int, int]]]()
-    for key, by_node in shown.items():
+    for key, by_node in final_reads.items():
         if by_node.keys() == read:
-            must = [element for element, (_, acknowledged) in appended.get(key, {}).items() if acknowledged < first[key]]
-            if gone := found.add(must, by_node, [*read, *context.nodes]):
+            required = [element for element, (_, acknowledged) in appended.get(key, {}).items() if acknowledged < first[key]]
+            if gone := found.add(required, by_node, [*read, *context.nodes]):
                 lost[key] = {element: appended[key][element] for element in gone}
     found.lost = moments(_gaps(calls, lost), history) if lost else []
     return [found] if found.acknowledged else []

@@ -50,63 +50,63 @@ class Events:
     """
 
     def __init__(self, txns: Sequence[Txn], members: Sequence[int], following: Following, order: str) -> None:
-        self.at = {number: i for i, number in enumerate(members)}
-        self.numbers, self.kinds, self.ordered = members, dict[tuple[int, int], int](), PROCESS if order == "process" else REALTIME
+        self.index_of = {number: i for i, number in enumerate(members)}
+        self.numbers, self.kinds, self.order_kind = members, dict[tuple[int, int], int](), PROCESS if order == "process" else REALTIME
         self.lines: list[Line] = []
-        self.out: list[list[int]] = [[event + 1] if event % 2 == 0 else [] for event in range(2 * len(members))]
-        self.early = [2 * txns[number].call + commits for number in members for commits in (0, 1)]
+        self.successors: list[list[int]] = [[event + 1] if event % 2 == 0 else [] for event in range(2 * len(members))]
+        self.priority = [2 * txns[number].call + commits for number in members for commits in (0, 1)]
         for number in members:
-            source = 2 * self.at[number]
+            source = 2 * self.index_of[number]
             for target, kind in following.get(number, ()):
                 self.kinds[number, target] = kind
-                if target in self.at and kind == RW:
-                    self.out[source].append(2 * self.at[target] + 1)
-                elif target in self.at:
-                    self.out[source + 1].append(2 * self.at[target])
+                if target in self.index_of and kind == RW:
+                    self.successors[source].append(2 * self.index_of[target] + 1)
+                elif target in self.index_of:
+                    self.successors[source + 1].append(2 * self.index_of[target])
         if order:
-            self._in_time([txns[number] for number in members], by_process=order == "process")
+            self._add_time_order([txns[number] for number in members], by_process=order == "process")
 
-    def _in_time(self, txns: Sequence[Txn], *, by_process: bool) -> None:
+    def _add_time_order(self, txns: Sequence[Txn], *, by_process: bool) -> None:
         """Add a chain of helper vertices, or one chain per process, that puts each commit before all later invocations."""
         events = [(txn.call, True, txn) for txn in txns]
         events += [(txn.ret, False, txn) for txn in txns if txn.ret != NEVER]  # without unknown outcomes
-        newest: dict[int, int] = {}
+        frontier: dict[int, int] = {}
         for _, begins, txn in sorted(events, key=lambda event: event[0]):
-            line, place = txn.process if by_process else 0, 2 * self.at[txn.number]
-            if begins and line in newest:
-                self.out[newest[line]].append(place)
+            line, place = txn.process if by_process else 0, 2 * self.index_of[txn.number]
+            if begins and line in frontier:
+                self.successors[frontier[line]].append(place)
             elif not begins:
-                helper = len(self.out)
-                self.out.append([])
-                self.early.append(-1)
-                self.out[place + 1].append(helper)
-                if line in newest:
-                    self.out[newest[line]].append(helper)
-                newest[line] = helper
+                helper = len(self.successors)
+                self.successors.append([])
+                self.priority.append(-1)
+                self.successors[place + 1].append(helper)
+                if line in frontier:
+                    self.successors[frontier[line]].append(helper)
+                frontier[line] = helper
 
-    def serves(self, ties: Sequence[Sequence[int]]) -> bool:
+    def can_order(self, ties: Sequence[Sequence[int]]) -> bool:
         """Return whether an order was found in which the transactions of each tie do not overlap. False is not a refutation."""
-        same = [[self.at[number] for number in tie] for tie in ties]
-        return self._fits(same) or (self._force(same) and self._fits(same))
+        tied = [[self.index_of[number] for number in tie] for tie in ties]
+        return self._try_commit_order(tied) or (self._add_forced_orders(tied) and self._try_commit_order(tied))
 
-    def _fits(self, ties: Sequence[Sequence[int]]) -> bool:
+    def _try_commit_order(self, ties: Sequence[Sequence[int]]) -> bool:
         """Guess that each tie follows the commit order of one topological sort, and return whether that leaves the graph acyclic."""
-        place = self._order(self.out)
+        place = self._sort_topologically(self.successors)
         if place is None:
             return False
-        out = [list(targets) for targets in self.out]
+        out = [list(targets) for targets in self.successors]
         for tie in ties:
             for first, second in pairwise(sorted(tie, key=lambda one: place[2 * one + 1])):
                 out[2 * first + 1].append(2 * second)
-        return self._order(out) is not None
+        return self._sort_topologically(out) is not None
 
-    def _force(self, ties: Sequence[Sequence[int]]) -> bool:
+    def _add_forced_orders(self, ties: Sequence[Sequence[int]]) -> bool:
         """Add an edge for each pair that has only one possible order, until nothing changes.
 
         Return False if a pair has no possible order (`lines` then holds the refutation) or if the work limit is reached.
         """
         pairs = sorted({pair for tie in ties for pair in combinations(sorted(tie), 2)})
-        edges = sum(map(len, self.out))
+        edges = sum(map(len, self.successors))
         known: list[Line] = []
         changed, work = True, 0
         while changed:
@@ -116,64 +116,64 @@ class Events:
                 if work > WORK:
                     return False
                 # A path from b's start to a's commit rules out "a before b".
-                ways = [(a, b, self._way(2 * b, 2 * a + 1)) for a, b in (pair, pair[::-1])]
-                closed = [Line(self.numbers[a], self.numbers[b], self._steps(a, way)) for a, b, way in ways if way is not None]
+                paths = [(a, b, self._find_path(2 * b, 2 * a + 1)) for a, b in (pair, pair[::-1])]
+                closed = [Line(self.numbers[a], self.numbers[b], self._build_cycle(a, path)) for a, b, path in paths if path is not None]
                 if len(closed) == 2:
                     self.lines = _needed(known, closed)
                     return False
                 if closed:
                     known += closed
-                    ((a, b),) = [(a, b) for a, b, way in ways if way is None]
+                    ((a, b),) = [(a, b) for a, b, path in paths if path is None]
                     # Only "a before b" remains. The new edge may decide other pairs in the next round.
-                    self.out[2 * a + 1].append(2 * b)
+                    self.successors[2 * a + 1].append(2 * b)
                     pairs.remove(pair)
                     changed = True
         return True
 
-    def _way(self, start: int, goal: int) -> list[int] | None:
+    def _find_path(self, start: int, goal: int) -> list[int] | None:
         """Return a shortest path from `start` to `goal`, or None."""
-        came = {start: start}
-        newest = [start]
-        while newest and goal not in came:
+        parent = {start: start}
+        frontier = [start]
+        while frontier and goal not in parent:
             reached = []
-            for event in newest:
-                for following in self.out[event]:
-                    if following not in came:
-                        came[following] = event
+            for event in frontier:
+                for following in self.successors[event]:
+                    if following not in parent:
+                        parent[following] = event
                         reached.append(following)
-            newest = reached
-        if goal not in came:
+            frontier = reached
+        if goal not in parent:
             return None
-        way = [goal]
-        while way[-1] != start:
-            way.append(came[way[-1]])
-        return way[::-1]
+        path = [goal]
+        while path[-1] != start:
+            path.append(parent[path[-1]])
+        return path[::-1]
 
-    def _steps(self, first: int, way: Sequence[int]) -> list[tuple[int, int, int]]:
+    def _build_cycle(self, first: int, path: Sequence[int]) -> list[tuple[int, int, int]]:
         """Return the cycle that results if `first` precedes the transaction at whose start the path begins."""
-        steps = [(self.numbers[first], ASSUMED, self.numbers[way[0] // 2])]
-        left, by_order = way[0], False
-        for event in way[1:]:
+        steps = [(self.numbers[first], ASSUMED, self.numbers[path[0] // 2])]
+        previous, by_order = path[0], False
+        for event in path[1:]:
             if event >= 2 * len(self.numbers):  # a helper node
                 by_order = True
                 continue
-            if event // 2 != left // 2:
-                pair = self.numbers[left // 2], self.numbers[event // 2]
+            if event // 2 != previous // 2:
+                pair = self.numbers[previous // 2], self.numbers[event // 2]
                 kind = self.kinds.get(pair, ASSUMED)
                 # An rw edge leaves a start, so a step that leaves a commit must be an assumed order instead.
-                if by_order or (kind == RW and left % 2):
-                    kind = self.ordered if by_order else ASSUMED
+                if by_order or (kind == RW and previous % 2):
+                    kind = self.order_kind if by_order else ASSUMED
                 steps.append((pair[0], kind, pair[1]))
-            left, by_order = event, False
+            previous, by_order = event, False
         return steps
 
-    def _order(self, out: Sequence[Sequence[int]]) -> list[int] | None:
+    def _sort_topologically(self, out: Sequence[Sequence[int]]) -> list[int] | None:
         """Return each event's position in a topological sort that prefers invocation order, or None if there is a cycle."""
-        before = [0] * len(out)
+        in_degree = [0] * len(out)
         for targets in out:
             for event in targets:
-                before[event] += 1
-        ready = [(self.early[event], event) for event, count in enumerate(before) if not count]
+                in_degree[event] += 1
+        ready = [(self.priority[event], event) for event, count in enumerate(in_degree) if not count]
         heapify(ready)
         place, count = [0] * len(out), 0
         while ready:
@@ -181,9 +181,9 @@ class Events:
             place[event] = count
             count += 1
             for target in out[event]:
-                before[target] -= 1
-                if not before[target]:
-                    heappush(ready, (self.early[target], target))
+                in_degree[target] -= 1
+                if not in_degree[target]:
+                    heappush(ready, (self.priority[target], target))
         return place if count == len(out) else None
 
 

@@ -98,8 +98,10 @@ def orders_of(lists: Lists) -> Orders | Repeated:
     placed, place = np.empty(offset[-1], np.int32), np.full(count, -1, np.int32)
 
     def order(low: int, high: int) -> None:  # safe in parallel: no two keys share an append
-        some = slice(*np.searchsorted(offset[:-1], (low, high)))
-        kernels.order(lists.key, lists.value, *reads, owner, committed, table, best[some], bad[some], offset[some], placed, place)
+        key_range = slice(*np.searchsorted(offset[:-1], (low, high)))
+        kernels.order(
+            lists.key, lists.value, *reads, owner, committed, table, best[key_range], bad[key_range], offset[key_range], placed, place
+        )
 
     in_parts(order, len(placed))
     begin = np.zeros(keys + 1, np.int64)
@@ -116,12 +118,12 @@ def sift(lists: Lists, orders: Orders) -> Sifted:
 
     from splitbrain.checkers.list_append import kernels
 
-    odd, half = np.zeros(len(lists.call), np.bool_), np.empty((len(lists.f), 3), np.int64)
-    noted = kernels.sift(
+    suspect, intermediate = np.zeros(len(lists.call), np.bool_), np.empty((len(lists.f), 3), np.int64)
+    recorded = kernels.sift(
         lists.outcome, orders.committed, lists.first, lists.size, lists.f, lists.key, lists.value, lists.start, lists.length,
-        lists.elements, orders.owner, orders.final, orders.bad, orders.offset, orders.placed, orders.place, odd, half,
+        lists.elements, orders.owner, orders.final, orders.bad, orders.offset, orders.placed, orders.place, suspect, intermediate,
     )  # fmt: skip
-    return Sifted(np.flatnonzero(odd), half[:noted])
+    return Sifted(np.flatnonzero(suspect), intermediate[:recorded])
 
 
 def graph_of(lists: Lists, orders: Orders, others: Sequence[tuple[int, int, int]]) -> Graph:
@@ -130,16 +132,16 @@ def graph_of(lists: Lists, orders: Orders, others: Sequence[tuple[int, int, int]
 
     from splitbrain.checkers.list_append import edge_kernels
 
-    most = len(orders.placed) + 3 * len(lists.f) + 2 * lists.keys + 4 * len(orders.listed) + len(others)
-    source, target, kind = np.empty(most, np.int32), np.empty(most, np.int32), np.empty(most, np.int8)
+    capacity = len(orders.placed) + 3 * len(lists.f) + 2 * lists.keys + 4 * len(orders.listed) + len(others)
+    source, target, kind = np.empty(capacity, np.int32), np.empty(capacity, np.int32), np.empty(capacity, np.int8)
     row = (lists.first, lists.size, lists.f, lists.key, orders.place)
     edges = edge_kernels.graph(
         lists.call, lists.ret, row, lists.length, orders.owner, orders.committed, orders.bad, orders.offset, orders.placed,
         orders.begin, orders.listed, source, target, kind,
     )  # fmt: skip
-    for s, t, what in others:
+    for s, t, edge_kind in others:
         if s != t and lists.ret[s] >= lists.call[t]:
-            source[edges], target[edges], kind[edges] = s, t, what
+            source[edges], target[edges], kind[edges] = s, t, edge_kind
             edges += 1
     return Graph(len(lists.call) + 2 * len(orders.listed), source[:edges], target[:edges], kind[:edges])
 
@@ -169,20 +171,20 @@ def named_edges(
     from splitbrain.checkers.list_append.edge_kernels import named
 
     row = (lists.first, lists.size, lists.f, lists.key, orders.place)
-    found, noted, near = np.empty((1 << 16, 6), np.int64), 1 << 62, 0
+    found, recorded, near = np.empty((1 << 16, 6), np.int64), 1 << 62, 0
     # Retry with only nearby appends if there are too many pairs, or with a larger array. 1 << 62 marks the first try.
-    while noted < 0 or noted > len(found):
-        if noted < 0:
+    while recorded < 0 or recorded > len(found):
+        if recorded < 0:
             near = NEAR
-        elif noted != 1 << 62:
-            found = np.empty((noted, 6), np.int64)
-        noted = named(
+        elif recorded != 1 << 62:
+            found = np.empty((recorded, 6), np.int64)
+        recorded = named(
             row, lists.length, orders.owner, orders.committed, orders.bad, orders.offset, orders.placed, orders.begin, orders.listed,
             parts.component, parts.cyclic, near, MOST_PAIRS, found,
         )  # fmt: skip
-        if noted > MOST_EDGES:
+        if recorded > MOST_EDGES:
             return None
-    found = found[:noted]
+    found = found[:recorded]
     rank = lists.rank[lists.key[found[:, 4]]]
     if others:
         more = np.array([(s, t, kind, -1, -1 - i, i) for i, (s, t, kind) in enumerate(others)], np.int64)
@@ -192,6 +194,6 @@ def named_edges(
     # Sort by (from, to, kind, key rank, position), then keep the first row of each pair.
     by = np.lexsort((found[:, 5], rank, found[:, 2], found[:, 1], found[:, 0]))
     found = found[by, :5]
-    fresh = np.ones(len(found), np.bool_)
-    fresh[1:] = (found[1:, 0] != found[:-1, 0]) | (found[1:, 1] != found[:-1, 1])
-    return Named(found[fresh], near > 0)
+    first_of_pair = np.ones(len(found), np.bool_)
+    first_of_pair[1:] = (found[1:, 0] != found[:-1, 0]) | (found[1:, 1] != found[:-1, 1])
+    return Named(found[first_of_pair], near > 0)

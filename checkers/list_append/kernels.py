@@ -92,7 +92,7 @@ def commit(outcome, first, size, f, key, value, start, length, elements, owner, 
     """Mark the committed transactions: the ok ones, and those with unknown outcome whose element a committed one read."""
     # Per key: the longest slice of `elements` scanned so far. A read that shares it scans only the rest.
     seen_start, seen_length = np.full(keys, -1, np.int64), np.zeros(keys, np.int64)
-    waiting, doubtful = np.empty(len(first), np.int32), np.zeros(keys, np.bool_)  # a queue; the keys that an info transaction touched
+    waiting, has_info_txn = np.empty(len(first), np.int32), np.zeros(keys, np.bool_)  # a queue; the keys that an info transaction touched
     count = 0
     for t in range(len(first)):
         if outcome[t] == OK:
@@ -101,8 +101,8 @@ def commit(outcome, first, size, f, key, value, start, length, elements, owner, 
             count += 1
         elif outcome[t] == INFO:
             for m in range(first[t], first[t] + size[t]):
-                doubtful[key[m]] = True
-    if not doubtful.any():
+                has_info_txn[key[m]] = True
+    if not has_info_txn.any():
         return
     at = 0
     while at < count:
@@ -110,7 +110,7 @@ def commit(outcome, first, size, f, key, value, start, length, elements, owner, 
         at += 1
         for m in range(first[t], first[t] + size[t]):
             k = key[m]
-            if not doubtful[k] or f[m] != READ or length[m] <= 0:
+            if not has_info_txn[k] or f[m] != READ or length[m] <= 0:
                 continue
             begin = seen_length[k] if seen_start[k] == start[m] else 0
             for j in range(begin, length[m]):
@@ -147,10 +147,10 @@ def agree(first, size, f, key, start, length, elements, committed, best, bad):  
         for m in range(first[t], first[t] + size[t]):
             if f[m] != READ or length[m] <= 0 or bad[key[m]]:
                 continue
-            whole, mine = start[best[key[m]]], start[m]
-            if whole != mine:  # reads that share their storage agree
+            longest_start, read_start = start[best[key[m]]], start[m]
+            if longest_start != read_start:  # reads that share their storage agree
                 for j in range(length[m]):
-                    if elements[whole + j] != elements[mine + j]:
+                    if elements[longest_start + j] != elements[read_start + j]:
                         bad[key[m]] = True
                         break
 
@@ -225,7 +225,7 @@ def sift(outcome, committed, first, size, f, key, value, start, length, elements
 
     Store (writer, reader, key) of each intermediate read of a good key in `half`, and return their number.
     """
-    noted = 0
+    recorded = 0
     for t in range(len(first)):
         begin, end = first[t], first[t] + size[t]
         for m in range(begin, end):
@@ -245,13 +245,13 @@ def sift(outcome, committed, first, size, f, key, value, start, length, elements
             a = placed[offset[key[m]] + length[m] - 1]
             if final[a] or owner[a] == t:
                 continue
-            told = False
+            already_recorded = False
             for i in range(begin, m):
-                told = told or (f[i] == READ and key[i] == key[m] and length[i] == length[m])
-            if not told:
-                half[noted, 0], half[noted, 1], half[noted, 2] = owner[a], t, key[m]
-                noted += 1
-    return noted
+                already_recorded = already_recorded or (f[i] == READ and key[i] == key[m] and length[i] == length[m])
+            if not already_recorded:
+                half[recorded, 0], half[recorded, 1], half[recorded, 2] = owner[a], t, key[m]
+                recorded += 1
+    return recorded
 
 
 @njit(cache=True, nogil=True)
@@ -260,7 +260,7 @@ def lost(first, size, f, key, length, committed, bad, cyclic, found):  # type: i
 
     Return the number of rows. Two rows with the same key and length are a lost update.
     """
-    noted = 0
+    recorded = 0
     for t in range(len(first)):
         if not cyclic[t] or not committed[t]:
             continue
@@ -268,22 +268,22 @@ def lost(first, size, f, key, length, committed, bad, cyclic, found):  # type: i
         for m in range(begin, end):
             if f[m] != READ or length[m] < 0 or bad[key[m]]:
                 continue
-            fresh, updates = True, False
+            first_access, updates = True, False
             for i in range(begin, m):
-                fresh = fresh and key[i] != key[m]
+                first_access = first_access and key[i] != key[m]
             for i in range(m + 1, end):
                 updates = updates or (f[i] == APPEND and key[i] == key[m])
-            if fresh and updates:
-                found[noted, 0], found[noted, 1], found[noted, 2] = key[m], length[m], t
-                noted += 1
-    return noted
+            if first_access and updates:
+                found[recorded, 0], found[recorded, 1], found[recorded, 2] = key[m], length[m], t
+                recorded += 1
+    return recorded
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _misses(reader, w, shown, first, size, f, key, length, place):  # type: ignore[no-untyped-def]
+def _misses(reader, w, visible_key, first, size, f, key, length, place):  # type: ignore[no-untyped-def]
     """Return whether the reader missed an element that writer w appended to a key other than `visible_key`."""
     for b in range(first[w], first[w] + size[w]):
-        if f[b] != APPEND or key[b] == shown:
+        if f[b] != APPEND or key[b] == visible_key:
             continue
         for m in range(first[reader], first[reader] + size[reader]):
             if f[m] == READ and key[m] == key[b] and length[m] >= 0 and not 0 <= place[b] < length[m]:
@@ -298,20 +298,20 @@ def fractured(first, size, f, key, length, owner, bad, committed, cyclic, offset
     Any committed reader of several keys, one of them bad, is marked in `mixed` instead. Return the number of rows, or -1 if `found` is
     full.
     """
-    noted = 0
+    recorded = 0
     examined = np.full(len(first), -1, np.int64)  # per writer: the last reader reported with it
     for t in range(len(first)):
         if not committed[t]:
             continue
-        several, rotten, one = False, False, -1
+        several, has_bad_key, last_key = False, False, -1
         for m in range(first[t], first[t] + size[t]):
             if f[m] == READ and length[m] >= 0:
-                several = several or (one >= 0 and one != key[m])
-                rotten = rotten or bad[key[m]]
-                one = key[m]
+                several = several or (last_key >= 0 and last_key != key[m])
+                has_bad_key = has_bad_key or bad[key[m]]
+                last_key = key[m]
         if not several:
             continue
-        if rotten:
+        if has_bad_key:
             mixed[t] = True
             continue
         if not cyclic[t]:
@@ -325,8 +325,8 @@ def fractured(first, size, f, key, length, owner, bad, committed, cyclic, offset
                     continue
                 if _misses(t, w, key[m], first, size, f, key, length, place):
                     examined[w] = t
-                    if noted == len(found):
+                    if recorded == len(found):
                         return -1
-                    found[noted, 0], found[noted, 1] = w, t
-                    noted += 1
-    return noted
+                    found[recorded, 0], found[recorded, 1] = w, t
+                    recorded += 1
+    return recorded

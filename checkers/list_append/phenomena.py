@@ -59,7 +59,7 @@ def of_key(versions: Versions, key: Key) -> list[Finding]:
 def _internal(txn: Txn) -> Iterator[Finding]:
     """Replay the transaction and yield the first mismatch for each key. Until a key is read, only the end of its list is known."""
     known: dict[Hashable, tuple[bool, Elements]] = {}  # key -> (the whole list is known, list or its end)
-    told: set[Hashable] = set()
+    reported: set[Hashable] = set()
     for mop in txn.mops:
         whole, expected = known.get(mop.key, (False, ()))
         if mop.kind == APPEND:
@@ -68,22 +68,22 @@ def _internal(txn: Txn) -> Iterator[Finding]:
         if mop.value is None:
             continue
         fits = mop.value == expected if whole else mop.value[len(mop.value) - len(expected) :] == expected
-        if not fits and mop.key not in told:
-            told.add(mop.key)
+        if not fits and mop.key not in reported:
+            reported.add(mop.key)
             yield Finding("internal", (txn,), mop.key, None, (expected, mop.value))
         known[mop.key] = (True, mop.value)
 
 
 def _future_reads(txn: Txn) -> Iterator[Finding]:
     later: dict[Hashable, set[Hashable]] = {}
-    told = set()
+    reported = set()
     for mop in reversed(txn.mops):
         if mop.kind == APPEND:
             later.setdefault(mop.key, set()).add(mop.value)
             continue
         for element in mop.value or ():
-            if element in later.get(mop.key, ()) and (mop.key, element) not in told:
-                told.add((mop.key, element))
+            if element in later.get(mop.key, ()) and (mop.key, element) not in reported:
+                reported.add((mop.key, element))
                 yield Finding("future-read", (txn,), mop.key, element, (mop.value,))
 
 
@@ -102,15 +102,15 @@ def _duplicates(txn: Txn) -> Iterator[Finding]:
 def _strange_elements(key: Key) -> Iterator[Finding]:
     """Yield garbage-read and G1a findings, one for each reading transaction and element, from its first read with that element."""
     failed = {element for element, append in key.appends.items() if append.txn.outcome == FAIL}
-    strange: dict[Elements, list[Hashable]] = {}
-    told: set[tuple[int, Hashable]] = set()
+    uncommitted: dict[Elements, list[Hashable]] = {}
+    reported: set[tuple[int, Hashable]] = set()
     for reading in key.readings:
-        if reading.elements not in strange:
-            strange[reading.elements] = [e for e in dict.fromkeys(reading.elements) if e in failed or e not in key.appends]
-        for element in strange[reading.elements]:
-            if (reading.txn.number, element) in told:
+        if reading.elements not in uncommitted:
+            uncommitted[reading.elements] = [e for e in dict.fromkeys(reading.elements) if e in failed or e not in key.appends]
+        for element in uncommitted[reading.elements]:
+            if (reading.txn.number, element) in reported:
                 continue
-            told.add((reading.txn.number, element))
+            reported.add((reading.txn.number, element))
             if element in failed:
                 yield Finding("G1a", (key.appends[element].txn, reading.txn), key.name, element, (reading.elements,))
             else:
@@ -118,7 +118,7 @@ def _strange_elements(key: Key) -> Iterator[Finding]:
 
 
 def _intermediate(key: Key) -> Iterator[Finding]:
-    told: set[tuple[int, Hashable]] = set()
+    reported: set[tuple[int, Hashable]] = set()
     for reading in key.readings:
         if not reading.elements:
             continue
@@ -126,8 +126,8 @@ def _intermediate(key: Key) -> Iterator[Finding]:
         append = key.appends.get(element)
         if append is None or append.final or append.txn is reading.txn or append.txn.outcome == FAIL:
             continue
-        if (reading.txn.number, element) not in told:
-            told.add((reading.txn.number, element))
+        if (reading.txn.number, element) not in reported:
+            reported.add((reading.txn.number, element))
             yield Finding("G1b", (append.txn, reading.txn), key.name, element, (reading.elements,))
 
 
@@ -156,19 +156,19 @@ def _incompatible(key: Key) -> Iterator[Finding]:
     for reading in key.readings:
         first.setdefault(reading.elements, reading)
     distinct = sorted(first, key=len)  # stable: of one length, the first read first
-    for less, more in pairwise(distinct):
-        if more[: len(less)] != less:
-            yield Finding("incompatible-order", (first[less].txn, first[more].txn), key.name, None, (less, more))
+    for shorter, longer in pairwise(distinct):
+        if longer[: len(shorter)] != shorter:
+            yield Finding("incompatible-order", (first[shorter].txn, first[longer].txn), key.name, None, (shorter, longer))
 
 
 def _lost_updates(key: Key) -> Iterator[Finding]:
     updates: dict[Elements, list[Txn]] = {}
-    told: set[int] = set()
+    reported: set[int] = set()
     for reading in key.readings:
         txn = reading.txn
-        if txn.number in told:
+        if txn.number in reported:
             continue
-        told.add(txn.number)
+        reported.add(txn.number)
         mops = [mop for mop in txn.mops if mop.key == key.name]
         if mops[0].kind != APPEND and mops[0].value is not None and any(mop.kind == APPEND for mop in mops):
             updates.setdefault(mops[0].value, []).append(txn)
@@ -183,7 +183,7 @@ def fractured(versions: Versions, readers: Container[int] | None = None) -> Iter
     for name, key in versions.keys.items():
         for reading in key.readings:
             reads.setdefault(reading.txn.number, []).append((name, reading))
-    wide = {txn.number for txn in versions.txns if len({mop.key for mop in txn.mops if mop.kind == APPEND}) > 1}
+    multi_key_writers = {txn.number for txn in versions.txns if len({mop.key for mop in txn.mops if mop.kind == APPEND}) > 1}
     for number, readings in sorted(reads.items()):
         if (readers is not None and number not in readers) or all(name == readings[0][0] for name, _ in readings):
             continue
@@ -191,20 +191,20 @@ def fractured(versions: Versions, readers: Container[int] | None = None) -> Iter
         for name, reading in readings:
             for element in reading.elements:
                 append = versions.keys[name].appends.get(element)
-                if append is not None and append.txn.number in wide and append.txn.number != number:
+                if append is not None and append.txn.number in multi_key_writers and append.txn.number != number:
                     seen.setdefault(append.txn.number, {}).setdefault(name, element)
-        for writer, shown in seen.items():
-            missing = _missing(versions.numbered[writer], readings, shown) if versions.committed[writer] else None
+        for writer, visible in seen.items():
+            missing = _missing(versions.numbered[writer], readings, visible) if versions.committed[writer] else None
             if missing is not None:
                 yield missing
 
 
-def _missing(writer: Txn, readings: Sequence[tuple[Hashable, Reading]], shown: dict[Hashable, Hashable]) -> Finding | None:
+def _missing(writer: Txn, readings: Sequence[tuple[Hashable, Reading]], visible: dict[Hashable, Hashable]) -> Finding | None:
     for mop in writer.mops:
-        other = next((key for key in shown if key != mop.key), None)
+        other = next((key for key in visible if key != mop.key), None)
         if mop.kind != APPEND or other is None:
             continue
         for name, reading in readings:
             if name == mop.key and mop.value not in reading.elements:
-                return Finding("fractured-read", (writer, reading.txn), name, mop.value, ((other, shown[other]), reading.elements))
+                return Finding("fractured-read", (writer, reading.txn), name, mop.value, ((other, visible[other]), reading.elements))
     return None

@@ -27,16 +27,18 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     """Return whether the quoted ops are in the history and demonstrate the anomaly. Each edge takes a pass over the history."""
     txns = {txn.call: txn for txn in _txns(history)}
     named = {quoted["name"]: txns.get(quoted["ops"][0]) for quoted in anomaly.witness["txns"]}
-    cast = [txn for txn in named.values() if txn is not None]
-    if len(cast) < len(named) or any(txn.mops != quoted["value"] for txn, quoted in zip(cast, anomaly.witness["txns"], strict=True)):
+    quoted_txns = [txn for txn in named.values() if txn is not None]
+    if len(quoted_txns) < len(named) or any(
+        txn.mops != quoted["value"] for txn, quoted in zip(quoted_txns, anomaly.witness["txns"], strict=True)
+    ):
         return False
     if "lines" in anomaly.witness:
         return _either(anomaly, named, list(txns.values()))
     edges = anomaly.witness["edges"]
     if not edges:
-        return _phenomenon(anomaly, cast, list(txns.values()))
-    proved = all(_edge(edge, named[edge["from"]], named[edge["to"]], list(txns.values())) for edge in edges)
-    return one_cycle(edges) and proved and cycle_type(edges) == anomaly.type
+        return _phenomenon(anomaly, quoted_txns, list(txns.values()))
+    confirmed = all(_edge(edge, named[edge["from"]], named[edge["to"]], list(txns.values())) for edge in edges)
+    return one_cycle(edges) and confirmed and cycle_type(edges) == anomaly.type
 
 
 def _either(anomaly: Anomaly, named: dict[str, _Txn | None], txns: list[_Txn]) -> bool:
@@ -45,22 +47,22 @@ def _either(anomaly: Anomaly, named: dict[str, _Txn | None], txns: list[_Txn]) -
     Each line must show that one order of two appends closes a cycle, given the orders that earlier lines established. In the end both
     orders of some pair must be refuted.
     """
-    committed, left, types = _committed(txns), set[tuple[str, str]](), set[str]()
+    committed, established, types = _committed(txns), set[tuple[str, str]](), set[str]()
     for line in anomaly.witness["lines"]:
-        order, two = (line["first"], line["second"]), [named[line["first"]], named[line["second"]]]
-        if any(txn is None or txn not in committed or not _appends(txn, line["key"]) for txn in two):
+        order, pair = (line["first"], line["second"]), [named[line["first"]], named[line["second"]]]
+        if any(txn is None or txn not in committed or not _appends(txn, line["key"]) for txn in pair):
             return False
         edges = line["edges"]
         assumed = {(edge["from"], edge["to"]) for edge in edges if edge.get("assumed")}
-        proved = all(_edge(edge, named[edge["from"]], named[edge["to"]], txns) for edge in edges if not edge.get("assumed"))
-        if not (assumed <= {order, *left} and proved and one_cycle(edges)):
+        confirmed = all(_edge(edge, named[edge["from"]], named[edge["to"]], txns) for edge in edges if not edge.get("assumed"))
+        if not (assumed <= {order, *established} and confirmed and one_cycle(edges)):
             return False
         types.add(cycle_type(edges))
-        left.add(order[::-1])
+        established.add(order[::-1])
     suffix = next((suffix for suffix in ("-realtime", "-process") if any(type_.endswith(suffix) for type_ in types)), "")
     bases = {type_.removesuffix("-realtime").removesuffix("-process") for type_ in types}
     name = min(bases) if len(bases) == 1 else "not-snapshot-isolated"
-    return "G2-item" not in bases and any(order[::-1] in left for order in left) and anomaly.type == name + suffix
+    return "G2-item" not in bases and any(order[::-1] in established for order in established) and anomaly.type == name + suffix
 
 
 def _txns(history: History) -> Iterator[_Txn]:
@@ -88,15 +90,15 @@ def _committed(txns: list[_Txn]) -> list[_Txn]:
     unknown = [txn for txn in txns if txn.outcome == "info"]
     while unknown:
         read = [(mop[1], mop[2]) for txn in found for mop in txn.mops if mop[0] == "r" and mop[2]]
-        proved = [
+        confirmed = [
             txn
             for txn in unknown
             if any(mop[0] == "append" and any(same(mop[1], key) and has(elements, mop[2]) for key, elements in read) for mop in txn.mops)
         ]
-        if not proved:
+        if not confirmed:
             break
-        found += proved
-        unknown = [txn for txn in unknown if txn not in proved]
+        found += confirmed
+        unknown = [txn for txn in unknown if txn not in confirmed]
     return sorted(found, key=lambda txn: txn.call)
 
 
@@ -131,9 +133,9 @@ def _edge(edge: dict[str, Any], first: _Txn | None, second: _Txn | None, txns: l
     return any(has(states, read[-1]) if read else not last for read in _reads(first, key))
 
 
-def _phenomenon(anomaly: Anomaly, cast: list[_Txn], txns: list[_Txn]) -> bool:
+def _phenomenon(anomaly: Anomaly, quoted_txns: list[_Txn], txns: list[_Txn]) -> bool:
     key, element, lists = anomaly.witness["key"], anomaly.witness["element"], anomaly.witness["lists"]
-    first, last = cast[0], cast[-1]
+    first, last = quoted_txns[0], quoted_txns[-1]
     if anomaly.type != "duplicate-elements" and last not in _committed(txns):
         return False
     reads = _reads(last, key)
@@ -159,16 +161,18 @@ def _phenomenon(anomaly: Anomaly, cast: list[_Txn], txns: list[_Txn]) -> bool:
     if anomaly.type == "duplicate-elements":
         return any(sum(same(element, other) for other in read) > 1 for read in reads)
     if anomaly.type == "dirty-update":
-        return _dirty(cast, key, lists[0][0], element)
+        return _dirty(quoted_txns, key, lists[0][0], element)
     if anomaly.type == "incompatible-order":
-        less, more = lists
-        return has(_reads(first, key), less) and has(reads, more) and not same(more[: len(less)], less)
+        shorter, longer = lists
+        return has(_reads(first, key), shorter) and has(reads, longer) and not same(longer[: len(shorter)], shorter)
     if anomaly.type == "fractured-read":
         (shown, by), short = lists
-        half = has(_appends(first, key), element) and has(_reads(last, key), short) and not has(short, element)
-        return half and first is not last and has(_appends(first, shown), by) and any(has(read, by) for read in _reads(last, shown))
+        misses_append = has(_appends(first, key), element) and has(_reads(last, key), short) and not has(short, element)
+        return (
+            misses_append and first is not last and has(_appends(first, shown), by) and any(has(read, by) for read in _reads(last, shown))
+        )
     assert anomaly.type == "lost-update", anomaly.type
-    return len(cast) > 1 and all(_appends(txn, key) and _first_of(txn, key) == ["r", lists[0]] for txn in cast)
+    return len(quoted_txns) > 1 and all(_appends(txn, key) and _first_of(txn, key) == ["r", lists[0]] for txn in quoted_txns)
 
 
 def _contradicts_itself(txn: _Txn, key: Any) -> bool:
@@ -193,10 +197,10 @@ def _contradicts_itself(txn: _Txn, key: Any) -> bool:
     return False
 
 
-def _dirty(cast: list[_Txn], key: Any, dirty: Any, element: Any) -> bool:
-    failed = next((txn for txn in cast if has(_appends(txn, key), dirty)), None)
-    builder = next((txn for txn in cast if has(_appends(txn, key), element)), None)
-    shown = [read for txn in cast for read in _reads(txn, key) if has(read, dirty) and has(read, element)]
+def _dirty(quoted_txns: list[_Txn], key: Any, dirty: Any, element: Any) -> bool:
+    failed = next((txn for txn in quoted_txns if has(_appends(txn, key), dirty)), None)
+    builder = next((txn for txn in quoted_txns if has(_appends(txn, key), element)), None)
+    shown = [read for txn in quoted_txns for read in _reads(txn, key) if has(read, dirty) and has(read, element)]
     follows = any([same(e, dirty) for e in read].index(True) < [same(e, element) for e in read].index(True) for read in shown)
     return failed is not None and builder is not None and failed.outcome == "fail" and builder.outcome == "ok" and follows
 

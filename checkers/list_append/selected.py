@@ -66,7 +66,7 @@ class Cast(OnDemand):
                 yield Mop(READ, key, None)
             else:
                 start = int(lists.start[m])
-                yield Mop(READ, key, names.several(lists.elements[start : start + int(lists.length[m])].tolist()))
+                yield Mop(READ, key, names.decode_elements(lists.elements[start : start + int(lists.length[m])].tolist()))
 
 
 def judge_lists(lists: Lists, expected: str) -> Verdict | None:
@@ -75,52 +75,54 @@ def judge_lists(lists: Lists, expected: str) -> Verdict | None:
     orders = orders_of(lists)
     if not isinstance(orders, Orders):
         return Verdict("unknown", reason=_repeated(lists, *orders), facts=facts)
-    cast_, others, tied = Cast(lists), list[Other](), list[tuple[int, Tie]]()
+    txns, others, tied = Cast(lists), list[Other](), list[tuple[int, Tie]]()
     # Bad keys get their edges from the plain rules.
-    rotten = orders.bad.nonzero()[0]
-    if len(rotten):
-        versions = _versions(lists, orders, rotten, cast_)
+    bad_keys = orders.bad.nonzero()[0]
+    if len(bad_keys):
+        versions = _versions(lists, orders, bad_keys, txns)
         if versions is None:
             return None
         ranks = {names: rank for rank, names in enumerate(versions.keys)}
-        rank_of = dict(zip(ranks, sorted(lists.rank[rotten].tolist()), strict=True))
+        rank_of = dict(zip(ranks, sorted(lists.rank[bad_keys].tolist()), strict=True))
         tied = [(rank_of[tie[0]], tie) for tie in ties(versions)]
         others = [(*edge, rank_of[key.name]) for key in versions.keys.values() for edge in edges_of_key(versions, key)]
-    plain = [(first.number, second.number, why.kind) for first, second, why, _ in others]
-    graph, sifted = both(lambda: _with_cycles(lists, orders, plain), lambda: sift(lists, orders), len(lists.call))
+    bad_key_edges = [(first.number, second.number, why.kind) for first, second, why, _ in others]
+    graph, suspects = both(lambda: _with_cycles(lists, orders, bad_key_edges), lambda: sift(lists, orders), len(lists.call))
     if graph is None:
-        parts, found, edges = None, list[Cycle](), None
+        components, found, edges = None, list[Cycle](), None
     else:
-        parts = components_of(graph, lists.lines, lists.call, lists.ret, orders.committed)
-        edges = named_edges(lists, orders, parts, plain, [rank for *_, rank in others])
+        components = components_of(graph, lists.lines, lists.call, lists.ret, orders.committed)
+        edges = named_edges(lists, orders, components, bad_key_edges, [rank for *_, rank in others])
         if edges is None:
             return None
-        found = _cycles(lists, parts, edges)
-    judged = _phenomena(lists, orders, sifted, parts, rotten, cast_)
-    if judged is None:
+        found = _cycles(lists, components, edges)
+    result = _phenomena(lists, orders, suspects, components, bad_keys, txns)
+    if result is None:
         return None
-    counts, findings = judged
+    counts, findings = result
     counts.update(cycle.type for cycle in found)
     if not counts and not orders.observed:
         return Verdict("unknown", reason="no transaction with a read succeeded, so nothing was observed", facts=facts)
     anomalies = [tell_finding(finding) for finding in first_of_each(findings, SHOWN)]
     decided, undecided = DECIDED, ""
-    if edges is not None and parts is not None:
+    if edges is not None and components is not None:
         refuted: Refuted | None = None
         if edges.near:
             decided, undecided = BY_READS, CROWDED
         elif found and not (violated := ruled_out(counts)) >= FAMILY:
-            by_rank = sorted([*tied, *_ties(lists, orders, parts)], key=lambda pair: pair[0])  # in the plain rules' order
-            open_, refuted = settle(Cast(lists, bare=True), _members(parts), _following(edges), [tie for _, tie in by_rank], violated)
-            if open_ is not None:
-                decided, undecided = DECIDED - open_.models, open_.reason if expected in open_.models else ""
+            by_rank = sorted([*tied, *_ties(lists, orders, components)], key=lambda pair: pair[0])  # in the plain rules' order
+            unsettled, refuted = settle(
+                Cast(lists, bare=True), _members(components), _following(edges), [tie for _, tie in by_rank], violated
+            )
+            if unsettled is not None:
+                decided, undecided = DECIDED - unsettled.models, unsettled.reason if expected in unsettled.models else ""
         wanted = {(source, target) for cycle in shown(found) for source, _, target in cycle.steps} | (refuted.edges if refuted else set())
-        whys = _whys(lists, orders, edges, others, wanted)
-        versions = _told(lists, orders, whys, wanted, refuted.keys if refuted else {}, cast_)
-        anomalies += [tell_cycle(cycle, versions, whys) for cycle in shown(found)]
+        evidence = _whys(lists, orders, edges, others, wanted)
+        versions = _told(lists, orders, evidence, wanted, refuted.keys if refuted else {}, txns)
+        anomalies += [tell_cycle(cycle, versions, evidence) for cycle in shown(found)]
         if refuted is not None:
             counts[refuted.type] += 1
-            anomalies.append(tell_either(refuted, versions, whys))
+            anomalies.append(tell_either(refuted, versions, evidence))
     return compose(counts, anomalies, expected, facts, decided, undecided)
 
 
@@ -153,10 +155,10 @@ def _names(names: Names, keys: Ints) -> frozenset[Hashable]:
     return frozenset(names.key(key) for key in keys.tolist())
 
 
-def _cycles(lists: Lists, parts: Components, edges: Named) -> list[Cycle]:
+def _cycles(lists: Lists, components: Components, edges: Named) -> list[Cycle]:
     """Return the cycles to report, component by component."""
-    following, txns, rank = _following(edges), Cast(lists, bare=True), parts.rank.tolist()
-    return [cycle for group in _members(parts) for cycle in cycles(Region(txns, group, following, rank))]
+    following, txns, rank = _following(edges), Cast(lists, bare=True), components.rank.tolist()
+    return [cycle for group in _members(components) for cycle in cycles(Region(txns, group, following, rank))]
 
 
 def _following(edges: Named) -> dict[int, list[tuple[int, int]]]:
@@ -167,53 +169,53 @@ def _following(edges: Named) -> dict[int, list[tuple[int, int]]]:
     return following
 
 
-def _members(parts: Components) -> list[list[int]]:
+def _members(components: Components) -> list[list[int]]:
     """Return the transactions of each cyclic component."""
     groups: dict[int, list[int]] = {}
-    members = parts.cyclic.nonzero()[0]
-    for number, component in zip(members.tolist(), parts.component[members].tolist(), strict=True):
+    members = components.cyclic.nonzero()[0]
+    for number, component in zip(members.tolist(), components.component[members].tolist(), strict=True):
         groups.setdefault(component, []).append(number)
     return list(groups.values())
 
 
-def _ties(lists: Lists, orders: Orders, parts: Components) -> list[tuple[int, Tie]]:
+def _ties(lists: Lists, orders: Orders, components: Components) -> list[tuple[int, Tie]]:
     """Return (key rank, tie) for each good key that has unread appends by several transactions on cycles."""
     import numpy as np
 
     found: list[tuple[int, Tie]] = []
     for key in np.flatnonzero(np.diff(orders.begin) > 1).tolist():
         writers = orders.owner[orders.listed[orders.begin[key] : orders.begin[key + 1]]]
-        numbers: list[int] = np.unique(writers[parts.cyclic[writers]]).tolist()
+        numbers: list[int] = np.unique(writers[components.cyclic[writers]]).tolist()
         if len(numbers) > 1:
             found.append((int(lists.rank[key]), (lists.names.key(key), numbers)))
     return found
 
 
 def _phenomena(
-    lists: Lists, orders: Orders, sifted: Sifted, parts: Components | None, rotten: Ints, txns: Cast
+    lists: Lists, orders: Orders, suspects: Sifted, components: Components | None, bad_keys: Ints, txns: Cast
 ) -> tuple[Counter[str], list[Finding]] | None:
     """Return the count of each anomaly type and at least the findings to report, or None if most of the history matters."""
     import numpy as np
 
-    odd = [(txns[number], bool(orders.committed[number])) for number in sifted.odd.tolist()]
-    findings = [finding for txn, committed in odd for finding in of_transaction(txn, committed=committed)]
-    torn, mixed = _fractured(lists, orders, parts)
-    lost = _lost(lists, orders, sifted, parts)
+    suspect_txns = [(txns[number], bool(orders.committed[number])) for number in suspects.odd.tolist()]
+    findings = [finding for txn, committed in suspect_txns for finding in of_transaction(txn, committed=committed)]
+    fractured_pairs, mixed = _fractured(lists, orders, components)
+    lost = _lost(lists, orders, suspects, components)
     by_key: list[tuple[int, Finding]] = []
-    pieces: list[Finding] = []
+    fractured_findings: list[Finding] = []
     mops = [m for r in mixed for m in range(lists.first[r], lists.first[r] + lists.size[r]) if not lists.f[m]]
-    if len(rotten):
-        versions = _versions(lists, orders, np.union1d(rotten, lists.key[np.array(mops, np.int64)]), txns)
+    if len(bad_keys):
+        versions = _versions(lists, orders, np.union1d(bad_keys, lists.key[np.array(mops, np.int64)]), txns)
         if versions is None:
             return None
-        names = {lists.names.key(number): int(lists.rank[number]) for number in rotten.tolist()}
+        names = {lists.names.key(number): int(lists.rank[number]) for number in bad_keys.tolist()}
         by_key = [(names[key.name], one) for key in versions.keys.values() if key.name in names for one in of_key(versions, key)]
-        pieces = list(fractured(versions, frozenset(mixed)))
-    counts = Counter(finding.type for finding in [*findings, *(one for _, one in by_key), *pieces])
-    counts.update({"G1b": len(sifted.half), "lost-update": len(lost), "fractured-read": len(torn)})
-    by_key += _half_read(lists, orders, sifted, txns) + _lost_updates(lists, orders, lost, txns)
+        fractured_findings = list(fractured(versions, frozenset(mixed)))
+    counts = Counter(finding.type for finding in [*findings, *(one for _, one in by_key), *fractured_findings])
+    counts.update({"G1b": len(suspects.half), "lost-update": len(lost), "fractured-read": len(fractured_pairs)})
+    by_key += _half_read(lists, orders, suspects, txns) + _lost_updates(lists, orders, lost, txns)
     by_key.sort(key=lambda pair: pair[0])  # by key in order of first use, as in the plain rules
-    return +counts, [*findings, *(one for _, one in by_key), *pieces, *_torn(lists, orders, torn, txns)]
+    return +counts, [*findings, *(one for _, one in by_key), *fractured_findings, *_torn(lists, orders, fractured_pairs, txns)]
 
 
 def _few(lists: Lists, orders: Orders, numbers: Iterable[int], keys: Iterable[int], txns: Cast) -> Versions:
@@ -225,63 +227,63 @@ def _few(lists: Lists, orders: Orders, numbers: Iterable[int], keys: Iterable[in
     return versions
 
 
-def _half_read(lists: Lists, orders: Orders, sifted: Sifted, txns: Cast) -> list[tuple[int, Finding]]:
+def _half_read(lists: Lists, orders: Orders, suspects: Sifted, txns: Cast) -> list[tuple[int, Finding]]:
     """Return (key rank, finding) for the intermediate reads of good keys that will be reported."""
     calls = lists.call
-    rows = sorted({(int(calls[w]), int(calls[r]), int(lists.rank[k]), k, w, r) for w, r, k in sifted.half.tolist()})[:SHOWN]
+    rows = sorted({(int(calls[w]), int(calls[r]), int(lists.rank[k]), k, w, r) for w, r, k in suspects.half.tolist()})[:SHOWN]
     found: list[tuple[int, Finding]] = []
     for *_, rank, key, writer, reader in rows:
         versions = _few(lists, orders, (writer, reader), (key,), txns)
         everything = of_key(versions, next(iter(versions.keys.values())))
-        cast_ = (txns[writer], txns[reader])
-        found += [(rank, one) for one in everything if one.type == "G1b" and one.txns == cast_]
+        pair = (txns[writer], txns[reader])
+        found += [(rank, one) for one in everything if one.type == "G1b" and one.txns == pair]
     return found
 
 
 def _lost_updates(lists: Lists, orders: Orders, lost: Sequence[tuple[int, Ints]], txns: Cast) -> list[tuple[int, Finding]]:
     """Return (key rank, finding) for the lost updates of good keys that will be reported."""
-    calls, groups = lists.call, [(key, same.tolist()) for key, same in lost]
-    rows = sorted((len(same), calls[same].tolist(), int(lists.rank[key]), key, same) for key, same in groups)[:SHOWN]
+    calls, groups = lists.call, [(key, writers.tolist()) for key, writers in lost]
+    rows = sorted((len(writers), calls[writers].tolist(), int(lists.rank[key]), key, writers) for key, writers in groups)[:SHOWN]
     found: list[tuple[int, Finding]] = []
-    for *_, rank, key, same in rows:
-        versions = _few(lists, orders, same, (key,), txns)
+    for *_, rank, key, writers in rows:
+        versions = _few(lists, orders, writers, (key,), txns)
         everything = of_key(versions, next(iter(versions.keys.values())))
-        found += [(rank, one) for one in everything if one.type == "lost-update" and len(one.txns) == len(same)]
+        found += [(rank, one) for one in everything if one.type == "lost-update" and len(one.txns) == len(writers)]
     return found
 
 
-def _torn(lists: Lists, orders: Orders, torn: Sequence[tuple[int, int]], txns: Cast) -> list[Finding]:
+def _torn(lists: Lists, orders: Orders, fractured_pairs: Sequence[tuple[int, int]], txns: Cast) -> list[Finding]:
     """Return the fractured reads that will be reported, for readers whose keys are all good."""
     found: list[Finding] = []
-    for *_, writer, reader in sorted((int(lists.call[w]), int(lists.call[r]), w, r) for w, r in torn)[:SHOWN]:
+    for *_, writer, reader in sorted((int(lists.call[w]), int(lists.call[r]), w, r) for w, r in fractured_pairs)[:SHOWN]:
         begin = int(lists.first[reader])
         keys = lists.key[begin : begin + int(lists.size[reader])].tolist()
         found += fractured(_few(lists, orders, (writer, reader), keys, txns), frozenset({reader}))
     return found
 
 
-def _fractured(lists: Lists, orders: Orders, parts: Components | None) -> tuple[list[tuple[int, int]], list[int]]:
+def _fractured(lists: Lists, orders: Orders, components: Components | None) -> tuple[list[tuple[int, int]], list[int]]:
     """Return (writer, reader) of each fractured read on good keys, and the multi-key readers that the plain rules must check."""
     import numpy as np
 
     from splitbrain.checkers.list_append.kernels import fractured
 
-    if parts is None and not orders.bad.any():
+    if components is None and not orders.bad.any():
         return [], []
-    cyclic = np.zeros(len(lists.call), np.bool_) if parts is None else parts.cyclic
-    room = 1 << 12
+    cyclic = np.zeros(len(lists.call), np.bool_) if components is None else components.cyclic
+    capacity = 1 << 12
     while True:
-        mixed, found = np.zeros(len(lists.call), np.bool_), np.empty((room, 2), np.int64)
-        noted = fractured(
+        mixed, found = np.zeros(len(lists.call), np.bool_), np.empty((capacity, 2), np.int64)
+        recorded = fractured(
             lists.first, lists.size, lists.f, lists.key, lists.length, orders.owner, orders.bad, orders.committed, cyclic,
             orders.offset, orders.placed, orders.place, mixed, found,
         )  # fmt: skip
-        if noted >= 0:
-            return [(w, r) for w, r in found[:noted].tolist()], mixed.nonzero()[0].tolist()
-        room *= 8
+        if recorded >= 0:
+            return [(w, r) for w, r in found[:recorded].tolist()], mixed.nonzero()[0].tolist()
+        capacity *= 8
 
 
-def _lost(lists: Lists, orders: Orders, sifted: Sifted, parts: Components | None) -> list[tuple[int, Ints]]:
+def _lost(lists: Lists, orders: Orders, suspects: Sifted, components: Components | None) -> list[tuple[int, Ints]]:
     """Return (key, transactions) for each version of a good key that several transactions read and then appended to.
 
     Such transactions form a cycle, unless one of them read its own append before making it.
@@ -290,35 +292,35 @@ def _lost(lists: Lists, orders: Orders, sifted: Sifted, parts: Components | None
 
     from splitbrain.checkers.list_append.kernels import lost
 
-    if parts is None and not len(sifted.odd):
+    if components is None and not len(suspects.odd):
         return []
-    marked = np.ones(len(lists.call), np.bool_) if parts is None or len(sifted.odd) else parts.cyclic
+    marked = np.ones(len(lists.call), np.bool_) if components is None or len(suspects.odd) else components.cyclic
     found = np.empty((len(lists.f), 3), np.int64)
-    noted = lost(lists.first, lists.size, lists.f, lists.key, lists.length, orders.committed, orders.bad, marked, found)
-    rows = found[:noted][np.lexsort((found[:noted, 2], found[:noted, 1], found[:noted, 0]))]
+    recorded = lost(lists.first, lists.size, lists.f, lists.key, lists.length, orders.committed, orders.bad, marked, found)
+    rows = found[:recorded][np.lexsort((found[:recorded, 2], found[:recorded, 1], found[:recorded, 0]))]
     ends = np.flatnonzero((rows[1:, :2] != rows[:-1, :2]).any(axis=1)) + 1
     return [(int(part[0, 0]), part[:, 2]) for part in np.split(rows, ends) if len(part) > 1]
 
 
 def _whys(lists: Lists, orders: Orders, edges: Named, others: Sequence[Other], wanted: Set[Step]) -> Edges:
     """Return the evidence for those wanted steps that are dependencies."""
-    whys: Edges = {}
-    for source, target, kind, before, proof in edges.rows.tolist():
+    evidence: Edges = {}
+    for source, target, kind, before, append in edges.rows.tolist():
         if (source, target) not in wanted:
             continue
-        if proof < 0:
-            whys[source, target] = others[-1 - proof][2]
+        if append < 0:
+            evidence[source, target] = others[-1 - append][2]
             continue
-        element = lists.names.element(lists.value[proof])
+        element = lists.names.element(lists.value[append])
         last = None if before < 0 else lists.names.element(lists.value[before])
-        whys[source, target] = Why(kind, lists.names.key(lists.key[proof]), last, element, bool(orders.place[proof] < 0))
-    return whys
+        evidence[source, target] = Why(kind, lists.names.key(lists.key[append]), last, element, bool(orders.place[append] < 0))
+    return evidence
 
 
-def _told(lists: Lists, orders: Orders, whys: Edges, steps: Set[Step], tied: Mapping[Step, Hashable], txns: Cast) -> Versions:
+def _told(lists: Lists, orders: Orders, evidence: Edges, steps: Set[Step], tied: Mapping[Step, Hashable], txns: Cast) -> Versions:
     """Return the versions needed to explain these steps: their transactions, and the longest reader of each of their keys."""
     numbers = {number for step in (*steps, *tied) for number in step}
-    names = {why.key for why in whys.values()} | set(tied.values())
+    names = {why.key for why in evidence.values()} | set(tied.values())
     for number in list(numbers):
         begin = int(lists.first[number])
         for m in range(begin, begin + int(lists.size[number])):

@@ -41,10 +41,12 @@ def tell_cycle(cycle: Cycle, versions: Versions, edges: Edges) -> Anomaly:
     numbers = [source for source, _, _ in cycle.steps]
     names = {number: f"T{i + 1}" for i, number in enumerate(numbers)}
     txns = {number: versions.numbered[number] for number in numbers}
-    told = [edge_of(step, names, versions, edges) for step in cycle.steps]
-    cast = cast_of(txns, names)
-    message = f"{cast}. {'; '.join(edge['why'] for edge in told)}: so {names[numbers[0]]} comes before itself, a contradiction."
-    return anomaly(cycle.type, message, {names[number]: txns[number] for number in numbers}, value_of, {"edges": told})
+    witness_edges = [edge_of(step, names, versions, edges) for step in cycle.steps]
+    txn_text = cast_of(txns, names)
+    message = (
+        f"{txn_text}. {'; '.join(edge['why'] for edge in witness_edges)}: so {names[numbers[0]]} comes before itself, a contradiction."
+    )
+    return anomaly(cycle.type, message, {names[number]: txns[number] for number in numbers}, value_of, {"edges": witness_edges})
 
 
 def cast_of(txns: Mapping[int, Txn], names: Mapping[int, str]) -> str:
@@ -92,8 +94,8 @@ def tell_finding(finding: Finding) -> Anomaly:
     """Return the anomaly for a finding without a cycle."""
     txns = list(dict.fromkeys(finding.txns))
     names = {txn.number: f"T{i + 1}" for i, txn in enumerate(txns)}
-    told = _SAID[finding.type](finding, [names[txn.number] for txn in finding.txns])
-    message = f"{'. '.join(quoted(names[txn.number], txn, said) for txn in txns[:QUOTED])}. {told}."
+    sentence = _SAID[finding.type](finding, [names[txn.number] for txn in finding.txns])
+    message = f"{'. '.join(quoted(names[txn.number], txn, said) for txn in txns[:QUOTED])}. {sentence}."
     witness = {
         "edges": [],
         "key": plain(finding.key),
@@ -112,60 +114,62 @@ def _plain_list(elements: Sequence[Hashable] | None) -> list[Any] | None:
     return None if elements is None else [plain(element) for element in elements]
 
 
-def _internal(f: Finding, n: list[str]) -> str:
-    expected, found = f.lists
-    must = f"by its own earlier micro-ops {n[0]} must find {show(f.key)} ending with {listed(expected)}"
+def _internal(finding: Finding, names: list[str]) -> str:
+    expected, found = finding.lists
+    must = f"by its own earlier micro-ops {names[0]} must find {show(finding.key)} ending with {listed(expected)}"
     return f"{must}, yet it read {listed(found)}: a contradiction"
 
 
-def _future_read(f: Finding, n: list[str]) -> str:
-    return f"{n[0]} read {show(f.element)} in {show(f.key)} before it appended it: a contradiction"
+def _future_read(finding: Finding, names: list[str]) -> str:
+    return f"{names[0]} read {show(finding.element)} in {show(finding.key)} before it appended it: a contradiction"
 
 
-def _garbage_read(f: Finding, n: list[str]) -> str:
-    return f"{n[0]} read {show(f.element)} in {show(f.key)}, though it was never appended: a contradiction"
+def _garbage_read(finding: Finding, names: list[str]) -> str:
+    return f"{names[0]} read {show(finding.element)} in {show(finding.key)}, though it was never appended: a contradiction"
 
 
-def _aborted_read(f: Finding, n: list[str]) -> str:
-    return f"{n[0]} failed and so never appended {show(f.element)} to {show(f.key)}, yet {n[1]} read it: a contradiction"
-
-
-def _intermediate_read(f: Finding, n: list[str]) -> str:
-    key = show(f.key)
-    seen = f"{n[1]} read {key} up to {show(f.element)}, after which {n[0]} still appended to {key}"
-    return f"{seen}: {n[1]} saw {n[0]} half done, a contradiction"
-
-
-def _dirty_update(f: Finding, n: list[str]) -> str:
-    (dirty,), longest = f.lists
+def _aborted_read(finding: Finding, names: list[str]) -> str:
     return (
-        f"{n[0]} failed, yet {n[2]} read {show(f.key)} as {listed(longest)}, where its {show(dirty)} comes before {show(f.element)} "
-        f"of {n[1]}: {n[1]} built on a write that never happened, a contradiction"
+        f"{names[0]} failed and so never appended {show(finding.element)} to {show(finding.key)}, yet {names[1]} read it: a contradiction"
     )
 
 
-def _duplicate(f: Finding, n: list[str]) -> str:
-    return f"{n[0]} read {show(f.key)} with {show(f.element)} twice, though it was appended at most once: a contradiction"
+def _intermediate_read(finding: Finding, names: list[str]) -> str:
+    key = show(finding.key)
+    seen = f"{names[1]} read {key} up to {show(finding.element)}, after which {names[0]} still appended to {key}"
+    return f"{seen}: {names[1]} saw {names[0]} half done, a contradiction"
 
 
-def _incompatible(f: Finding, n: list[str]) -> str:
-    less, more = map(listed, f.lists)
-    reads = f"{n[0]} read {show(f.key)} as {less}, {n[-1]} as {more}"
+def _dirty_update(finding: Finding, names: list[str]) -> str:
+    (dirty,), longest = finding.lists
+    return (
+        f"{names[0]} failed, yet {names[2]} read {show(finding.key)} as {listed(longest)}, where its {show(dirty)} comes before {show(finding.element)} "
+        f"of {names[1]}: {names[1]} built on a write that never happened, a contradiction"
+    )
+
+
+def _duplicate(finding: Finding, names: list[str]) -> str:
+    return f"{names[0]} read {show(finding.key)} with {show(finding.element)} twice, though it was appended at most once: a contradiction"
+
+
+def _incompatible(finding: Finding, names: list[str]) -> str:
+    shorter, longer = map(listed, finding.lists)
+    reads = f"{names[0]} read {show(finding.key)} as {shorter}, {names[-1]} as {longer}"
     return f"{reads}: a list grows only at its end, so the first must be a prefix of the second, a contradiction"
 
 
-def _lost_update(f: Finding, n: list[str]) -> str:
+def _lost_update(finding: Finding, names: list[str]) -> str:
     return (
-        f"{', '.join(n)} all read {show(f.key)} as {listed(f.lists[0])} and appended to it: "
+        f"{', '.join(names)} all read {show(finding.key)} as {listed(finding.lists[0])} and appended to it: "
         f"only one of them can have come directly after what they read, a contradiction"
     )
 
 
-def _fractured(f: Finding, n: list[str]) -> str:
-    (key, element), elements = f.lists
-    seen = f"{n[1]} saw {n[0]}, whose {show(element)} it read in {show(key)}"
-    half = f"{show(f.key)} as {listed(elements)}, without {n[0]}'s {show(f.element)}"
-    return f"{seen}, yet read {half}: it saw {n[0]} half done, a contradiction"
+def _fractured(finding: Finding, names: list[str]) -> str:
+    (key, element), elements = finding.lists
+    seen = f"{names[1]} saw {names[0]}, whose {show(element)} it read in {show(key)}"
+    missed = f"{show(finding.key)} as {listed(elements)}, without {names[0]}'s {show(finding.element)}"
+    return f"{seen}, yet read {missed}: it saw {names[0]} half done, a contradiction"
 
 
 _SAID: dict[str, Callable[[Finding, list[str]], str]] = {

@@ -69,8 +69,8 @@ class Settled(NamedTuple):
 
 def ties(versions: Versions) -> list[Tie]:
     """Return the keys that have unread appends by several transactions, with those transactions."""
-    same = [(key.name, sorted({txn.number for txn, _ in versions.unread(key)})) for key in versions.keys.values()]
-    return [tie for tie in same if len(tie[1]) > 1]
+    writers = [(key.name, sorted({txn.number for txn, _ in versions.unread(key)})) for key in versions.keys.values()]
+    return [tie for tie in writers if len(tie[1]) > 1]
 
 
 def settle(
@@ -83,24 +83,24 @@ def settle(
     tied = _by_component(groups, ties)
     if not tied:
         return Settled()
-    kept, refuted = frozenset[str](), None
+    holding, refuted = frozenset[str](), None
     for model, order in SNAPSHOTS.items():
         if model in violated:
             continue
         fits = True
-        for place, same in sorted(tied.items()):
+        for place, component_ties in sorted(tied.items()):
             events = Events(txns, groups[place], following, order)
-            if not events.serves(same):
+            if not events.can_order(component_ties):
                 fits = False
                 if events.lines:  # refuting a weaker model also refutes the stronger ones
                     refuted = _refuted(events.lines, ties)
                     break
         if fits:
-            kept = implied([model])
+            holding = implied([model])
             break
-    left = FAMILY - violated - kept - (refuted.models if refuted else frozenset())
+    undecided = FAMILY - violated - holding - (refuted.models if refuted else frozenset())
     first, second = min(tied.items())[1][0][:2]
-    return Settled(Unsettled(left, txns[first], txns[second]) if left else None, refuted)
+    return Settled(Unsettled(undecided, txns[first], txns[second]) if undecided else None, refuted)
 
 
 def _by_component(groups: Sequence[Sequence[int]], ties: Iterable[Tie]) -> dict[int, list[list[int]]]:

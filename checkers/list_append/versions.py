@@ -45,7 +45,7 @@ class Key:
         self.order: Elements = ()
         self.compatible = True
 
-    def settle(self) -> None:
+    def infer_order(self) -> None:
         """Find the version order, after all reads have been added."""
         # a fixed order, independent of how unknown writers were found
         self.readings.sort(key=lambda reading: (reading.txn.number, reading.at))
@@ -74,13 +74,13 @@ class Versions:
         self.keys: dict[Hashable, Key] = {}
         self.repeated: tuple[Hashable, Hashable, int, int] | None = None
         for txn in txns:
-            self._note_appends(txn)
+            self._record_appends(txn)
         self.committed: MutableSequence[bool] = [txn.outcome == OK for txn in txns] if committed is None else committed
-        self._note_readings(txn for txn in txns if self.committed[txn.number])
+        self._record_readings(txn for txn in txns if self.committed[txn.number])
         for key in self.keys.values():
-            key.settle()
+            key.infer_order()
 
-    def _note_appends(self, txn: Txn) -> None:
+    def _record_appends(self, txn: Txn) -> None:
         last: dict[Hashable, Hashable] = {}
         for mop in txn.mops:
             if self.chosen is not None and mop.key not in self.chosen:
@@ -98,7 +98,7 @@ class Versions:
             last[mop.key] = mop.value
             key.appends[mop.value] = Append(txn, True)
 
-    def _note_readings(self, txns: Iterable[Txn]) -> None:
+    def _record_readings(self, txns: Iterable[Txn]) -> None:
         """Record these transactions' reads. If a read shows that a writer with unknown outcome committed, record its reads too."""
         seen: dict[Hashable, set[Elements]] = {}
         waiting = list(txns)
@@ -113,10 +113,10 @@ class Versions:
                     known = seen.setdefault(mop.key, set())
                     if mop.value not in known:
                         known.add(mop.value)
-                        found += self._newly_committed(key, mop.value)
+                        found += self._mark_committed(key, mop.value)
             waiting = found
 
-    def _newly_committed(self, key: Key, elements: Elements) -> Iterable[Txn]:
+    def _mark_committed(self, key: Key, elements: Elements) -> Iterable[Txn]:
         for element in elements:
             append = key.appends.get(element)
             if append is not None and append.txn.outcome == INFO and not self.committed[append.txn.number]:

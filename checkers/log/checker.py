@@ -68,7 +68,7 @@ class Log:
         if (verdict := unordered(history)) is not None:
             return verdict
         logs = Logs(read(history))
-        found, names = all_findings(logs, self.final, context.unfinished)
+        found, unseen_values = all_findings(logs, self.final, context.unfinished)
         findings = Findings(context.expected, SEVERITY)
         for one in found:
             models = broken_by(one.type) if one.type in (G1A, GARBAGE) else ()
@@ -79,32 +79,32 @@ class Log:
             "keys": len({key for key, _ in logs.senders} | logs.at.keys()),
             "values": len(logs.places),
             "acknowledged": sum(any(sender.ok for sender in senders) for senders in logs.senders.values()),
-            **figures(logs, names),
+            **figures(logs, unseen_values),
         }
-        return findings.verdict(facts, _unknown(logs, names, found))
+        return findings.verdict(facts, _unknown(logs, unseen_values, found))
 
 
 def _look_for_cycles(logs: Logs, findings: Findings) -> None:
     """Add the cycles. Those made of polls are violations if the model forbids them; those that need the log's order are allowed."""
-    polled, behind = dependencies(logs)
+    polled, with_log_order = dependencies(logs)
     for cycle in find(logs, polled):
         findings.add(cycle.type, broken_by(cycle.type), partial(tell_cycle, cycle, logs, polled))
-    for cycle in find(logs, behind):
+    for cycle in find(logs, with_log_order):
         if any(kind == WW for _, kind, _ in cycle.steps):
-            findings.add(cycle.type, [], partial(tell_cycle, cycle, logs, behind), allowed=True)
+            findings.add(cycle.type, [], partial(tell_cycle, cycle, logs, with_log_order), allowed=True)
 
 
-def _unknown(logs: Logs, names: Sequence[Named], found: Sequence[Finding]) -> str:
+def _unknown(logs: Logs, unseen_values: Sequence[Named], found: Sequence[Finding]) -> str:
     if logs.repeated:
         (key, value), senders = next(iter(logs.repeated.items()))
         calls = " and ".join(f"#{sender.call}" for sender in senders[:2])
         return f"{show(value)} is sent to {show(key)} twice ({calls}): a poll of it does not show which one it saw"
     if not logs.read:
         return "no successful poll returned a value, so nothing was observed"
-    open_ = len(names) - sum(one.type == UNSEEN for one in found)
-    if open_:
+    undecided_count = len(unseen_values) - sum(one.type == UNSEEN for one in found)
+    if undecided_count:
         seen = {(one.key, one.values[0]) for one in found if one.type == UNSEEN}
-        key, value = next(name for name in names if name not in seen)
+        key, value = next(name for name in unseen_values if name not in seen)
         call = next(sender.call for sender in logs.senders[key, value] if sender.ok)
-        return f"{open_} acknowledged values were never polled (first {show(value)} of {show(key)}, #{call}), and no poll went past them"
+        return f"{undecided_count} acknowledged values were never polled (first {show(value)} of {show(key)}, #{call}), and no poll went past them"
     return ""

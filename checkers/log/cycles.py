@@ -39,7 +39,7 @@ def dependencies(logs: Logs) -> tuple[Edges, Edges]:
         for reader in readers:
             if writer is not None and writer.number != reader.number:
                 polled.setdefault((writer.number, reader.number), Why(WR, *name))
-    behind: Edges = {}
+    log_order: Edges = {}
     for key, offsets in logs.at.items():
         for before, after in pairwise(sorted(offsets)):
             pair = [(key, value) for value in (*offsets[before], *offsets[after])]
@@ -48,15 +48,15 @@ def dependencies(logs: Logs) -> tuple[Edges, Edges]:
             first, second = map(logs.writer, pair)
             known = first is not None and second is not None and logs.committed[first.number] and logs.committed[second.number]
             if known and first is not None and second is not None and first.number != second.number:
-                behind.setdefault((first.number, second.number), Why(WW, key, offsets[after][0], offsets[before][0]))
-    return polled, {**polled, **behind}
+                log_order.setdefault((first.number, second.number), Why(WW, key, offsets[after][0], offsets[before][0]))
+    return polled, {**polled, **log_order}
 
 
 def find(logs: Logs, edges: Edges) -> list[Cycle]:
     """Return one shortest cycle of each type in each component."""
     txns = [Txn(op.number, op.process, op.call, op.ret, op.done, op.outcome, ()) for op in logs.ops]
-    moves = [op.number for op in logs.ops if logs.committed[op.number] and (op.sends or op.polls)]
-    graph = with_real_time(txns, moves, edges)
+    active = [op.number for op in logs.ops if logs.committed[op.number] and (op.sends or op.polls)]
+    graph = with_real_time(txns, active, edges)
     groups = cyclic_components(graph, len(txns))
     if not groups:
         return []

@@ -29,11 +29,11 @@ class Logs:
     def __init__(self, ops: Sequence[LogOp]) -> None:
         self.ops = ops
         self.senders: dict[Named, list[LogOp]] = {}
-        self.losers: dict[Named, list[LogOp]] = {}
+        self.failed_senders: dict[Named, list[LogOp]] = {}
         self.shown: dict[Named, list[LogOp]] = {}
         self.read: dict[Named, list[LogOp]] = {}
         for op in ops:
-            table = self.losers if failed(op) else self.senders
+            table = self.failed_senders if failed(op) else self.senders
             for sent in op.sends:
                 table.setdefault((sent.key, sent.value), []).append(op)
             for name in dict.fromkeys((polled.key, polled.value) for polled in op.polls):
@@ -41,7 +41,7 @@ class Logs:
                 if op.ok:
                     self.read.setdefault(name, []).append(op)
         self.repeated = {name: senders for name, senders in self.senders.items() if len(senders) > 1}
-        self.committed = [op.ok or (not failed(op) and any(self._proves(sent) for sent in op.sends)) for op in ops]
+        self.committed = [op.ok or (not failed(op) and any(self._shows_commit(sent) for sent in op.sends)) for op in ops]
         self.at: dict[Hashable, dict[int, list[Hashable]]] = {}
         for op in ops:
             for entry in self._entries(op):
@@ -56,7 +56,7 @@ class Logs:
                 for value in offsets[offset]:
                     self.places.setdefault((key, value), []).append(offset)
 
-    def _proves(self, sent: Sent) -> bool:
+    def _shows_commit(self, sent: Sent) -> bool:
         """Return whether an ok poll saw this value and no other op can have sent it."""
         name = (sent.key, sent.value)
         return name in self.read and len(self.senders[name]) == 1

@@ -144,15 +144,15 @@ def _rebalanced(ext: dict[str, Any]) -> Iterable[Any]:
 
 def _moves(call: Call) -> tuple[list[Sent], list[Polled], bool]:
     invoke, done = call
-    asked = _mops(invoke.index, invoke.value)
-    shown = _mops(done.index, done.value) if done is not None and isinstance(done.value, list) else asked
-    if len(shown) != len(asked):
-        raise HistoryError(f"op {invoke.index}: it requested {len(asked)} micro-ops but completed {len(shown)}", way_out=WAY_OUT)
+    requested = _mops(invoke.index, invoke.value)
+    returned = _mops(done.index, done.value) if done is not None and isinstance(done.value, list) else requested
+    if len(returned) != len(requested):
+        raise HistoryError(f"op {invoke.index}: it requested {len(requested)} micro-ops but completed {len(returned)}", way_out=WAY_OUT)
     index = done.index if done is not None else invoke.index
     sends: list[Sent] = []
     polls: list[Polled] = []
     blind = False
-    for mop, result in zip(asked, shown, strict=True):
+    for mop, result in zip(requested, returned, strict=True):
         if mop[0] == "send":
             sends.append(_sent(index, mop, result))
         elif len(result) > 1 and result[1] is not None:
@@ -166,25 +166,27 @@ def _mops(index: int, value: Any) -> list[list[Any]]:
     if not isinstance(value, list):
         raise HistoryError(f"op {index}: its value is {str(value)[:60]!r}, not a list of micro-ops", way_out=WAY_OUT)
     for mop in value:
-        right = isinstance(mop, list) and ((len(mop) == 3 and mop[0] == "send") or (len(mop) in (1, 2) and mop[0] == "poll"))
-        if not right:
+        well_formed = isinstance(mop, list) and ((len(mop) == 3 and mop[0] == "send") or (len(mop) in (1, 2) and mop[0] == "poll"))
+        if not well_formed:
             raise HistoryError(f"op {index}: {str(mop)[:60]!r} is not a micro-op of a log", way_out=WAY_OUT)
     return value
 
 
 def _sent(index: int, mop: list[Any], result: list[Any]) -> Sent:
-    value, given = ident(mop[2]), result[2] if result[0] == "send" else None
-    if isinstance(given, list) and len(given) == 2 and ident(given[1]) == value:
-        return Sent(name_of(mop[1]), value, _offset(index, given[0]))
-    if ident(given) != value:
-        raise HistoryError(f"op {index}: it sent {str(mop[2])[:40]!r} but completed {str(given)[:40]!r}", way_out=WAY_OUT)
+    value, completed = ident(mop[2]), result[2] if result[0] == "send" else None
+    if isinstance(completed, list) and len(completed) == 2 and ident(completed[1]) == value:
+        return Sent(name_of(mop[1]), value, _offset(index, completed[0]))
+    if ident(completed) != value:
+        raise HistoryError(f"op {index}: it sent {str(mop[2])[:40]!r} but completed {str(completed)[:40]!r}", way_out=WAY_OUT)
     return Sent(name_of(mop[1]), value, None)
 
 
-def _polled(index: int, shown: Any) -> Iterable[Polled]:
-    if not isinstance(shown, dict):
-        raise HistoryError(f"op {index}: a poll returned {str(shown)[:60]!r}, not a map from key to [offset, value] pairs", way_out=WAY_OUT)
-    for key, pairs in shown.items():
+def _polled(index: int, returned: Any) -> Iterable[Polled]:
+    if not isinstance(returned, dict):
+        raise HistoryError(
+            f"op {index}: a poll returned {str(returned)[:60]!r}, not a map from key to [offset, value] pairs", way_out=WAY_OUT
+        )
+    for key, pairs in returned.items():
         for pair in pairs or ():
             if not isinstance(pair, list) or len(pair) != 2:
                 raise HistoryError(f"op {index}: a poll returned {str(pair)[:60]!r} for {key}, not [offset, value]", way_out=WAY_OUT)

@@ -32,9 +32,11 @@ class Empty(NamedTuple):
 
 def unseen(logs: Logs, lost: set[Named], final: bool) -> list[Named]:
     """Return the acknowledged values that were never polled and are not in `lost`. With `final`, only ok polls count."""
-    given = logs.read if final else logs.shown
+    delivered = logs.read if final else logs.shown
     return [
-        name for name, senders in logs.senders.items() if name not in given and name not in lost and any(sender.ok for sender in senders)
+        name
+        for name, senders in logs.senders.items()
+        if name not in delivered and name not in lost and any(sender.ok for sender in senders)
     ]
 
 
@@ -58,22 +60,24 @@ def proved(logs: Logs, names: list[Named]) -> Iterator[Finding]:
 
 def _empties(logs: Logs) -> Iterator[Empty]:
     consumers: dict[int, Consumer] = {}
-    whole: dict[int, frozenset[Hashable]] = {}
+    from_beginning: dict[int, frozenset[Hashable]] = {}
     for op in logs.ops:
         consumer = consumers.setdefault(op.process, Consumer())
         if op.f in ("assign", "subscribe", "crash") and op.outcome != "fail":
             consumer.forget(op)
-            held = whole.get(op.process, frozenset())
-            whole[op.process] = frozenset(op.keys) if op.seeks else held & frozenset(op.keys)
+            held = from_beginning.get(op.process, frozenset())
+            from_beginning[op.process] = frozenset(op.keys) if op.seeks else held & frozenset(op.keys)
         elif op.ok and op.asks:
             consumer.polled.update({polled.key: (op, polled) for polled in op.polls})
             if not op.polls and not consumer.subscribes:
                 ranks = {key: logs.index(last) for key, (_, last) in consumer.polled.items()}
                 known = {key: rank for key, rank in ranks.items() if rank is not None}
-                yield Empty(op, whole.get(op.process, frozenset()), known)
+                yield Empty(op, from_beginning.get(op.process, frozenset()), known)
         elif op.asks and not op.ok:
-            consumer.moved_on(op)
-            whole[op.process] = frozenset() if op.blind else whole.get(op.process, frozenset()) - {polled.key for polled in op.polls}
+            consumer.forget_advanced(op)
+            from_beginning[op.process] = (
+                frozenset() if op.blind else from_beginning.get(op.process, frozenset()) - {polled.key for polled in op.polls}
+            )
 
 
 def figures(logs: Logs, names: list[Named]) -> dict[str, Any]:
@@ -104,11 +108,11 @@ def _over_time(logs: Logs) -> list[list[float]]:
                 first = min((reader.ret, reader.ended) for reader in readers)
                 events.append((*max(first, acked), -1))
     events.sort()
-    level, line = 0, []
+    level, series = 0, []
     for _, ended, change in events:
         level += change
-        line.append([round(ended / 1e6, 3), level])
-    return [line[(i + 1) * len(line) // SAMPLES - 1] for i in range(SAMPLES)] if len(line) > SAMPLES else line
+        series.append([round(ended / 1e6, 3), level])
+    return [series[(i + 1) * len(series) // SAMPLES - 1] for i in range(SAMPLES)] if len(series) > SAMPLES else series
 
 
 def _lags(logs: Logs) -> Iterator[tuple[int, Hashable, LogOp]]:

@@ -74,12 +74,12 @@ def _values(logs: Logs) -> Iterator[Finding]:
     for name, ops in logs.shown.items():
         key, value = name
         if name not in logs.senders:
-            losers = logs.losers.get(name, [])
-            if not losers:
+            failed_senders = logs.failed_senders.get(name, [])
+            if not failed_senders:
                 yield Finding(GARBAGE, key, (ops[0],), (value,))
-            for op in ops if losers else ():
+            for op in ops if failed_senders else ():
                 if op.ok:
-                    yield Finding(G1A, key, (losers[0], op), (value,))
+                    yield Finding(G1A, key, (failed_senders[0], op), (value,))
     for op in logs.ops:
         own = _offsets_of(op.sends)
         for name, offsets in _offsets_of(op.polls).items() if own else ():
@@ -134,8 +134,11 @@ def _hidden(logs: Logs) -> dict[Hashable, list[tuple[int, int]]]:
             unsettled = {key: rank for key, rank in since.get(op.process, {}).items() if rank < len(logs.rank[key])}
             since[op.process] = {**ranks, **unsettled}
         elif op.ok:
-            for key, line in _by_key(op.polls).items():
-                first, rank = next((at for entry in line if (at := logs.index(entry)) is not None), None), logs.index(line[-1])
+            for key, key_entries in _by_key(op.polls).items():
+                first, rank = (
+                    next((at for entry in key_entries if (at := logs.index(entry)) is not None), None),
+                    logs.index(key_entries[-1]),
+                )
                 if op.process in since and first is not None and since[op.process].get(key, -1) < first:
                     found.setdefault(key, []).append((since[op.process].get(key, -1), first))
                     since[op.process][key] = len(logs.rank[key])  # from here on its position is known
@@ -148,21 +151,21 @@ def _within(logs: Logs, op: LogOp) -> Iterator[Finding]:
     for entries, skip, back in ((op.polls, INT_POLL_SKIP, INT_POLL_BACK), (op.sends, INT_SEND_SKIP, INT_SEND_BACK)):
         if entries is op.sends and not logs.committed[op.number]:
             continue
-        for key, line in _by_key(entries).items():
+        for key, key_entries in _by_key(entries).items():
             if entries is op.polls and key in op.rebalanced:
                 continue
-            for before, after in pairwise(line):
-                far = step(logs.index(before), logs.index(after))
-                if far != 1:
-                    type_ = skip if far > 1 else back
+            for before, after in pairwise(key_entries):
+                distance = step(logs.index(before), logs.index(after))
+                if distance != 1:
+                    type_ = skip if distance > 1 else back
                     yield Finding(type_, key, (op,), (before.value, after.value), allowed=type_ == INT_SEND_SKIP)
 
 
 def _by_key(entries: Sequence[Polled] | Sequence[Sent]) -> dict[Hashable, list[Polled | Sent]]:
-    lines: dict[Hashable, list[Polled | Sent]] = {}
+    entries_by_key: dict[Hashable, list[Polled | Sent]] = {}
     for entry in entries:
-        lines.setdefault(entry.key, []).append(entry)
-    return lines
+        entries_by_key.setdefault(entry.key, []).append(entry)
+    return entries_by_key
 
 
 class Consumer:
@@ -179,10 +182,10 @@ class Consumer:
         self.polled = {key: last for key, last in self.polled.items() if key in kept}
         self.subscribes = op.f == "subscribe" if op.f != "crash" else self.subscribes
 
-    def moved_on(self, op: LogOp) -> None:
+    def forget_advanced(self, op: LogOp) -> None:
         """Drop the positions that an op which is not ok has advanced: those of the keys it polled, or all if its result is unknown."""
-        gone = {polled.key for polled in op.polls}
-        self.polled = {} if op.blind else {key: last for key, last in self.polled.items() if key not in gone}
+        advanced = {polled.key for polled in op.polls}
+        self.polled = {} if op.blind else {key: last for key, last in self.polled.items() if key not in advanced}
 
 
 def _between(logs: Logs) -> Iterator[Finding]:
@@ -195,21 +198,21 @@ def _between(logs: Logs) -> Iterator[Finding]:
         elif op.ok:
             yield from _moved(logs, op, consumer)
         else:
-            consumer.moved_on(op)
+            consumer.forget_advanced(op)
 
 
 def _moved(logs: Logs, op: LogOp, consumer: Consumer) -> Iterator[Finding]:
-    for key, line in _by_key(op.polls).items():
+    for key, key_entries in _by_key(op.polls).items():
         if key in consumer.polled and key not in op.rebalanced:
             last, before = consumer.polled[key]
-            far = step(logs.index(before), logs.index(line[0]))
-            if far != 1:
-                type_ = POLL_SKIP if far > 1 else POLL_BACK
-                yield Finding(type_, key, (last, op), (before.value, line[0].value), allowed=consumer.subscribes)
-        consumer.polled[key] = (op, line[-1])
-    for key, line in _by_key(op.sends).items():
+            distance = step(logs.index(before), logs.index(key_entries[0]))
+            if distance != 1:
+                type_ = POLL_SKIP if distance > 1 else POLL_BACK
+                yield Finding(type_, key, (last, op), (before.value, key_entries[0].value), allowed=consumer.subscribes)
+        consumer.polled[key] = (op, key_entries[-1])
+    for key, key_entries in _by_key(op.sends).items():
         if key in consumer.sent:
             last, before = consumer.sent[key]
-            if step(logs.index(before), logs.index(line[0])) < 1:
-                yield Finding(SEND_BACK, key, (last, op), (before.value, line[0].value))
-        consumer.sent[key] = (op, line[-1])
+            if step(logs.index(before), logs.index(key_entries[0])) < 1:
+                yield Finding(SEND_BACK, key, (last, op), (before.value, key_entries[0].value))
+        consumer.sent[key] = (op, key_entries[-1])

@@ -43,13 +43,13 @@ def tell(one: Finding, logs: Logs) -> Anomaly:
 
 
 def _inconsistent(one: Finding, logs: Logs) -> str:
-    said = " and ".join(f"{show(value)} ({_who(op)})" for value, op in zip(one.values, one.ops, strict=True))
-    return f"offset {one.offsets[0]} has {said}"
+    parts = " and ".join(f"{show(value)} ({_who(op)})" for value, op in zip(one.values, one.ops, strict=True))
+    return f"offset {one.offsets[0]} has {parts}"
 
 
 def _duplicate(one: Finding, logs: Logs) -> str:
-    said = " and ".join(f"at offset {offset} ({_who(op)})" for offset, op in zip(one.offsets, one.ops, strict=True))
-    return f"{show(one.values[0])}, which was sent at most once, is {said}"
+    parts = " and ".join(f"at offset {offset} ({_who(op)})" for offset, op in zip(one.offsets, one.ops, strict=True))
+    return f"{show(one.values[0])}, which was sent at most once, is {parts}"
 
 
 def _aborted(one: Finding, logs: Logs) -> str:
@@ -67,9 +67,9 @@ def _precommitted(one: Finding, logs: Logs) -> str:
 def _lost(one: Finding, logs: Logs) -> str:
     writer, reader = one.ops
     value, later = map(show, one.values)
-    proof = f"acknowledged at #{writer.ret}" if writer.ok else "committed, since another of its values was polled"
+    commit_evidence = f"acknowledged at #{writer.ret}" if writer.ok else "committed, since another of its values was polled"
     where = "at the same position" if one.values[0] != one.values[1] and _step(one, logs) == 0 else "after it"
-    return f"{value} was sent (#{writer.call}, {proof}) and no ok op polled it, though #{reader.call} polled {later}, which is {where}"
+    return f"{value} was sent (#{writer.call}, {commit_evidence}) and no ok op polled it, though #{reader.call} polled {later}, which is {where}"
 
 
 def _step(one: Finding, logs: Logs) -> int:
@@ -82,27 +82,27 @@ def _step(one: Finding, logs: Logs) -> int:
 def _far(one: Finding, logs: Logs) -> str:
     skips = one.type in (INT_POLL_SKIP, INT_SEND_SKIP, POLL_SKIP)
     if skips:
-        far = _step(one, logs)
-        between = "1 other value is" if far == 2 else f"{far - 1} other values are" if far > 1 else "others are"
+        distance = _step(one, logs)
+        between = "1 other value is" if distance == 2 else f"{distance - 1} other values are" if distance > 1 else "others are"
         return f"though {between} between them"
     return "which does not come after it in the log"
 
 
 def _within(verb: str) -> Callable[[Finding, Logs], str]:
-    def say(one: Finding, logs: Logs) -> str:
+    def explain(one: Finding, logs: Logs) -> str:
         before, after = map(show, one.values)
         return f"{_who(one.ops[0])} {verb} {before} and next {after}, {_far(one, logs)}"
 
-    return say
+    return explain
 
 
 def _between(verb: str) -> Callable[[Finding, Logs], str]:
-    def say(one: Finding, logs: Logs) -> str:
+    def explain(one: Finding, logs: Logs) -> str:
         before, after = map(show, one.values)
         last, op = one.ops
         return f"process {op.process} {verb} {before} last in #{last.call} and {after} first in #{op.call}, {_far(one, logs)}"
 
-    return say
+    return explain
 
 
 def _unseen(one: Finding, logs: Logs) -> str:
@@ -114,15 +114,15 @@ def _unseen(one: Finding, logs: Logs) -> str:
 
 
 def _who(op: LogOp) -> str:
-    unsure = "" if op.ok else f", {op.outcome}"
-    return f"{op.f} #{op.call} of process {op.process}{unsure}"
+    outcome_note = "" if op.ok else f", {op.outcome}"
+    return f"{op.f} #{op.call} of process {op.process}{outcome_note}"
 
 
 def tell_cycle(cycle: Cycle, logs: Logs, edges: Edges) -> Anomaly:
     """Return the anomaly for a cycle, which names the ops and has a sentence for each edge."""
     names = {number: f"T{i + 1}" for i, (number, _, _) in enumerate(cycle.steps)}
-    cast = "; ".join(f"{name} = {_who(logs.ops[number])}" for number, name in names.items())
-    said, quoted = [], []
+    op_names = "; ".join(f"{name} = {_who(logs.ops[number])}" for number, name in names.items())
+    parts, quoted = [], []
     for source, kind, target in cycle.steps:
         first, second, one, other = logs.ops[source], logs.ops[target], names[source], names[target]
         edge: dict[str, Any] = {"from": first.call, "to": second.call, "kind": KINDS[kind]}
@@ -130,17 +130,17 @@ def tell_cycle(cycle: Cycle, logs: Logs, edges: Edges) -> Anomaly:
             why = edges[source, target]
             edge |= {"key": plain(why.key), "value": plain(why.value), "before": plain(why.before)}
         if kind == WR:
-            said.append(f"{other} polled {show(why.value)} of {show(why.key)}, which {one} sent")
+            parts.append(f"{other} polled {show(why.value)} of {show(why.key)}, which {one} sent")
         elif kind == WW:
-            said.append(f"{other}'s {show(why.value)} comes after {one}'s {show(why.before)} in {show(why.key)}")
+            parts.append(f"{other}'s {show(why.value)} comes after {one}'s {show(why.before)} in {show(why.key)}")
         elif kind == PROCESS:
-            said.append(f"process {first.process} did {one} before {other}")
+            parts.append(f"process {first.process} did {one} before {other}")
         else:
             assert kind == REALTIME, "no other kind is possible here"
-            said.append(f"{one} had ended (#{first.ret}) before {other} began (#{second.call})")
+            parts.append(f"{one} had ended (#{first.ret}) before {other} began (#{second.call})")
         quoted.append(edge)
     ops = sorted({index for number in names for index in logs.ops[number].ops})
-    return Anomaly(cycle.type, f"{cast}. {'; '.join(said)}: a contradiction", ops, witness={"edges": quoted})
+    return Anomaly(cycle.type, f"{op_names}. {'; '.join(parts)}: a contradiction", ops, witness={"edges": quoted})
 
 
 _SAID: dict[str, Callable[[Finding, Logs], str]] = {

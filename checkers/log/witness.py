@@ -64,8 +64,8 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     log, witness = _read_log(history), anomaly.witness
     if "edges" in witness:
         edges = witness["edges"]
-        proved = all(_edge(edge, log.at(edge["from"]), log.at(edge["to"]), log) for edge in edges)
-        return proved and one_cycle(edges) and cycle_type(edges) == anomaly.type
+        confirmed = all(_edge(edge, log.at(edge["from"]), log.at(edge["to"]), log) for edge in edges)
+        return confirmed and one_cycle(edges) and cycle_type(edges) == anomaly.type
     key, values = name_of(witness["key"]), [ident(value) for value in witness["values"]]
     return _proves(anomaly.type, key, values, witness["offsets"], [log.at(call) for call in witness["ops"]], log)
 
@@ -99,9 +99,9 @@ def _proves(type_: str, key: Hashable, values: list[Hashable], offsets: list[int
         return first.ok and senders == [first] and unread and empty
     if type_ == "lost-write":
         places, later = _places(key, value, log), _places(key, other, log)
-        behind = bool(places) and bool(later) and max(places) <= min(later)
+        precedes_read = bool(places) and bool(later) and max(places) <= min(later)
         unshown = not any(_polls(op, key, value) for op in ops)
-        return senders == [first] and _committed(first, log) and unshown and last.ok and _polls(last, key, other) and behind
+        return senders == [first] and _committed(first, log) and unshown and last.ok and _polls(last, key, other) and precedes_read
     return _steps(type_, key, (value, other), first, last, log)
 
 
@@ -115,8 +115,8 @@ def _steps(type_: str, key: Hashable, values: tuple[Hashable, Hashable], first: 
         if (before.value, after.value) != values:
             continue
         ranks = [_rank(e, key, occupied, log) for e in (before, after)]
-        far = 1 if ranks[0] is None or ranks[1] is None else ranks[1] - ranks[0]
-        if far > 1 if "skip" in type_ else far < 1:
+        distance = 1 if ranks[0] is None or ranks[1] is None else ranks[1] - ranks[0]
+        if distance > 1 if "skip" in type_ else distance < 1:
             return first is last or _nothing_between(key, polls, first, last, log)
     return False
 
@@ -177,5 +177,5 @@ def _edge(edge: dict[str, object], first: LogOp, second: LogOp, log: _Log) -> bo
         return first.outcome != "fail" and _sends(first, key, value) and second.ok and _polls(second, key, value)
     before, after = _places(key, ident(edge["before"]), log), _places(key, value, log)
     occupied = log.occupied(key)
-    near = any(occupied.index(b) + 1 == occupied.index(a) for b in before for a in after)
-    return near and _sends(first, key, ident(edge["before"])) and _sends(second, key, value)
+    adjacent = any(occupied.index(b) + 1 == occupied.index(a) for b in before for a in after)
+    return adjacent and _sends(first, key, ident(edge["before"])) and _sends(second, key, value)

@@ -57,27 +57,27 @@ class LongFork(StartsAs):
         The facts are "reads", "groups", "early" (reads that see nothing), "late" (reads that see everything) and "unknown" (groups with a
         key written twice).
         """
-        writes, reads = self._split(self.from_null(read_register_txns(history)))
+        writes, reads = self._split_writes_and_reads(self.replace_initial(read_register_txns(history)))
         findings = Findings(context.expected, [GARBAGE, ABORTED, FORK])
         groups: dict[frozenset[Hashable], list[Read]] = {}
         for read in reads:
             _look_at_values(read, writes, findings)
             groups.setdefault(read.keys, []).append(read)
-        twice = {key: values for key, values in writes.by_key.items() if len(values) > 1}
-        doubtful = [keys for keys in groups if keys & twice.keys()]
+        rewritten = {key: values for key, values in writes.by_key.items() if len(values) > 1}
+        ambiguous_groups = [keys for keys in groups if keys & rewritten.keys()]
         for keys, members in groups.items():
-            for less, more in [] if keys & twice.keys() else forks(members):
+            for less, more in [] if keys & rewritten.keys() else forks(members):
                 findings.add(FORK, _fork_models(), partial(_tell, less, more))
         facts = {
             "reads": len(reads),
             "groups": len(groups),
             "early": sum(not read.seen for read in reads),
             "late": sum(read.seen == read.keys for read in reads),
-            "unknown": len(doubtful),
+            "unknown": len(ambiguous_groups),
         }
-        return self.explained(findings.verdict(facts, _why_unknown(reads, doubtful, twice)))
+        return self.add_initial_note(findings.verdict(facts, _why_unknown(reads, ambiguous_groups, rewritten)))
 
-    def _split(self, txns: Sequence[Txn]) -> tuple[Writes, list[Read]]:
+    def _split_writes_and_reads(self, txns: Sequence[Txn]) -> tuple[Writes, list[Read]]:
         writes, reads = Writes({}, {}), []
         size = self.group
         for txn in txns:
@@ -125,11 +125,13 @@ def _look_at_values(read: Read, writes: Writes, findings: Findings) -> None:
         findings.add(type_, broken_by(type_), partial(_tell_value, type_, read, mop.key, mop.value, failed))
 
 
-def _why_unknown(reads: Sequence[Read], doubtful: Sequence[Any], twice: dict[Hashable, list[tuple[Hashable, Txn]]]) -> str:
+def _why_unknown(reads: Sequence[Read], ambiguous_groups: Sequence[Any], rewritten: dict[Hashable, list[tuple[Hashable, Txn]]]) -> str:
     if not reads:
         return "no read of a group succeeded"
-    if doubtful:
-        key, [(_, first), (_, second), *_] = next((key, values) for key, values in twice.items() if any(key in keys for keys in doubtful))
+    if ambiguous_groups:
+        key, [(_, first), (_, second), *_] = next(
+            (key, values) for key, values in rewritten.items() if any(key in keys for keys in ambiguous_groups)
+        )
         return f"{show(key)} is written twice (#{first.call}, #{second.call}): seeing it proves no order"
     return "" if any(read.seen for read in reads) else "no read saw a write, so nothing was observed"
 

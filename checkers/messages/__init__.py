@@ -26,14 +26,14 @@ def report(facts: Mapping[str, Any], in_full: bool) -> Sequence[str]:
     """Format the metrics that Maelstrom's exercises ask for, each with its limit."""
     limits = facts.get("limits", {})
 
-    def line(name: str, said: str, key: str = "") -> str:
+    def line(name: str, text: str, key: str = "") -> str:
         limit = limits.get(key or name)
-        return f"{name:<24}{said}" + (f"   (limit {limit:g})" if limit is not None else "")
+        return f"{name:<24}{text}" + (f"   (limit {limit:g})" if limit is not None else "")
 
     lines = [line("availability", f"{share(facts['ok'], facts['asked'])} of {facts['asked']:,} operations succeeded")]
     if (per_op := facts.get("messages_per_op")) is not None:
-        said = f"{per_op:.2f} between nodes ({facts['servers']:,}; {facts['clients']:,} with clients; {facts['lost']:,} lost)"
-        lines.append(line("messages per operation", said, "messages_per_op"))
+        text = f"{per_op:.2f} between nodes ({facts['servers']:,}; {facts['clients']:,} with clients; {facts['lost']:,} lost)"
+        lines.append(line("messages per operation", text, "messages_per_op"))
     for what, key in (("latency", "latency_ms"), ("until all nodes had it", "spread_ms")):
         if times := facts.get(key):
             lines.append(line(what, ", ".join(f"{name} {times[name]:g} ms" for name in _TIMES)))

@@ -40,20 +40,20 @@ class Messages:
         """
         calls = list(history.calls())
         done = [(call.invoke, call.completion) for call in calls if call.completion is not None and call.outcome == OK]
-        carried = next((event for event in context.events if event.get("event") == "messages"), None)
-        asked = _keep_load(calls, context)
-        facts: dict[str, Any] = {"asked": len(asked), "ok": sum(call.outcome == OK for call in asked), "limits": self.limits}
-        if carried is not None and calls:
-            facts |= {name: carried[name] for name in ("servers", "clients", "lost")}
-            facts["messages_per_op"] = round(carried["servers"] / len(calls), 3)
+        traffic = next((event for event in context.events if event.get("event") == "messages"), None)
+        requests = _keep_load(calls, context)
+        facts: dict[str, Any] = {"asked": len(requests), "ok": sum(call.outcome == OK for call in requests), "limits": self.limits}
+        if traffic is not None and calls:
+            facts |= {name: traffic[name] for name in ("servers", "clients", "lost")}
+            facts["messages_per_op"] = round(traffic["servers"] / len(calls), 3)
         if done:
             facts["latency_ms"] = quantiles([(after.time - before.time) / 1e6 for before, after in done])
         if spread := spreading(done):
             facts["spread_ms"] = quantiles(spread)
-        anomalies = _protocol(context.events, carried)
+        anomalies = _protocol(context.events, traffic)
         missing = []
         for name, limit in self.limits.items():
-            value = self._value(name, facts)
+            value = self._metric_value(name, facts)
             if value is None:
                 missing.append(f"{NAMES.get(name, name)} has a limit, but was not observed")
             elif value < limit if name == "availability" else value > limit:
@@ -62,15 +62,15 @@ class Messages:
         counts = Counter(anomaly.type for anomaly in anomalies)
         if anomalies:
             return Verdict(False, anomalies=anomalies, counts=dict(counts), facts=facts)
-        if not missing and carried is not None and not carried["nodes"] and "partition" in context.faults:
+        if not missing and traffic is not None and not traffic["nodes"] and "partition" in context.faults:
             return Verdict(True, "the nodes sent each other no message, so a partition could not separate them", facts=facts)
         return Verdict("unknown" if missing else True, "; ".join(missing), facts=facts)
 
-    def _value(self, name: str, facts: dict[str, Any]) -> float | None:
+    def _metric_value(self, name: str, facts: dict[str, Any]) -> float | None:
         if name == "availability":
             return facts["ok"] / facts["asked"] if facts["asked"] else None
-        of, _, quantile = name.partition(".")
-        found = facts.get(of)
+        metric, _, quantile = name.partition(".")
+        found = facts.get(metric)
         return found[quantile] if quantile and found else found
 
 
@@ -82,9 +82,9 @@ def _keep_load(calls: list[Call], context: CheckContext) -> list[Call]:
     return [call for call in calls if call.invoke.time < final[0]]
 
 
-def _protocol(events: Sequence[dict[str, Any]], carried: dict[str, Any] | None) -> list[Anomaly]:
+def _protocol(events: Sequence[dict[str, Any]], traffic: dict[str, Any] | None) -> list[Anomaly]:
     """Return one anomaly for each node and kind of protocol error."""
-    times = {(node, kind): count for node, kind, count in (carried or {}).get("problems", ())}
+    times = {(node, kind): count for node, kind, count in (traffic or {}).get("problems", ())}
     found = []
     for event in events:
         if event.get("event") == "bad-message":
@@ -120,4 +120,4 @@ def spreading(done: Sequence[tuple[Op, Op]]) -> list[float]:
         last[after.node] = frozenset(map(ident, after.value))
         for element in known.keys() - last[after.node]:
             late[element] = (began - known[element]) / 1e6
-    return [late.get(element, 0.0) for element in known if all(element in there for there in last.values())]
+    return [late.get(element, 0.0) for element in known if all(element in elements for elements in last.values())]

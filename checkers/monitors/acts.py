@@ -64,7 +64,7 @@ class Act(NamedTuple):
     def crashed(self) -> bool:
         return self.ret == INFINITY
 
-    def operation(self, names: Mapping[str, str]) -> Operation:
+    def to_search_operation(self, names: Mapping[str, str]) -> Operation:
         """Convert it for the complete search. `names` maps aliases of `f` to the names that the search uses."""
         from splitbrain.checkers.objects.operations import UNKNOWN, Operation
 
@@ -94,8 +94,8 @@ def acts_by_key(history: History, object_: str, keyed: str) -> dict[Any, list[Ac
     Raises HistoryError for an operation whose name or value does not fit the object.
     """
     names = NAMES[object_]
-    asking = {name for name, kind in names.items() if kind in (REMOVE, PEEK)}
-    tuples = keyed == "tuple" or (keyed == "auto" and object_ != "set-object" and keyed_by_tuples(history.ops, asking))
+    queries = {name for name, kind in names.items() if kind in (REMOVE, PEEK)}
+    tuples = keyed == "tuple" or (keyed == "auto" and object_ != "set-object" and keyed_by_tuples(history.ops, queries))
     keys: dict[Any, list[Act]] = {}
     for call in history.calls():
         kind = names.get(call.invoke.f)

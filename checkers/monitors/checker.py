@@ -73,14 +73,14 @@ class Monitor:
         """
         if history.by_sessions:
             return Verdict("unknown", reason="only the order within each session is known, so real time proves nothing")
-        sifted = None if history.columns is None else self.sift(history.columns)
-        if sifted is not None and history.columns is not None:
-            left = History(history.columns.ops(sifted.left))
-            judged = self._judge_all(acts_by_key(left, self.object_, "tuple" if history.columns.pairs else self.keyed))
+        prefiltered = None if history.columns is None else self.prefilter(history.columns)
+        if prefiltered is not None and history.columns is not None:
+            left = History(history.columns.ops(prefiltered.left))
+            results = self._check_keys(acts_by_key(left, self.object_, "tuple" if history.columns.pairs else self.keyed))
             # If the plain rules confirm fewer conflicts than the fast path found, check the whole history instead.
-            if len(judged.bad) + len(judged.spent) >= sifted.conflicts:
-                return self._verdict(judged._replace(keys=sifted.keys, seen=sifted.seen), context)
-        return self._verdict(self._judge_all(acts_by_key(history, self.object_, self.keyed)), context)
+            if len(results.bad) + len(results.spent) >= prefiltered.conflicts:
+                return self._verdict(results._replace(keys=prefiltered.keys, seen=prefiltered.seen), context)
+        return self._verdict(self._check_keys(acts_by_key(history, self.object_, self.keyed)), context)
 
     @staticmethod
     def compile_kernels(columns: Columns) -> None:
@@ -100,41 +100,41 @@ class Monitor:
             if announce(judge_elements, "checking a large history of an object"):
                 compile_all()
 
-    def sift(self, columns: Columns) -> Sifted | None:
+    def prefilter(self, columns: Columns) -> Sifted | None:
         """Run the fast path. Return the operations that remain to be checked, or None if it does not apply."""
         from splitbrain.checkers.monitors.fast import sift_container
 
         return sift_container(columns, self.object_, NAMES[self.object_], self.keyed, self.smallest_first)
 
-    def _judge_all(self, keys: dict[Any, list[Act]]) -> _Judged:
-        judged = _Judged([], [], len(keys), 0, any(self.observes(act) for acts in keys.values() for act in acts))
+    def _check_keys(self, keys: dict[Any, list[Act]]) -> _Judged:
+        results = _Judged([], [], len(keys), 0, any(self.observes(act) for acts in keys.values() for act in acts))
         for key, acts in keys.items():
-            for part in self.parts(acts):
-                by_monitor = self.by_monitor(part)
-                judged = judged._replace(searched=judged.searched + (not by_monitor))
+            for part in self.split_parts(acts):
+                by_monitor = self.can_monitor(part)
+                results = results._replace(searched=results.searched + (not by_monitor))
                 try:
-                    anomaly = self.judge(key, part) if by_monitor else self.search(key, part)
+                    anomaly = self.check_part(key, part) if by_monitor else self.search(key, part)
                 except Undecided:
-                    judged.spent.append(key)
+                    results.spent.append(key)
                     continue
                 if anomaly is not None:
-                    judged.bad.append(anomaly)
-        return judged
+                    results.bad.append(anomaly)
+        return results
 
-    def _verdict(self, judged: _Judged, context: CheckContext) -> Verdict:
-        noun, bad, spent = NOUN[self.object_], judged.bad, judged.spent
-        facts = {"keys": judged.keys, "by_monitor": judged.keys - judged.searched, "by_search": judged.searched}
+    def _verdict(self, results: _Judged, context: CheckContext) -> Verdict:
+        noun, bad, over_budget = NOUN[self.object_], results.bad, results.spent
+        facts = {"keys": results.keys, "by_monitor": results.keys - results.searched, "by_search": results.searched}
         if bad:
             anomalies = sorted(bad, key=lambda anomaly: (len(anomaly.ops), anomaly.ops))[:SHOWN]
             if model_of(context.expected) in STRICT:
                 return Verdict(False, anomalies=anomalies, counts={"nonlinearizable": len(bad)}, not_models=list(RULED_OUT), facts=facts)
             reason = f"it is not linearizable; this checker cannot decide whether it is {context.expected}"
             return Verdict("unknown", reason=reason, not_models=list(RULED_OUT), facts={**facts, "nonlinearizable": len(bad)})
-        if spent:
-            of = "" if spent[0] is None else f" (first: key {show(spent[0])})"
-            reason = f"the search did not decide {len(spent)} object{'' if len(spent) == 1 else 's'} within its budget{of}"
+        if over_budget:
+            of = "" if over_budget[0] is None else f" (first: key {show(over_budget[0])})"
+            reason = f"the search did not decide {len(over_budget)} object{'' if len(over_budget) == 1 else 's'} within its budget{of}"
             return Verdict("unknown", reason=reason, facts=facts)
-        if not judged.seen:
+        if not results.seen:
             return Verdict("unknown", reason=f"nothing of the {noun} was observed: no ok answer shows its content", facts=facts)
         return Verdict(True, holds=["linearizable"], facts=facts)
 
@@ -142,11 +142,11 @@ class Monitor:
         """Return whether an operation shows something about the object's content."""
         return act.kind not in (ADD, MISSING)
 
-    def parts(self, acts: list[Act]) -> list[list[Act]]:
+    def split_parts(self, acts: list[Act]) -> list[list[Act]]:
         """Split the operations of one key into the parts that are checked separately."""
         return [acts]
 
-    def by_monitor(self, acts: Sequence[Act]) -> bool:
+    def can_monitor(self, acts: Sequence[Act]) -> bool:
         """Return whether the monitor can decide these operations, without the complete search."""
         return unique(acts)
 
@@ -154,7 +154,7 @@ class Monitor:
         """Return the object's rule."""
         raise NotImplementedError
 
-    def judge(self, key: Any, acts: Sequence[Act]) -> Anomaly | None:
+    def check_part(self, key: Any, acts: Sequence[Act]) -> Anomaly | None:
         """Check a part with the monitor, and return its anomaly or None. Raises Undecided."""
         rule = self.rule()
         try:
@@ -163,17 +163,17 @@ class Monitor:
             return self.search(key, acts)
         if found is None:
             return None
-        missing = next((act for act in acts if act.kind == MISSING), None)
+        crashed_remove = next((act for act in acts if act.kind == MISSING), None)
         if found.rule == "crowded":
-            return self.anomaly(key, found, found.acts, acts)
+            return self.build_anomaly(key, found, found.acts, acts)
         if found.rule == "choices":
             window = smallest(found, acts, partial(_decided, rule))
-            again = _decided(rule, window)
+            window_conflict = _decided(rule, window)
         else:
-            window = smallest(found, acts, lambda some: whatever(some, missing, rule))
-            again = found if found.until >= 0 else whatever(window, missing, rule)
-        assert again is not None, "the window of what has no order has none"
-        return self.anomaly(key, again, window, acts)
+            window = smallest(found, acts, lambda subset: whatever(subset, crashed_remove, rule))
+            window_conflict = found if found.until >= 0 else whatever(window, crashed_remove, rule)
+        assert window_conflict is not None, "the window of what has no order has none"
+        return self.build_anomaly(key, window_conflict, window, acts)
 
     def search(self, key: Any, acts: Sequence[Act]) -> Anomaly | None:
         """Check a part with the complete search, and return its anomaly or None. Raises Undecided."""
@@ -185,11 +185,11 @@ class Monitor:
         witness = {"rule": "search", "model": self.object_, "settings": settings, "keyed": self.keyed, "failed_cas": "nothing"}
         model = make_model(self.object_, settings)
         try:
-            return judge_object(key, [act.operation(model.names) for act in acts], model, witness, self.budget)
+            return judge_object(key, [act.to_search_operation(model.names) for act in acts], model, witness, self.budget)
         except OutOfBudget:
             raise Undecided from None
 
-    def anomaly(self, key: Any, found: Found, window: Sequence[Act], acts: Sequence[Act]) -> Anomaly:
+    def build_anomaly(self, key: Any, found: Found, window: Sequence[Act], acts: Sequence[Act]) -> Anomaly:
         """Build the anomaly for a conflict and its window."""
         indices = sorted({index for act in window for index in (act.index, act.done) if index >= 0})
         until = found.until if found.until >= 0 else max(act.ret for act in window if not act.crashed)
@@ -197,7 +197,7 @@ class Monitor:
         witness: dict[str, Any] = {"object": self.object_, "rule": found.rule, "keyed": self.keyed, "until": until}
         witness["acts"] = [act.index for act in window]
         if found.due:
-            witness["due"] = [{"value": thaw(value), "until": at, "acts": [act.index for act in some]} for value, some, at in found.due]
+            witness["due"] = [{"value": thaw(value), "until": at, "acts": [act.index for act in subset]} for value, subset, at in found.due]
         if self.smallest_first:
             witness["smallest"] = True
         message = tell(found, window, crashed, self.object_, self.smallest_first)
@@ -252,7 +252,7 @@ class PriorityQueue(Monitor):
         smallest = self.smallest_first
         return _Rule(partial(priority_queue.conflict, smallest=smallest), partial(priority_queue.fronts, smallest=smallest))
 
-    def by_monitor(self, acts: Sequence[Act]) -> bool:
+    def can_monitor(self, acts: Sequence[Act]) -> bool:
         return priority_queue.comparable([act.value for act in acts if act.kind == ADD])
 
 
@@ -261,13 +261,13 @@ class SetObject(Monitor):
 
     name, object_ = "set-object", "set-object"
 
-    def parts(self, acts: list[Act]) -> list[list[Act]]:
+    def split_parts(self, acts: list[Act]) -> list[list[Act]]:
         elements: dict[Any, list[Act]] = {}
         for act in acts:
             elements.setdefault(act.value, []).append(act)
         return list(elements.values())
 
-    def sift(self, columns: Columns) -> Sifted | None:
+    def prefilter(self, columns: Columns) -> Sifted | None:
         from splitbrain.checkers.monitors.fast import sift_set
 
         return sift_set(columns, NAMES[self.object_], self.keyed)
@@ -275,15 +275,15 @@ class SetObject(Monitor):
     def observes(self, act: Act) -> bool:
         return act.result is not None
 
-    def by_monitor(self, acts: Sequence[Act]) -> bool:
+    def can_monitor(self, acts: Sequence[Act]) -> bool:
         return True
 
-    def judge(self, key: Any, acts: Sequence[Act]) -> Anomaly | None:
+    def check_part(self, key: Any, acts: Sequence[Act]) -> Anomaly | None:
         found = self._conflict(acts)
         if found is None:
             return None
         window = smallest_of_element(found, acts, self._conflict, set_object.quiet)
-        return self.anomaly(key, found, window, acts)
+        return self.build_anomaly(key, found, window, acts)
 
     def _conflict(self, acts: Sequence[Act]) -> Found | None:
         try:

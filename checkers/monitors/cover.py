@@ -55,7 +55,7 @@ class Reach(NamedTuple):
     best: Ends
     leaving: Ends
 
-    def at(self, gap: int) -> int:
+    def find_longest(self, gap: int) -> int:
         """Return the row that covers the gap and lasts longest, or -1 if none covers it. O(log rows)."""
         place = bisect_right(self.begins, gap) - 1
         if place < 0 or self.leaving[self.best[place]] <= gap:
@@ -79,7 +79,7 @@ def fewest(begin: int, end: int, reach: Reach) -> list[int] | None:
     """
     chosen = []
     while begin < end:
-        best = reach.at(begin)
+        best = reach.find_longest(begin)
         if best < 0:
             return None
         chosen.append(best)

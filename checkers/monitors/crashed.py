@@ -45,7 +45,7 @@ def decide(acts: Sequence[Act], rule: Rule) -> Found | None:
     found = table if isinstance(table, Found) else rule(table)
     if found is None or isinstance(table, Found) or not table.missing:
         return found
-    missing, loose = [act for _, act in table.missing], _loose(table)
+    missing, unremoved = [act for _, act in table.missing], _loose(table)
     relaxed = whatever(acts, missing[0], rule)
     if relaxed is not None:
         return relaxed
@@ -57,17 +57,17 @@ def decide(acts: Sequence[Act], rule: Rule) -> Found | None:
         return None
     if _given(acts, missing, rule):
         return None
-    if (len(loose) + 1) ** len(missing) > CHOICES:
+    if (len(unremoved) + 1) ** len(missing) > CHOICES:
         raise Undecided
-    if any(_with(acts, chosen, rule) is None for chosen in _choices(loose, missing)):
+    if any(_with(acts, chosen, rule) is None for chosen in _choices(unremoved, missing)):
         return None
     return Found("order", "choices", list(acts))
 
 
-def _crowded(table: Table, late: Sequence[int], pressed: Sequence[Front]) -> Found:
+def _crowded(table: Table, late: Sequence[int], binding_fronts: Sequence[Front]) -> Found:
     """Build the conflict for values that must share too few crashed removes, with the operations that set their deadlines."""
     due = []
-    for row, front in zip(late, pressed, strict=True):
+    for row, front in zip(late, binding_fronts, strict=True):
         pair = found_in(table, "", "", [row] if front.row < 0 else [row, front.row], [front.hole] if front.hole >= 0 else [])
         due.append((table.adds[row].value, pair.acts, table.points[front.until]))
     acts = {act.index: act for _, pair_acts, _ in due for act in pair_acts}
@@ -122,9 +122,9 @@ def _given(acts: Sequence[Act], missing: Sequence[Act], rule: Rule) -> bool:
         for value in dict.fromkeys(act.value for act in found.acts if act.kind == ADD and act.value not in removed):
             # A value that has a remove and is still in a conflict needs an earlier one.
             before = chosen[value].call if value in chosen else until
-            fit = [act for act in missing if act.call < before and act.index not in used]
-            if fit:
-                chosen[value] = fit[-1]
+            candidates = [act for act in missing if act.call < before and act.index not in used]
+            if candidates:
+                chosen[value] = candidates[-1]
                 break
         else:
             return False

@@ -101,8 +101,8 @@ def pressing(table: Table, keys: Sequence[int], fronts: Sequence[Front], rows: S
     """Return for each row the front that sets its deadline."""
     found = []
     for row in rows:
-        mine = [front for front in fronts if front.before < keys[row] and front.at >= table.inside[row]]
-        found.append(min(mine, key=lambda front: (front.until, front)))
+        applicable = [front for front in fronts if front.before < keys[row] and front.at >= table.inside[row]]
+        found.append(min(applicable, key=lambda front: (front.until, front)))
     return found
 
 

@@ -53,8 +53,8 @@ def roles_of(columns: Columns, names: Mapping[str, str], keyed: str) -> NDArray[
     role = np.array([number.get(names[f], LOOKS) for f in columns.fs], np.int8)[columns.f]
     if not columns.pairs:
         return role if keyed == "auto" else None
-    asking = (columns.kind == 0) & (role != ADDS)
-    return role if asking.any() and columns.null[asking].all() else None
+    query_calls = (columns.kind == 0) & (role != ADDS)
+    return role if query_calls.any() and columns.null[query_calls].all() else None
 
 
 def sift_container(columns: Columns, object_: str, names: Mapping[str, str], keyed: str, smallest: bool) -> Sifted | None:
@@ -68,7 +68,7 @@ def sift_container(columns: Columns, object_: str, names: Mapping[str, str], key
         return None
     count, keys = len(columns.kind), columns.keys
     adds = int(((columns.kind == 0) & (role == kernels.ADDS)).sum())
-    looking = int(((columns.kind == 0) & (role != kernels.ADDS)).sum())
+    queries = int(((columns.kind == 0) & (role != kernels.ADDS)).sum())
     order, starts = np.arange(count), np.array([0, count])
     local = order
     if keys > 1:
@@ -76,19 +76,19 @@ def sift_container(columns: Columns, object_: str, names: Mapping[str, str], key
         kernels.by_key(columns.key, starts, order, local)
     # The outputs of `tabulate` in kernels.py, in the order of its parameters.
     by_row = [np.empty(adds, np.int64) for _ in range(7)]
-    by_look = [np.empty(looking, np.int64) for _ in range(6)]
+    by_look = [np.empty(queries, np.int64) for _ in range(6)]
     by_key = [np.zeros(keys + 1, np.int64) for _ in range(5)]
     hashed = np.full(1 << max(4, (2 * adds).bit_length()), -1, np.int64)
     read = (columns.kind, role, columns.value, columns.null, partner, hashed)
     kernels.tabulate(order, local, starts, *read, *by_row, *by_look, *by_key)
-    judging = _Judging(object_, smallest, by_row, by_look, by_key)
+    tables = _Judging(object_, smallest, by_row, by_look, by_key)
     crashed = (columns.kind == 0) & (role == kernels.REMOVES) & ((partner < 0) | (columns.kind[partner] == 3))
     left, conflicts = [np.empty(0, np.int64)], 0
     for key in range(keys):
-        here = order[starts[key] : starts[key + 1]]
-        found = judging.key(key, len(here), local[here[crashed[here]]])
+        key_lines = order[starts[key] : starts[key + 1]]
+        found = tables.check_key(key, len(key_lines), local[key_lines[crashed[key_lines]]])
         if found is not None:
-            left.append(_ops_of(columns, role, partner, here, found))
+            left.append(_ops_of(columns, role, partner, key_lines, found))
             conflicts += found.values is not None
     seen = bool(((columns.kind == 1) & (role != kernels.ADDS)).any())
     return Sifted(keys, seen, np.sort(np.concatenate(left)), conflicts)
@@ -104,15 +104,15 @@ class _Conflict(NamedTuple):
 _ALL = _Conflict(None)
 
 
-def _ops_of(columns: Columns, role: NDArray[np.int8], partner: Numbers, here: Numbers, found: _Conflict) -> Numbers:
+def _ops_of(columns: Columns, role: NDArray[np.int8], partner: Numbers, key_lines: Numbers, found: _Conflict) -> Numbers:
     """Return the positions of a conflict's operations: all on its values, its "empty" answers, and the crashed removes."""
     import numpy as np
 
     from splitbrain.checkers.monitors.kernels import ADDS
 
     if found.values is None:
-        return here
-    invoked = here[columns.kind[here] == 0]
+        return key_lines
+    invoked = key_lines[columns.kind[key_lines] == 0]
     done = partner[invoked]
     outcome = np.where(done >= 0, columns.kind[done], 3)
     adding = role[invoked] == ADDS
@@ -133,7 +133,7 @@ class _Judging:
         self.look, self.hole = by_look[:3], by_look[3:]
         self.rows, self.looks, self.holes, self.status, self.wrong = by_key
 
-    def key(self, key: int, end: int, calls: Numbers) -> _Conflict | None:
+    def check_key(self, key: int, end: int, calls: Numbers) -> _Conflict | None:
         """Return the conflict of one key, or None. The key has `end` lines, and `calls` are the invocations of its crashed removes."""
         import numpy as np
 
@@ -151,11 +151,11 @@ class _Judging:
         if not kept.all():  # drop crashed adds whose value was never seen, and renumber the rows
             look[0] = (np.cumsum(kept) - 1)[look[0]]
             value, called, inside, leaving, gone, first = (column[kept] for column in (value, called, inside, leaving, gone, first))
-        key_ = _Key(end, value, called, inside, leaving, gone, first, look, hole)
-        found = key_.conflict(self.object_, self.smallest)
+        table = _Key(end, value, called, inside, leaving, gone, first, look, hole)
+        found = table.find_conflict(self.object_, self.smallest)
         if found is None or not len(calls):
             return found
-        return key_.crashed(self.object_, self.smallest, calls)
+        return table.find_conflict_with_crashes(self.object_, self.smallest, calls)
 
 
 class _Key(NamedTuple):
@@ -171,14 +171,14 @@ class _Key(NamedTuple):
     look: list[Numbers]  # the peeks: row, from, to
     hole: list[Numbers]  # the "empty" answers: position, from, to
 
-    def conflict(self, object_: str, smallest: bool) -> _Conflict | None:
+    def find_conflict(self, object_: str, smallest: bool) -> _Conflict | None:
         """Return the values and "empty" answers that are in a conflict, or None."""
-        found = {"queue": self._queue, "stack": self._stack}.get(object_, lambda: self._priority(smallest))()
+        found = {"queue": self._check_queue, "stack": self._check_stack}.get(object_, lambda: self._check_priority_queue(smallest))()
         if found is not None:
             return _Conflict(self.value[found])
-        return self._hollow()
+        return self._check_empty_answers()
 
-    def crashed(self, object_: str, smallest: bool, calls: Numbers) -> _Conflict | None:
+    def find_conflict_with_crashes(self, object_: str, smallest: bool, calls: Numbers) -> _Conflict | None:
         """Return the conflict given crashed removes invoked at `calls`, or None.
 
         These are steps 2 to 4 of crashed.py. If they do not decide, the whole key goes to the plain path.
@@ -188,27 +188,27 @@ class _Key(NamedTuple):
         from splitbrain.checkers.monitors.deadlines import matching
         from splitbrain.checkers.monitors.kernels import earliest
 
-        loose = np.flatnonzero(self.leaving == self.end)
-        relaxed = self._taken(loose, np.full(len(loose), calls[0])).conflict(object_, smallest)
+        unremoved = np.flatnonzero(self.leaving == self.end)
+        relaxed = self._assume_removed(unremoved, np.full(len(unremoved), calls[0])).find_conflict(object_, smallest)
         if relaxed is not None:
             return relaxed
         keys, fronts = self._fronts(object_, smallest)
-        loose = loose[np.argsort(keys[loose], kind="stable")]
+        unremoved = unremoved[np.argsort(keys[unremoved], kind="stable")]
         fronts = fronts[:, np.argsort(fronts[0], kind="stable")]
-        found = np.full(len(loose), self.end)
-        earliest(keys[loose], self.inside[loose], fronts[0], fronts[1], fronts[2], np.full(self.end + 1, self.end), found)
+        found = np.full(len(unremoved), self.end)
+        earliest(keys[unremoved], self.inside[unremoved], fronts[0], fronts[1], fronts[2], np.full(self.end + 1, self.end), found)
         due = np.flatnonzero(found < self.end)
         order, served = matching(found[due].tolist(), calls.tolist())
-        rows = loose[due[order]]
+        rows = unremoved[due[order]]
         if served == len(rows):
-            return self._taken(rows, calls[:served]).conflict(object_, smallest) and _ALL
+            return self._assume_removed(rows, calls[:served]).find_conflict(object_, smallest) and _ALL
         late = rows[: served + 1]
-        pressing = [self._pressing(keys, fronts, row) for row in late.tolist()]
-        others = [front for front in pressing if front < len(self.value)]
-        holes = [int(self.hole[0][front - len(self.value)]) for front in pressing if front >= len(self.value)]
+        sources = [self._find_binding_source(keys, fronts, row) for row in late.tolist()]
+        others = [front for front in sources if front < len(self.value)]
+        holes = [int(self.hole[0][front - len(self.value)]) for front in sources if front >= len(self.value)]
         return _Conflict(self.value[[*late.tolist(), *others]], holes)
 
-    def _taken(self, rows: Numbers, calls: Numbers) -> _Key:
+    def _assume_removed(self, rows: Numbers, calls: Numbers) -> _Key:
         """Return the table in which these rows are taken by crashed removes invoked at `calls`."""
         import numpy as np
 
@@ -244,20 +244,20 @@ class _Key(NamedTuple):
         parts.append((np.full(len(call), -1), call, ret, len(rows) + np.arange(len(call))))
         return keys, np.array([np.concatenate(column) for column in zip(*parts, strict=True)])
 
-    def _pressing(self, keys: Numbers, fronts: Numbers, row: int) -> int:
+    def _find_binding_source(self, keys: Numbers, fronts: Numbers, row: int) -> int:
         """Return the source of the front that sets a row's deadline."""
         import numpy as np
 
-        mine = np.flatnonzero((fronts[0] < keys[row]) & (fronts[1] >= self.inside[row]))
-        return int(fronts[3][mine[np.argmin(fronts[2][mine])]])
+        applicable = np.flatnonzero((fronts[0] < keys[row]) & (fronts[1] >= self.inside[row]))
+        return int(fronts[3][applicable[np.argmin(fronts[2][applicable])]])
 
-    def _blank(self) -> Numbers:
+    def _make_scratch(self) -> Numbers:
         """Return a scratch array with one entry per rank, all -1."""
         import numpy as np
 
         return np.full(self.end + 1, -1, np.int64)
 
-    def _reach(self, rows: Numbers) -> Reach:
+    def _build_cover_index(self, rows: Numbers) -> Reach:
         """Build the cover index of these rows with numpy."""
         import numpy as np
 
@@ -267,7 +267,7 @@ class _Key(NamedTuple):
         best = ordered[np.maximum.accumulate(np.where(longer, np.arange(len(ordered)), 0))]
         return Reach(self.inside[ordered], best, self.leaving)
 
-    def _hollow(self) -> _Conflict | None:
+    def _check_empty_answers(self) -> _Conflict | None:
         """Return the conflict of the first "empty" answer whose gaps are all covered, or None."""
         import numpy as np
 
@@ -282,19 +282,19 @@ class _Key(NamedTuple):
         if not len(wrong):
             return None
         hole = wrong[0]
-        chosen = fewest(int(call[hole]), int(ret[hole]), self._reach(np.arange(len(self.value))))
+        chosen = fewest(int(call[hole]), int(ret[hole]), self._build_cover_index(np.arange(len(self.value))))
         assert chosen is not None
         return _Conflict(self.value[chosen], [int(at[hole])])
 
-    def _queue(self) -> list[int] | None:
+    def _check_queue(self) -> list[int] | None:
         from splitbrain.checkers.monitors.kernels import both_in_front, overtaken
 
-        pair = overtaken(self.called, self.inside, self.leaving, self.first, self._blank(), self._blank())
+        pair = overtaken(self.called, self.inside, self.leaving, self.first, self._make_scratch(), self._make_scratch())
         if pair[0] < 0 and len(self.look[0]):
-            pair = both_in_front(self.first, self.leaving, self._blank())
+            pair = both_in_front(self.first, self.leaving, self._make_scratch())
         return list(pair) if pair[0] >= 0 else None
 
-    def _chains(self) -> tuple[Numbers, Numbers]:
+    def _link_peeks(self) -> tuple[Numbers, Numbers]:
         """Return the peeks as one linked list per row: (row -> its last peek, peek -> the one before it), with -1 for none."""
         import numpy as np
 
@@ -303,23 +303,23 @@ class _Key(NamedTuple):
             after[look], head[row] = head[row], look
         return head, after
 
-    def _priority(self, smallest: bool) -> list[int] | None:
+    def _check_priority_queue(self, smallest: bool) -> list[int] | None:
         import numpy as np
 
         from splitbrain.checkers.monitors.kernels import blocked
 
         order = np.argsort(self.value if smallest else -self.value, kind="stable")
         _, calls, rets = self.look
-        row, look = blocked(order, self.inside, self.leaving, self.gone, *self._chains(), calls, rets, np.arange(self.end + 1))
+        row, look = blocked(order, self.inside, self.leaving, self.gone, *self._link_peeks(), calls, rets, np.arange(self.end + 1))
         if row < 0:
             return None
         begin, end = (calls[look], rets[look]) if look >= 0 else (self.leaving[row], self.gone[row])
         above = order[: int(np.flatnonzero(order == row)[0])]
-        chosen = fewest(int(begin), int(end), self._reach(above))
+        chosen = fewest(int(begin), int(end), self._build_cover_index(above))
         assert chosen is not None
         return [row, *chosen]
 
-    def _stack(self) -> list[int] | None:
+    def _check_stack(self) -> list[int] | None:
         import numpy as np
 
         from splitbrain.checkers.monitors.kernels import segments, take_out
@@ -327,23 +327,23 @@ class _Key(NamedTuple):
         rows, looks = len(self.value), len(self.look[0])
         segment, count = segments(self.inside, self.leaving, np.zeros(self.end + 1, np.int64))
         size = 1 << max(0, int(count - 1).bit_length())
-        most = 2 * rows + 2 * looks
+        capacity = 2 * rows + 2 * looks
         out = np.zeros(rows, np.bool_)
-        work = [np.zeros(size_, np.int64) for size_ in (most, most, most, 2 * size, 2 * size)]
+        work = [np.zeros(size_, np.int64) for size_ in (capacity, capacity, capacity, 2 * size, 2 * size)]
         later = [np.zeros(rows, np.int64) for _ in range(2)]
         froms, tos = segment[self.look[1]], segment[self.look[2] - 1] + 1
         bounds = (self.called, self.inside, self.leaving, self.gone)
-        left = take_out(*bounds, segment, count, *self._chains(), froms, tos, *work, np.zeros(looks, np.bool_), *later, out)
+        left = take_out(*bounds, segment, count, *self._link_peeks(), froms, tos, *work, np.zeros(looks, np.bool_), *later, out)
         if not left:
             return None
         stuck = np.flatnonzero(~out)
 
-        reach = self._reach(stuck)
+        cover_index = self._build_cover_index(stuck)
 
         def cover(begin: int, end: int, row: int) -> list[int] | None:
-            found = fewest(begin, end, reach)
+            found = fewest(begin, end, cover_index)
             if found is not None and row in found:  # a peek within its own value's critical interval
-                return fewest(begin, end, self._reach(stuck[stuck != row]))
+                return fewest(begin, end, self._build_cover_index(stuck[stuck != row]))
             return found
 
         return min((closed(int(start), self._windows, cover) for start in stuck[:STARTS]), key=len)
@@ -366,15 +366,15 @@ def sift_set(columns: Columns, names: Mapping[str, str], keyed: str) -> Sifted |
     role, partner = roles_of(columns, names, keyed), columns.pair()
     if role is None or partner is None or columns.pairs:
         return None
-    most = int((columns.kind == 0).sum())
-    hashed = np.full(1 << max(4, (2 * most).bit_length()), -1, np.int64)
-    of_key, of_value, adds, removes, begun, entered, seen, left, removal = (np.empty(most, np.int64) for _ in range(9))
-    odd, number = np.zeros(most, np.bool_), np.empty(len(columns.kind), np.int64)
+    capacity = int((columns.kind == 0).sum())
+    hashed = np.full(1 << max(4, (2 * capacity).bit_length()), -1, np.int64)
+    of_key, of_value, adds, removes, begun, entered, seen, left, removal = (np.empty(capacity, np.int64) for _ in range(9))
+    odd, number = np.zeros(capacity, np.bool_), np.empty(len(columns.kind), np.int64)
     read = (columns.kind, role, columns.key, columns.value, columns.null, columns.result, partner, hashed, of_key, of_value)
     count = kernels.elements(*read, adds, removes, begun, entered, seen, left, removal, odd, number)
     if count < 0:
         return None
-    bad = np.zeros(most, np.int8)
+    bad = np.zeros(capacity, np.int8)
     known = (adds, removes, begun, entered, seen, left, removal, odd, number)
     kernels.judge_elements(count, columns.kind, role, columns.result, partner, *known, bad)
     invoked = np.flatnonzero((columns.kind == 0) & (number >= 0))

@@ -159,10 +159,10 @@ def elements(  # type: ignore[no-untyped-def]
             count += 1
         number[i] = element
         ret = done if outcome == 1 else never
-        saw = False
+        implies_present = False
         if role[i] != LOOKS and answer != 2:
             odd[element] = odd[element] or (outcome == 1 and answer == 0)
-            saw = True
+            implies_present = True
             if role[i] == ADDS:
                 adds[element] += 1
                 begun[element] = i
@@ -170,8 +170,8 @@ def elements(  # type: ignore[no-untyped-def]
                 removes[element] += 1
                 left[element], removal[element] = i, ret
         elif (role[i] == LOOKS and answer == 1) or (role[i] == ADDS and answer == 2):
-            saw = True
-        if saw:
+            implies_present = True
+        if implies_present:
             entered[element] = min(entered[element], ret)
             seen[element] = max(seen[element], i)
     return count

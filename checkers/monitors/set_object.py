@@ -64,8 +64,8 @@ def _plain(acts: Sequence[Act]) -> Found | None:
     leaving = max((act for act in (add, *saw, *removes)), key=lambda act: act.call) if remove is not None else None
     for act in missed:
         if act.call > inside.ret and (leaving is None or act.ret < leaving.call):
-            proof = {one.index: one for one in (add, inside, *removes, *([leaving] if leaving is not None else []), act)}
-            return Found("lost", "inside", sorted(proof.values(), key=lambda one: one.call))
+            witness = {one.index: one for one in (add, inside, *removes, *([leaving] if leaving is not None else []), act)}
+            return Found("lost", "inside", sorted(witness.values(), key=lambda one: one.call))
     return None
 
 
@@ -83,22 +83,22 @@ def _frontier(acts: Sequence[Act], budget: int) -> Found | None:
         reached, waiting = set(frontier), sorted(frontier, key=lambda config: (config[0], sorted(config[1])))
         frontier = set()
         while waiting:
-            there, done = waiting.pop()
+            present, done = waiting.pop()
             budget -= 1
             if budget < 0:
                 raise OutOfBudget
-            done = done.union(other for other in pending if quiet(acts[other]) and _after(there, acts[other]) is there)
+            done = done.union(other for other in pending if quiet(acts[other]) and _after(present, acts[other]) is present)
             if number in done:
-                frontier.add((there, done - {number}))
+                frontier.add((present, done - {number}))
                 continue
             # Of equal ops that are legal here, try only the one that returns first.
             first: dict[tuple[str, bool | None], int] = {}
             for other in pending:
                 act = acts[other]
-                if other not in done and not quiet(act) and _after(there, act) is not None:
-                    alike = (act.kind, act.result)
-                    if alike not in first or act.ret < acts[first[alike]].ret:
-                        first[alike] = other
+                if other not in done and not quiet(act) and _after(present, act) is not None:
+                    signature = (act.kind, act.result)
+                    if signature not in first or act.ret < acts[first[signature]].ret:
+                        first[signature] = other
             for other in first.values():
                 config = (acts[other].kind == ADD, done | {other})
                 if config not in reached:
@@ -115,10 +115,10 @@ def quiet(act: Act) -> bool:
     return act.kind == CONTAINS or act.result is False
 
 
-def _after(there: bool, act: Act) -> bool | None:
+def _after(present: bool, act: Act) -> bool | None:
     """Return whether the element is present after the operation, or None if its answer would be wrong."""
     if act.kind == CONTAINS:
-        return there if act.result is there else None
-    if act.result is not None and act.result is not (there is (act.kind == REMOVE)):
+        return present if act.result is present else None
+    if act.result is not None and act.result is not (present is (act.kind == REMOVE)):
         return None
     return act.kind == ADD

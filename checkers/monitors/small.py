@@ -16,9 +16,9 @@ _CONTAINERS = {"queue": ("enqueue", "dequeue"), "stack": ("push", "pop"), "prior
 def columns_of(*done: tuple[str, str, str, str]) -> Columns:
     """Return the columns of a sequential history of operations (f, key, invocation's value, completion's value)."""
     lines: list[str] = []
-    for f, key, asked, answered in done:
-        lines.append(_LINE % (len(lines), "invoke", f, key, asked))
-        lines.append(_LINE % (len(lines), "ok", f, key, answered))
+    for f, key, request, response in done:
+        lines.append(_LINE % (len(lines), "invoke", f, key, request))
+        lines.append(_LINE % (len(lines), "ok", f, key, response))
     columns = read_columns("".join(lines).encode(), 0)
     assert columns is not None, "the small history must be regular"
     return columns

@@ -40,8 +40,8 @@ def conflict(table: Table) -> Found | None:
     out = [False] * rows
     depths, met, work = ([0] * (2 * size), [0] * (2 * size)), [False] * len(looks), ([0] * rows, [0] * rows)
     bounds = (table.called, table.inside, table.leaving, table.gone)
-    most = 2 * rows + 2 * len(looks)
-    windows = ([0] * most, [0] * most, [0] * most)
+    max_windows = 2 * rows + 2 * len(looks)
+    windows = ([0] * max_windows, [0] * max_windows, [0] * max_windows)
     froms, tos = [look[1] for look in looks], [look[2] for look in looks]
     left = peel(*bounds, segment, count, head, after, froms, tos, *windows, *depths, met, *work, out)
     if not left:
@@ -49,10 +49,10 @@ def conflict(table: Table) -> Found | None:
     # Many values may remain. As the witness, find a few that block each other.
     stuck = [row for row in range(rows) if not out[row]]
 
-    reach = reach_of(stuck, table.inside, table.leaving)
+    cover_index = reach_of(stuck, table.inside, table.leaving)
 
     def cover(begin: int, end: int, row: int) -> list[int] | None:
-        found = fewest(begin, end, reach)
+        found = fewest(begin, end, cover_index)
         if found is not None and row in found:  # a peek within its own value's critical interval
             return fewest(begin, end, reach_of((other for other in stuck if other != row), table.inside, table.leaving))
         return found
@@ -75,6 +75,6 @@ def windows_of(table: Table, row: int) -> Iterator[tuple[int, int]]:
     yield table.called[row], table.inside[row]
     if table.leaving[row] < table.end:
         yield table.leaving[row], table.gone[row]
-    for of, call, ret, _ in table.looks:
-        if of == row:
+    for look_row, call, ret, _ in table.looks:
+        if look_row == row:
             yield call, ret

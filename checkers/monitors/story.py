@@ -25,8 +25,8 @@ def tell(found: Found, acts: Sequence[Act], crashed: Sequence[Act], object_: str
     if found.rule == "crowded":
         return _tell_crowded(found, crashed)
     if found.rule == "empty":
-        hole = next(act for act in acts if act.kind == EMPTY)
-        return f"{hole.text()}, though at each moment of it the {noun} had a value: {_spans(acts)}{_missing(crashed)}."
+        empty_answer = next(act for act in acts if act.kind == EMPTY)
+        return f"{empty_answer.text()}, though at each moment of it the {noun} had a value: {_spans(acts)}{_missing(crashed)}."
     if object_ == "stack":
         return _tell_stack(acts, crashed)
     if object_ == "priority-queue":
@@ -39,18 +39,18 @@ def tell(found: Found, acts: Sequence[Act], crashed: Sequence[Act], object_: str
 
 
 def _tell_crowded(found: Found, crashed: Sequence[Act]) -> str:
-    told = []
+    descriptions = []
     for value, acts, until in found.due[-3:]:
         own = next(act for act in acts if act.kind == ADD and act.value == value)
         other = next(act for act in acts if act.ret == until)
         look = next((act for act in acts if act.kind == PEEK and act.value == other.value and act.ret > until), None)
         before = f"{look.text()}, hence before {other.text()}" if look is not None else other.text()
-        told.append(f"{show(value)} ({own.text()}) had to be gone before {before}")
-    more = f"; and {len(found.due) - len(told)} more" if len(found.due) > len(told) else ""
+        descriptions.append(f"{show(value)} ({own.text()}) had to be gone before {before}")
+    more = f"; and {len(found.due) - len(descriptions)} more" if len(found.due) > len(descriptions) else ""
     calls = [act for act in crashed if act.call < found.until]
     known = f"only {len(calls)} remove{'' if len(calls) == 1 else 's'} of unknown outcome"
     return (
-        f"these {len(found.due)} values have no known remove, yet all were gone by #{found.until}: {'; '.join(told)}{more}. "
+        f"these {len(found.due)} values have no known remove, yet all were gone by #{found.until}: {'; '.join(descriptions)}{more}. "
         f"But {known} had been called by then ({', '.join(f'#{act.index}' for act in calls[:TOLD])}{', …' if len(calls) > TOLD else ''})."
     )
 
@@ -113,23 +113,23 @@ def _tell_queue(found: Found, acts: Sequence[Act], crashed: Sequence[Act]) -> st
 def _spans(acts: Sequence[Act]) -> str:
     """Describe for each value the time during which it was certainly inside."""
     values = list(dict.fromkeys(act.value for act in acts if act.kind == ADD))
-    told = []
+    descriptions = []
     for value in values[:TOLD]:
-        of = [act for act in acts if act.kind != MISSING and act.value == value and act.kind != EMPTY]
-        entered = min(of, key=lambda act: act.ret)
-        removed = any(act.kind == REMOVE for act in of)
-        last = max((act for act in of if act.kind != ADD), key=lambda act: act.call, default=None)
+        value_ops = [act for act in acts if act.kind != MISSING and act.value == value and act.kind != EMPTY]
+        entered = min(value_ops, key=lambda act: act.ret)
+        removed = any(act.kind == REMOVE for act in value_ops)
+        last = max((act for act in value_ops if act.kind != ADD), key=lambda act: act.call, default=None)
         until = f"until the call of {last.text()}" if removed and last is not None else "and it was never removed"
-        told.append(f"{show(value)} from the return of {entered.text()} {until}")
+        descriptions.append(f"{show(value)} from the return of {entered.text()} {until}")
     more = f"; and {len(values) - TOLD} more" if len(values) > TOLD else ""
-    return "; ".join(told) + more
+    return "; ".join(descriptions) + more
 
 
 def _listed(acts: Sequence[Act]) -> str:
-    told = [act.text() for act in acts if act.kind != MISSING]
-    if len(told) > 2 * TOLD:
-        told = [*told[:TOLD], f"… {len(told) - 2 * TOLD} more", *told[-TOLD:]]
-    return "; ".join(told)
+    descriptions = [act.text() for act in acts if act.kind != MISSING]
+    if len(descriptions) > 2 * TOLD:
+        descriptions = [*descriptions[:TOLD], f"… {len(descriptions) - 2 * TOLD} more", *descriptions[-TOLD:]]
+    return "; ".join(descriptions)
 
 
 def _missing(crashed: Sequence[Act]) -> str:

@@ -122,19 +122,19 @@ def _fill(rows: list[Act], removes: list[Act | None], looks: list[Act], holes: l
         if act is not None:
             leaving[row], gone[row] = max(rank[act.call], called[row]), rank.get(act.ret, end)
             first[row] = gone[row]
-    looked = []
+    peeks = []
     for act in looks:
         row = row_of[act.value]
         # A peek can take effect only after the add was invoked and before the remove returned.
         call, ret = max(rank[act.call], called[row]), min(rank[act.ret], gone[row])
-        looked.append((row, call, ret, act))
+        peeks.append((row, call, ret, act))
         first[row] = min(first[row], rank[act.ret])
         if removes[row] is not None:
             leaving[row] = max(leaving[row], call)
     inside = [min(pair) for pair in zip(inside, first, strict=True)]
     empty = [(rank[act.call], rank[act.ret], act) for act in holes]
-    waiting = [(rank[act.call], act) for act in missing]
-    return Table(end, called, inside, leaving, gone, first, rows, removes, looked, empty, waiting, points)
+    crashed_removes = [(rank[act.call], act) for act in missing]
+    return Table(end, called, inside, leaving, gone, first, rows, removes, peeks, empty, crashed_removes, points)
 
 
 def found_in(table: Table, kind: str, rule: str, rows: Sequence[int], holes: Sequence[int] = ()) -> Found:

@@ -20,14 +20,14 @@ Decide = Callable[[Sequence[Act]], Found | None]
 
 def smallest(found: Found, acts: Sequence[Act], decide: Decide) -> list[Act]:
     """Return a container's conflict shrunk until, within the budget, no value, peek or "empty" answer can be dropped."""
-    return _whole(found, acts) if found.until >= 0 else _without_units(found.acts, lambda some: decide(some) is not None)
+    return _whole(found, acts) if found.until >= 0 else _without_units(found.acts, lambda subset: decide(subset) is not None)
 
 
 def _whole(found: Found, acts: Sequence[Act]) -> list[Act]:
     """Return the operations of a conflict about one value, with all adds and removes of that value that may matter."""
-    of = {act.value for act in found.acts}
+    values = {act.value for act in found.acts}
     kept = {act.index for act in found.acts}
-    return [act for act in acts if act.index in kept or (act.value in of and act.kind in (ADD, REMOVE) and act.call < found.until)]
+    return [act for act in acts if act.index in kept or (act.value in values and act.kind in (ADD, REMOVE) and act.call < found.until)]
 
 
 def _without_units(acts: Sequence[Act], fails: Callable[[Sequence[Act]], bool]) -> list[Act]:
@@ -39,8 +39,8 @@ def _without_units(acts: Sequence[Act], fails: Callable[[Sequence[Act]], bool]) 
     while units and tries:
         changed, at = False, 0
         while at < len(units) and tries:
-            some = units[at : at + chunk]
-            rest = [act for act in acts if not any(unit(act) for unit in some)]
+            subset = units[at : at + chunk]
+            rest = [act for act in acts if not any(unit(act) for unit in subset)]
             tries -= 1
             if len(rest) < len(acts) and fails(rest):
                 acts, changed = rest, True

@@ -98,37 +98,37 @@ def _some_order(acts: Sequence[Act], object_: str, smallest: bool, vanish: int, 
     From position `vanish` on, any value may disappear at any moment; `kept` only after all operations that returned by `by` have taken
     effect.
     """
-    dead: set[tuple[frozenset[int], tuple[Any, ...]]] = set()
+    dead_ends: set[tuple[frozenset[int], tuple[Any, ...]]] = set()
 
-    def complete(left: frozenset[int], state: tuple[Any, ...]) -> bool:
+    def can_complete(left: frozenset[int], state: tuple[Any, ...]) -> bool:
         first_return = min((acts[i].ret for i in left), default=INFINITY)
         if first_return == INFINITY:
             return True
-        if (left, state) in dead:
+        if (left, state) in dead_ends:
             return False
         for i in left:
             if acts[i].call < first_return:  # nothing that is left had returned before it was called
                 for after in _states(acts[i], state, object_, smallest):
-                    if complete(left - {i}, after):
+                    if can_complete(left - {i}, after):
                         return True
-        loose = [at for at, value in enumerate(state) if value != kept or first_return > by] if vanish < first_return else []
-        if any(complete(left, state[:at] + state[at + 1 :]) for at in loose):
+        may_vanish = [at for at, value in enumerate(state) if value != kept or first_return > by] if vanish < first_return else []
+        if any(can_complete(left, state[:at] + state[at + 1 :]) for at in may_vanish):
             return True
-        dead.add((left, state))
-        if len(dead) > MOST:
+        dead_ends.add((left, state))
+        if len(dead_ends) > MOST:
             raise TooManyOrders(f"{len(acts)} acts have too many orders to try them all")
         return False
 
-    return complete(frozenset(range(len(acts))), ())
+    return can_complete(frozenset(range(len(acts))), ())
 
 
 def _states(act: Act, state: tuple[Any, ...], object_: str, smallest: bool) -> list[tuple[Any, ...]]:
     """Return the possible states after an operation; none if it is illegal."""
     if object_ == "set-object":
-        there = act.value in state
+        present = act.value in state
         if act.kind == CONTAINS:
-            return [state] if act.result is there else []
-        if act.result is not None and act.result is not (there is (act.kind == REMOVE)):
+            return [state] if act.result is present else []
+        if act.result is not None and act.result is not (present is (act.kind == REMOVE)):
             return []
         rest = tuple(value for value in state if value != act.value)
         return [(*rest, act.value)] if act.kind == ADD else [rest]

@@ -88,16 +88,16 @@ def too_little(earlier: Seen, later: Seen) -> bool:
 def went_back(seen: Sequence[Seen]) -> list[tuple[str, Seen, Seen]]:
     """Return ("process" or "realtime", earlier, later) for each op whose value is too low. Pairs within a process are preferred."""
     events = sorted([(one.act.ret, True, one) for one in seen] + [(one.act.call, False, one) for one in seen], key=lambda event: event[0])
-    most: dict[Any, Seen] = {}  # the greatest value so far, by (process, f); overall at (None, None)
+    highest: dict[Any, Seen] = {}  # the greatest value so far, by (process, f); overall at (None, None)
     found = []
     for _, ended, one in events:
         names = [(one.act.process, one.act.f), (None, None)]
         if ended:
-            most.update({name: one for name in names if name not in most or one.value > most[name].value})
+            highest.update({name: one for name in names if name not in highest or one.value > highest[name].value})
             continue
-        own = [most[name] for name in ((one.act.process, "read"), (one.act.process, "inc")) if name in most]
+        own = [highest[name] for name in ((one.act.process, "read"), (one.act.process, "inc")) if name in highest]
         wrong = [("process", other, one) for other in own if too_little(other, one)]
-        if not wrong and (greatest := most.get((None, None))) is not None and too_little(greatest, one):
+        if not wrong and (greatest := highest.get((None, None))) is not None and too_little(greatest, one):
             wrong = [("realtime", greatest, one)]
         found += wrong
     return found
@@ -119,14 +119,14 @@ def misordered(seen: Sequence[Seen]) -> list[tuple[Seen, Seen]]:
     """Return a pair for each op whose value is too low for the greatest one with an earlier timestamp. Equal timestamps are unordered."""
     stamped = sorted(((one.stamp, one.act.call, one) for one in seen if one.stamp is not None), key=lambda entry: (entry[0], entry[1]))
     found = []
-    most: Seen | None = None  # the greatest value among strictly earlier timestamps
+    highest: Seen | None = None  # the greatest value among strictly earlier timestamps
     waiting: list[Seen] = []
     for (stamp, _, one), following in zip(stamped, [*stamped[1:], None]):
-        if most is not None and too_little(most, one):
-            found.append((most, one))
+        if highest is not None and too_little(highest, one):
+            found.append((highest, one))
         waiting.append(one)
         if following is None or following[0] != stamp:
-            most = max([*([most] if most is not None else []), *waiting], key=lambda other: other.value)
+            highest = max([*([highest] if highest is not None else []), *waiting], key=lambda other: other.value)
             waiting = []
     return found
 

@@ -27,7 +27,7 @@ def objects_of(history: History, words: Vocabulary, model: Model, keyed: str = "
     found: Objects = {}
     for key, operations in by_key(history, words, keyed, failed_cas).items():
         machine = Machine(model)
-        acts = [machine.seen[machine.act(op)] for op in operations]
+        acts = [machine.views[machine.intern_act(op)] for op in operations]
         labels = machine.model.split(acts)
         if labels is None:
             found[key, None] = operations

@@ -76,23 +76,23 @@ class Linearizable:
             return Verdict("unknown", reason="only the order within each session is known, so real time proves nothing")
         objects = objects_of(noted(history, self.nil), vocabulary(self.model), self.model, self.keyed, self.failed_cas)
         bad: list[Anomaly] = []
-        spent: list[Any] = []
+        over_budget: list[Any] = []
         for (key, _), operations in objects.items():
             try:
-                anomaly = judge_object(key, operations, self.model, self.witness_of(), self.budget)
+                anomaly = judge_object(key, operations, self.model, self.get_witness_settings(), self.budget)
             except OutOfBudget:
-                spent.append(key)
+                over_budget.append(key)
                 continue
             if anomaly is not None:
                 bad.append(anomaly)
         facts = {"keys": len({key for key, _ in objects}), "objects": len(objects)}
         if bad:
             bad = sorted(bad, key=lambda anomaly: (len(anomaly.ops), anomaly.ops))
-            locks = [self._plainly(anomaly, objects, history) for anomaly in bad[:SHOWN]]
-            return self._invalid([*locks, *bad[SHOWN:]], facts, context)
-        if spent:
-            of = "" if spent[0] is None else f" (first: {show(spent[0])})"
-            reason = f"{len(spent)} of {len(objects)} objects need more than {self.budget} configurations{of}"
+            locks = [self._explain_as_lock(anomaly, objects, history) for anomaly in bad[:SHOWN]]
+            return self._build_invalid_verdict([*locks, *bad[SHOWN:]], facts, context)
+        if over_budget:
+            of = "" if over_budget[0] is None else f" (first: {show(over_budget[0])})"
+            reason = f"{len(over_budget)} of {len(objects)} objects need more than {self.budget} configurations{of}"
             return Verdict("unknown", reason=reason, facts=facts)
         if not any(observes(operations, self.model) for operations in objects.values()):
             return Verdict(
@@ -100,12 +100,12 @@ class Linearizable:
             )
         return Verdict(True, holds=["linearizable"], facts=facts)
 
-    def _plainly(self, anomaly: Anomaly, objects: Mapping[tuple[Any, Any], Sequence[Operation]], history: History) -> Anomaly:
+    def _explain_as_lock(self, anomaly: Anomaly, objects: Mapping[tuple[Any, Any], Sequence[Operation]], history: History) -> Anomaly:
         """Return the anomaly with a message in terms of acquires and releases if the object is a lock, else unchanged."""
         quoted = [quote for quote in anomaly.witness["operations"] if quote["ret"] is not None]
         last = max(quoted, key=lambda quote: int(quote["ret"]), default={"call": -1})["call"]
-        mine = next((ops for (key, _), ops in objects.items() if thaw(key) == anomaly.key and any(op.call == last for op in ops)), ())
-        told = tell_lock(mine, last, self.model, anomaly.key, history)
+        object_ops = next((ops for (key, _), ops in objects.items() if thaw(key) == anomaly.key and any(op.call == last for op in ops)), ())
+        told = tell_lock(object_ops, last, self.model, anomaly.key, history)
         if told is None:
             return anomaly
         ops = {index for op in told.operations for index in (op.index, op.done) if index >= 0}
@@ -117,7 +117,7 @@ class Linearizable:
         """Yield other settings of the model that might explain the anomalies."""
         return of_objects(self.model, self.settings, self.nil, history, verdict)
 
-    def witness_of(self) -> dict[str, Any]:
+    def get_witness_settings(self) -> dict[str, Any]:
         """Return the settings that a verifier needs to read the history in the same way."""
         return {
             "rule": "search",
@@ -127,7 +127,7 @@ class Linearizable:
             "failed_cas": self.failed_cas,
         }
 
-    def _invalid(self, bad: list[Anomaly], facts: dict[str, Any], context: CheckContext) -> Verdict:
+    def _build_invalid_verdict(self, bad: list[Anomaly], facts: dict[str, Any], context: CheckContext) -> Verdict:
         anomalies = bad[:SHOWN]
         if model_of(context.expected) in STRICT:
             return Verdict(False, anomalies=anomalies, counts={"nonlinearizable": len(bad)}, not_models=list(RULED_OUT), facts=facts)
@@ -138,7 +138,7 @@ class Linearizable:
 def observes(operations: Sequence[Operation], model: Model) -> bool:
     """Return whether a completed operation shows something about the object."""
     machine = Machine(model)
-    return any(model.tells(machine.seen_as(op)) for op in operations if not op.crashed)
+    return any(model.tells(machine.get_view(op)) for op in operations if not op.crashed)
 
 
 def judge_object(key: Any, operations: Sequence[Operation], model: Model, witness: dict[str, Any], budget: int = BUDGET) -> Anomaly | None:
@@ -153,7 +153,7 @@ def judge_object(key: Any, operations: Sequence[Operation], model: Model, witnes
     window = smallest(operations, stuck, model)
     following = next_ops(window, model)
     indices = sorted({index for op in window.operations for index in (op.index, op.done) if index >= 0})
-    told = {
+    details = {
         "begin": window.begin,
         "parts": window.parts,
         "starts": [{"state": model.state_text(start.state), "acted": sorted(start.acted)} for start in window.starts],
@@ -169,7 +169,7 @@ def judge_object(key: Any, operations: Sequence[Operation], model: Model, witnes
         ],
     }
     message = tell(window, model, following)
-    return Anomaly("nonlinearizable", message, indices, None, thaw(key), list(RULED_OUT), {**witness, **told})
+    return Anomaly("nonlinearizable", message, indices, None, thaw(key), list(RULED_OUT), {**witness, **details})
 
 
 def _quote(op: Operation) -> dict[str, Any]:

@@ -51,8 +51,8 @@ def _counter(initial: int, history: History, verdict: Verdict) -> Iterator[Other
     for anomaly in verdict.anomalies[:1]:
         reads = [op["result"] for op in anomaly.witness.get("operations", ()) if type(op.get("result")) is int and op["f"] == "read"]
         if reads and reads[0] != initial and not _follows_an_op(history, anomaly):
-            says = f"assumes that the counter starts as {initial}; if it starts as {reads[0]}: -o initial={reads[0]}"
-            yield Otherwise({"initial": reads[0]}, says)
+            hint = f"assumes that the counter starts as {initial}; if it starts as {reads[0]}: -o initial={reads[0]}"
+            yield Otherwise({"initial": reads[0]}, hint)
 
 
 def _follows_an_op(history: History, anomaly: Anomaly) -> bool:

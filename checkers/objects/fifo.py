@@ -60,22 +60,22 @@ class _Queue:
 
     def __init__(self, operations: Sequence[Operation], effort: Effort) -> None:
         self.effort = effort
-        got = {op.result for op in operations if op.f != "enqueue"}
+        results = {op.result for op in operations if op.f != "enqueue"}
         # A crashed enqueue of a value that nobody received can be assumed not to have happened.
-        puts = sorted(
-            (op for op in operations if op.f == "enqueue" and (not op.crashed or op.argument in got)), key=lambda op: (op.ret, op.call)
+        enqueues = sorted(
+            (op for op in operations if op.f == "enqueue" and (not op.crashed or op.argument in results)), key=lambda op: (op.ret, op.call)
         )
-        self.call = [op.call for op in puts]
-        self.ret = [op.ret for op in puts] + [INFINITY + 1]
-        self.value = [op.argument for op in puts]
+        self.call = [op.call for op in enqueues]
+        self.ret = [op.ret for op in enqueues] + [INFINITY + 1]
+        self.value = [op.argument for op in enqueues]
         self.of_value: dict[Any, list[int]] = {}
-        for at, op in enumerate(puts):
+        for at, op in enumerate(enqueues):
             self.of_value.setdefault(op.argument, []).append(at)
-        self.earliest = [INFINITY + 1] * (len(puts) + 1)  # the earliest call among the enqueues from this number on
-        for at in range(len(puts) - 1, -1, -1):
+        self.earliest = [INFINITY + 1] * (len(enqueues) + 1)  # the earliest call among the enqueues from this number on
+        for at in range(len(enqueues) - 1, -1, -1):
             self.earliest[at] = min(self.earliest[at + 1], self.call[at])
-        self.puts, self.operations = puts, operations
-        self.open: dict[int, Operation] = {}
+        self.enqueues, self.operations = enqueues, operations
+        self.pending: dict[int, Operation] = {}
         self.crashed = 0  # the number of crashed dequeues invoked so far
 
     def run(self) -> Stuck | None:
@@ -98,35 +98,35 @@ class _Queue:
                 if op.result is UNKNOWN:
                     self.crashed += 1
                 else:  # this includes a dequeue that returns after a window: its result is known, but it need not take effect
-                    bit = bit_of[op.call] = free.pop() if free else 1 << len(self.open)
-                    self.open[bit] = op
+                    bit = bit_of[op.call] = free.pop() if free else 1 << len(self.pending)
+                    self.pending[bit] = op
                 continue
             bit = bit_of.pop(op.call, 0)
             # The return of an enqueue (bit 0) matters only if a result of null is pending.
-            if not bit and not any(other.result is None for other in self.open.values()):
+            if not bit and not any(other.result is None for other in self.pending.values()):
                 continue
-            after = _Round(self, now, bit).go(frontier)
+            after = _Round(self, now, bit).advance(frontier)
             if not after:
-                others = [other for other in self.open.values() if other is not op]
+                others = [other for other in self.pending.values() if other is not op]
                 return Stuck(op, [], [], others)
             frontier = after
             if bit:
-                del self.open[bit]
+                del self.pending[bit]
                 free.append(bit)
         return None
 
-    def best(self, config: Config, value: Any, now: int) -> int:
+    def find_enqueue(self, config: Config, value: Any, now: int) -> int:
         """Return the enqueue that a dequeue of the value would take, or NONE."""
         low, taken = config.low, config.taken
         # An enqueue can be taken if it was invoked before now, and before the first remaining one returned.
         limit = min(self.ret[low], now)
         where = self.of_value.get(value, [])
         for at in range(bisect_left(where, low), len(where)):
-            put = where[at]
-            if self.earliest[put] > limit:
+            enqueue = where[at]
+            if self.earliest[enqueue] > limit:
                 break
-            if not taken >> put - low & 1 and self.call[put] < limit:
-                return put
+            if not taken >> enqueue - low & 1 and self.call[enqueue] < limit:
+                return enqueue
         return NONE
 
     def take(self, config: Config, put: int) -> tuple[int, int]:
@@ -135,15 +135,15 @@ class _Queue:
         gone = (~taken & taken + 1).bit_length() - 1  # how many of the lowest bits are set
         return low + gone, taken >> gone
 
-    def choices(self, config: Config, now: int) -> list[int]:
+    def list_takeable(self, config: Config, now: int) -> list[int]:
         """Return for each value that could be dequeued now the enqueue that would be taken."""
         low, limit = config.low, min(self.ret[config.low], now)
         found: dict[Any, int] = {}
-        put = low
-        while put < len(self.puts) and self.earliest[put] <= limit:
-            if not config.taken >> put - low & 1 and self.call[put] < limit:
-                found.setdefault(self.value[put], put)
-            put += 1
+        enqueue = low
+        while enqueue < len(self.enqueues) and self.earliest[enqueue] <= limit:
+            if not config.taken >> enqueue - low & 1 and self.call[enqueue] < limit:
+                found.setdefault(self.value[enqueue], enqueue)
+            enqueue += 1
         return list(found.values())
 
 
@@ -152,7 +152,7 @@ class _Round:
 
     def __init__(self, queue: _Queue, now: int, bit: int) -> None:
         self.queue, self.now, self.bit = queue, now, bit
-        pending = sorted(queue.open.items(), key=lambda item: item[1].ret)
+        pending = sorted(queue.pending.items(), key=lambda item: item[1].ret)
         self.nulls = sum(other for other, op in pending if op.result is None)
         self.changing: list[tuple[int, int, bool, Any]] = []  # bit, bits of equal ops that go first, is a dequeue, value
         first: dict[tuple[str, Any], int] = {}
@@ -162,10 +162,10 @@ class _Round:
                 self.changing.append((other, first.get(kind, 0), op.f == "dequeue", op.result))
                 first[kind] = first.get(kind, 0) | other
         self.reached: dict[Config, int] = {}
-        self.there: dict[Config, int] = {}
+        self.arrived: dict[Config, int] = {}
         self.stack: list[Config] = []
 
-    def go(self, frontier: dict[Config, int]) -> dict[Config, int]:
+    def advance(self, frontier: dict[Config, int]) -> dict[Config, int]:
         """Return the frontier after the return."""
         queue = self.queue
         for config, used in frontier.items():
@@ -183,18 +183,18 @@ class _Round:
                     first = NONE if takes else config.first
                     self.enter(config._replace(first=first, mask=config.mask | other), used)
                     continue
-                put = queue.best(config, value, self.now)
-                if put != NONE:
-                    low, taken = queue.take(config, put)
-                    self.enter(Config(low, taken, NONE if takes else put, config.mask | other), used)
+                enqueue = queue.find_enqueue(config, value, self.now)
+                if enqueue != NONE:
+                    low, taken = queue.take(config, enqueue)
+                    self.enter(Config(low, taken, NONE if takes else enqueue, config.mask | other), used)
             if used < queue.crashed:
-                self.by_crashed(config, used)
-        return self.there
+                self.apply_crashed_dequeue(config, used)
+        return self.arrived
 
     def arrive(self, config: Config, used: int) -> None:
         """Add a configuration to the new frontier."""
-        if self.there.get(config, INFINITY) > used:
-            self.there[config] = used
+        if self.arrived.get(config, INFINITY) > used:
+            self.arrived[config] = used
 
     def enter(self, config: Config, used: int, *, begin: bool = False) -> None:
         """Add a configuration, unless it was reached with no more crashed dequeues. Legal results of null take effect at once."""
@@ -210,11 +210,11 @@ class _Round:
             self.reached[config] = used
             self.stack.append(config)
 
-    def by_crashed(self, config: Config, used: int) -> None:
+    def apply_crashed_dequeue(self, config: Config, used: int) -> None:
         """Add the configurations in which a crashed dequeue takes the head, whichever value that is."""
         if config.first != NONE:
             self.enter(config._replace(first=NONE), used + 1)
             return
-        for put in self.queue.choices(config, self.now):
-            low, taken = self.queue.take(config, put)
+        for enqueue in self.queue.list_takeable(config, self.now):
+            low, taken = self.queue.take(config, enqueue)
             self.enter(Config(low, taken, NONE, config.mask), used + 1)

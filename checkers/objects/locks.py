@@ -43,15 +43,15 @@ class Lock(NamedTuple):
     name: str
     at: Callable[[Operation], str]
 
-    def granted(self, before: int) -> list[Operation]:
+    def list_granted(self, before: int) -> list[Operation]:
         """Return the acquires that had certainly succeeded before a position, the latest first."""
-        return sorted((op for op in self.operations if op.ret < before and self.gets(op)), key=lambda op: -op.ret)
+        return sorted((op for op in self.operations if op.ret < before and self.may_acquire(op)), key=lambda op: -op.ret)
 
-    def gets(self, op: Operation) -> bool:
+    def may_acquire(self, op: Operation) -> bool:
         """Return whether the operation is an acquire that was not refused."""
         return op.f in ("acquire", "decr") and self.model.result_of(op) != NO
 
-    def ended_by(self, acquire: Operation) -> Operation | None:
+    def find_release(self, acquire: Operation) -> Operation | None:
         """Return the first release that may have ended this acquire: by its process, or by any if anyone may release the lock."""
         anyone = not self.model.by_process
         releases = (op for op in self.operations if op.f == "release" and (anyone or op.process == acquire.process))
@@ -60,13 +60,13 @@ class Lock(NamedTuple):
 
 def tell_lock(operations: Sequence[Operation], last: int, model: Model, key: Any, history: History) -> Explanation | None:
     """Explain a violation in terms of the lock, or return None. `last` is the call of the operation that no order explains."""
-    tell = next((tell for kind, tell in TELLING.items() if isinstance(model, kind)), None)
+    explain = next((explain for kind, explain in TELLING.items() if isinstance(model, kind)), None)
     op = next((op for op in operations if op.call == last), None)
-    if tell is None or op is None:
+    if explain is None or op is None:
         return None
     noun = "semaphore" if isinstance(model, Semaphore) else "lock"
     name = f"the {noun}" if key is None else f"{noun} {key if isinstance(key, str) and key.isprintable() else show(key)}"
-    return tell(Lock(operations, model, name, _clock(operations, history)), op)
+    return explain(Lock(operations, model, name, _clock(operations, history)), op)
 
 
 def _clock(operations: Sequence[Operation], history: History) -> Callable[[Operation], str]:
@@ -82,13 +82,13 @@ def _clock(operations: Sequence[Operation], history: History) -> Callable[[Opera
 
 def _mutex(lock: Lock, op: Operation) -> Explanation | None:
     if op.f == "release":
-        whose = f"{_who(op)} released {lock.name} at {lock.at(op)}, and did not hold it"
-        return Explanation(whose if lock.model.by_process else whose.replace("and did not hold it", "which was not held"), [op])
-    if not lock.gets(op):
+        message = f"{_who(op)} released {lock.name} at {lock.at(op)}, and did not hold it"
+        return Explanation(message if lock.model.by_process else message.replace("and did not hold it", "which was not held"), [op])
+    if not lock.may_acquire(op):
         return _refused(lock, op, "somebody held it, and nobody did")
-    own_end = lock.ended_by(op)
-    for first in lock.granted(op.ret)[:LATEST]:
-        end = lock.ended_by(first)
+    own_end = lock.find_release(op)
+    for first in lock.list_granted(op.ret)[:LATEST]:
+        end = lock.find_release(first)
         # otherwise `op` may have been released before `first` took effect
         both = first.ret < op.call or own_end is None or own_end.call > op.ret
         if both and (end is None or end.call > op.ret):
@@ -113,19 +113,19 @@ def _held_twice(lock: Lock, first: Operation, op: Operation, releases: list[Oper
 
 def _tokens(lock: Lock, op: Operation) -> Explanation | None:
     """Explain an acquire whose fencing token is a duplicate, or lower than an earlier one."""
-    tokens = {other: lock.model.result_of(other) for other in lock.granted(op.ret)}
-    mine = lock.model.result_of(op)
-    above = {other: token for other, token in tokens.items() if token == mine or (token > mine and other.ret < op.call)}
+    tokens = {other: lock.model.result_of(other) for other in lock.list_granted(op.ret)}
+    own_token = lock.model.result_of(op)
+    above = {other: token for other, token in tokens.items() if token == own_token or (token > own_token and other.ret < op.call)}
     first = max(above, key=above.__getitem__, default=None)
     if first is None:
         return None
-    rule = "no two may have the same" if above[first] == mine else "a later one must be greater"
+    rule = "no two may have the same" if above[first] == own_token else "a later one must be greater"
     acquired = f"{_who(first)} acquired {lock.name} with token {above[first]} at {lock.at(first)}"
-    return Explanation(f"{acquired}, and {_who(op)} with token {mine} at {lock.at(op)}: {rule}", [first, op])
+    return Explanation(f"{acquired}, and {_who(op)} with token {own_token} at {lock.at(op)}: {rule}", [first, op])
 
 
 def _lease(lock: Lock, op: Operation) -> Explanation | None:
-    if op.f == "acquire" and not lock.gets(op):
+    if op.f == "acquire" and not lock.may_acquire(op):
         return _refused(lock, op, "somebody held it, and nobody had acquired it since it was released last")
     if not _shows(op):
         return None
@@ -134,33 +134,33 @@ def _lease(lock: Lock, op: Operation) -> Explanation | None:
 
 def _two_holders(lock: Lock, op: Operation) -> Explanation | None:
     """Explain that a process used a lease that it never acquired, had released, or had lost to another process."""
-    did = "was told that it held it" if op.f == "holds" else "used what it protects"
-    tries = _tries(lock, op)
-    if not tries:
-        return Explanation(f"{_who(op)} {did.replace('held it', f'held {lock.name}')} at {lock.at(op)}, and had never acquired it", [op])
-    first = tries[-1]
-    if any(other.crashed for other in tries):
+    action = "was told that it held it" if op.f == "holds" else "used what it protects"
+    own_acquires = _tries(lock, op)
+    if not own_acquires:
+        return Explanation(f"{_who(op)} {action.replace('held it', f'held {lock.name}')} at {lock.at(op)}, and had never acquired it", [op])
+    first = own_acquires[-1]
+    if any(other.crashed for other in own_acquires):
         return None  # a crashed acquire may have taken effect at any later moment
     acquired = f"{_who(first)} acquired {lock.name} at {lock.at(first)}"
-    mine = (other for other in lock.operations if other.process == op.process and first.call < other.call and other.ret < op.call)
-    if (released := next((other for other in mine if other.f == "release"), None)) is not None:
+    own_ops = (other for other in lock.operations if other.process == op.process and first.call < other.call and other.ret < op.call)
+    if (released := next((other for other in own_ops if other.f == "release"), None)) is not None:
         return Explanation(
-            f"{acquired}, released it at {lock.at(released)}, and {did} at {lock.at(op)} all the same", [first, released, op]
+            f"{acquired}, released it at {lock.at(released)}, and {action} at {lock.at(op)} all the same", [first, released, op]
         )
-    for second in lock.granted(op.call)[:LATEST]:
+    for second in lock.list_granted(op.call)[:LATEST]:
         if second.process == op.process or second.ret < first.call:
             continue
         if second.call > first.ret:
-            told = f"{acquired} and still held it when {_who(second)} acquired it at {lock.at(second)}"
-            ends = [end for end in (lock.ended_by(first), lock.ended_by(second)) if end is not None]
-            return Explanation(f"{told}: it {did} at {lock.at(op)}", [first, second, op, *ends], TWICE)
-        proofs = (other for other in lock.operations if _shows(other) and other.process == second.process and other.ret < op.ret)
-        proof = next((other for other in proofs if other.call > max(first.ret, second.ret)), None)
-        others = _tries(lock, proof) if proof is not None else []
-        if proof is not None and others[-1:] == [second] and not any(other.crashed for other in others):
-            told = f"{acquired}, and {_who(second)} at {lock.at(second)}; then both held it at once"
-            both = f"{told}: the one {did} at {lock.at(op)}, the other at {lock.at(proof)}"
-            return Explanation(both, [first, second, proof, op], TWICE)
+            text = f"{acquired} and still held it when {_who(second)} acquired it at {lock.at(second)}"
+            ends = [end for end in (lock.find_release(first), lock.find_release(second)) if end is not None]
+            return Explanation(f"{text}: it {action} at {lock.at(op)}", [first, second, op, *ends], TWICE)
+        confirmations = (other for other in lock.operations if _shows(other) and other.process == second.process and other.ret < op.ret)
+        confirmation = next((other for other in confirmations if other.call > max(first.ret, second.ret)), None)
+        others = _tries(lock, confirmation) if confirmation is not None else []
+        if confirmation is not None and others[-1:] == [second] and not any(other.crashed for other in others):
+            text = f"{acquired}, and {_who(second)} at {lock.at(second)}; then both held it at once"
+            both = f"{text}: the one {action} at {lock.at(op)}, the other at {lock.at(confirmation)}"
+            return Explanation(both, [first, second, confirmation, op], TWICE)
     return None
 
 
@@ -171,7 +171,7 @@ def _shows(op: Operation) -> bool:
 
 def _tries(lock: Lock, op: Operation) -> list[Operation]:
     """Return the earlier acquires by the same process that were not refused."""
-    return [other for other in lock.operations if other.process == op.process and other.call < op.call and lock.gets(other)]
+    return [other for other in lock.operations if other.process == op.process and other.call < op.call and lock.may_acquire(other)]
 
 
 def _numbers(lock: Lock, op: Operation) -> Explanation | None:
@@ -182,40 +182,42 @@ def _numbers(lock: Lock, op: Operation) -> Explanation | None:
     if other is None:
         return None
     same = other.result == op.result
-    acquires = [tries[-1] for tries in (_tries(lock, other), _tries(lock, op)) if tries]
+    acquires = [own_acquires[-1] for own_acquires in (_tries(lock, other), _tries(lock, op)) if own_acquires]
     if same and other.process != op.process and len(acquires) == 2:
-        (one, its), (two, later) = sorted(zip(acquires, (other, op), strict=True), key=lambda pair: pair[0].call)
-        end = lock.ended_by(one)
+        (one, first_use), (two, later) = sorted(zip(acquires, (other, op), strict=True), key=lambda pair: pair[0].call)
+        end = lock.find_release(one)
         kept = end is None or end.call > two.ret
         got = f"and had not released it when {_who(two)} got it" if kept else f"and {_who(two)}"
         acquired = f"{_who(one)} acquired {lock.name} at {lock.at(one)}, {got} at {lock.at(two)}"
-        when = " and ".join(lock.at(each) for each in sorted((its, later), key=lambda each: each.ret))
+        when = " and ".join(lock.at(each) for each in sorted((first_use, later), key=lambda each: each.ret))
         both = f"both raised the number that it protects to {op.result}, at {when}"
-        ends = [end for end in (end, lock.ended_by(two)) if end is not None]
-        return Explanation(f"{acquired}; {both}: one change is lost", [one, two, its, later, *ends], OVERWRITTEN if kept else LOST)
+        ends = [end for end in (end, lock.find_release(two)) if end is not None]
+        return Explanation(f"{acquired}; {both}: one change is lost", [one, two, first_use, later, *ends], OVERWRITTEN if kept else LOST)
     gave = f"what {lock.name} protects gave {_who(other)} number {other.result} at {lock.at(other)}"
     again = "the same number" if same else f"later number {op.result}"
     return Explanation(f"{gave}, and {_who(op)} {again} at {lock.at(op)}: a change is lost", [other, op], LOST)
 
 
 def _semaphore(lock: Lock, op: Operation) -> Explanation | None:
-    if op.f in ("acquire", "decr") and not lock.gets(op) and _many(op) <= lock.model.initial:
+    if op.f in ("acquire", "decr") and not lock.may_acquire(op) and _many(op) <= lock.model.initial:
         return _refused(lock, op, f"there were not enough permits, and {_many(op)} {'was' if _many(op) == 1 else 'were'} there")
-    if not lock.gets(op):
+    if not lock.may_acquire(op):
         return None
-    out = sorted(lock.granted(op.ret + 1), key=lambda other: other.call)  # acquires whose permits were not released
+    outstanding = sorted(lock.list_granted(op.ret + 1), key=lambda other: other.call)  # acquires whose permits were not released
     for release in (other for other in lock.operations if other.f in ("release", "incr") and other.call < op.ret):
-        alike = [other for other in out if _many(other) == _many(release) and other.call < release.ret]
+        alike = [other for other in outstanding if _many(other) == _many(release) and other.call < release.ret]
         if not alike:
             return None  # only some of the permits were released, or more than were acquired
-        out.remove(next((other for other in alike if other.process == release.process), alike[0]))
-    count = sum(map(_many, out))
+        outstanding.remove(next((other for other in alike if other.process == release.process), alike[0]))
+    count = sum(map(_many, outstanding))
     if count <= lock.model.initial:
         return None
-    said = [f"{_who(other)} {f'{_many(other)} ' if _many(other) > 1 else ''}at {lock.at(other)}" for other in out]
-    more = f", and {len(out) - SHOWN} more" if len(out) > SHOWN else ""
-    there = f"{lock.model.initial} permit{'' if lock.model.initial == 1 else 's'}"
-    return Explanation(f"{lock.name} has {there}, and {count} were out at once: acquired by {', '.join(said[:SHOWN])}{more}", out)
+    holders = [f"{_who(other)} {f'{_many(other)} ' if _many(other) > 1 else ''}at {lock.at(other)}" for other in outstanding]
+    more = f", and {len(outstanding) - SHOWN} more" if len(outstanding) > SHOWN else ""
+    capacity = f"{lock.model.initial} permit{'' if lock.model.initial == 1 else 's'}"
+    return Explanation(
+        f"{lock.name} has {capacity}, and {count} were out at once: acquired by {', '.join(holders[:SHOWN])}{more}", outstanding
+    )
 
 
 def _many(op: Operation) -> int:

@@ -31,7 +31,7 @@ class Machine:
         self.model = model = copy.copy(model)  # a model may remember what kind of values it has seen
         self.states: list[Any] = []
         self.acts: list[Act] = []
-        self.seen: list[Act] = []
+        self.views: list[Act] = []
         self.examples: list[Operation] = []
         self.steps: list[dict[int, tuple[int, ...]]] = []
         self.is_read: list[bool] = []
@@ -39,9 +39,9 @@ class Machine:
         self._act_ids: dict[Act, int] = {}
         self._commuting: dict[tuple[int, int], bool] = {}
         self._helping: dict[tuple[int, int, int], bool] = {}
-        self._stamp: Callable[[Any], Hashable] = (lambda state: state) if model.typed else stamp
+        self._state_key: Callable[[Any], Hashable] = (lambda state: state) if model.typed else stamp
 
-    def act(self, op: Operation) -> int:
+    def intern_act(self, op: Operation) -> int:
         """Return the number of an operation's act. Equal acts have equal numbers."""
         act = act_of(op, self.model)
         number = self._act_ids.get(act)
@@ -49,24 +49,24 @@ class Machine:
             number = self._act_ids[act] = len(self.acts)
             self.acts.append(act)
             self.examples.append(op)
-            self.seen.append(act if self.model.typed else plain(act))
-            self.model.admit(self.seen[-1], f"op {op.done if op.done >= 0 else op.index}")
-            self.is_read.append(bool(self._ask(number, "reads", self.model.reads, self.seen[-1])))
+            self.views.append(act if self.model.typed else plain(act))
+            self.model.admit(self.views[-1], f"op {op.done if op.done >= 0 else op.index}")
+            self.is_read.append(bool(self._call_model(number, "reads", self.model.reads, self.views[-1])))
         return number
 
-    def seen_as(self, op: Operation) -> Act:
+    def get_view(self, op: Operation) -> Act:
         """Return an operation as the model sees it."""
-        return self.seen[self.act(op)]
+        return self.views[self.intern_act(op)]
 
-    def state(self, value: Any, number: int = -1) -> int:
+    def intern_state(self, value: Any, number: int = -1) -> int:
         """Return the number of a state. `number` is the act that produced it, for an error message."""
         try:
-            mark = self._stamp(value)
-            found = self._state_ids.get(mark)
+            state_key = self._state_key(value)
+            found = self._state_ids.get(state_key)
         except TypeError as error:
-            raise self._wrong(number, f"a state cannot be compared with others: {error} ({value!r})") from error
+            raise self._make_model_error(number, f"a state cannot be compared with others: {error} ({value!r})") from error
         if found is None:
-            found = self._state_ids[mark] = len(self.states)
+            found = self._state_ids[state_key] = len(self.states)
             self.states.append(value)
             self.steps.append({})
         return found
@@ -74,17 +74,19 @@ class Machine:
     def step(self, state: int, number: int) -> tuple[int, ...]:
         """Compute and cache the states after an act. Raise UsageError if the model breaks its contract."""
         value = self.states[state]
-        before = None if self.model.typed else self._stamp(value)
-        after = self._ask(number, "step", self.model.step, value, self.seen[number])
+        before = None if self.model.typed else self._state_key(value)
+        after = self._call_model(number, "step", self.model.step, value, self.views[number])
         if after is None:
             after = ()
         if isinstance(after, str | bytes | dict) or not hasattr(after, "__iter__"):
-            raise self._wrong(number, f"step gave {after!r}, not a list of states (or None)")
-        found = tuple(dict.fromkeys(self.state(one, number) for one in after))
-        if not self.model.typed and self._stamp(value) != before:
-            raise self._wrong(number, "step changed the state that it was given; it has to return a new one")
+            raise self._make_model_error(number, f"step gave {after!r}, not a list of states (or None)")
+        found = tuple(dict.fromkeys(self.intern_state(one, number) for one in after))
+        if not self.model.typed and self._state_key(value) != before:
+            raise self._make_model_error(number, "step changed the state that it was given; it has to return a new one")
         if self.is_read[number] and any(one != state for one in found):
-            raise self._wrong(number, f"reads says that it changes nothing, but step turns {value!r} into {self.states[found[0]]!r}")
+            raise self._make_model_error(
+                number, f"reads says that it changes nothing, but step turns {value!r} into {self.states[found[0]]!r}"
+            )
         self.steps[state][number] = found
         return found
 
@@ -94,7 +96,7 @@ class Machine:
         found = self._commuting.get(key)
         if found is None:
             both = self.is_read[one] and self.is_read[other]
-            found = both or bool(self._ask(one, "commute", self.model.commute, self.seen[one], self.seen[other]))
+            found = both or bool(self._call_model(one, "commute", self.model.commute, self.views[one], self.views[other]))
             self._commuting[key] = found
         return found
 
@@ -103,11 +105,11 @@ class Machine:
         key = (state, crashed, wanted)
         found = self._helping.get(key)
         if found is None:
-            asked = self._ask(crashed, "helps", self.model.helps, self.states[state], self.seen[crashed], self.seen[wanted])
-            found = self._helping[key] = bool(asked)
+            answer = self._call_model(crashed, "helps", self.model.helps, self.states[state], self.views[crashed], self.views[wanted])
+            found = self._helping[key] = bool(answer)
         return found
 
-    def _ask(self, number: int, method: str, call: Callable[..., Any], *arguments: Any) -> Any:
+    def _call_model(self, number: int, method: str, call: Callable[..., Any], *arguments: Any) -> Any:
         """Call a method of the model, and turn an exception in a user's model into a UsageError."""
         try:
             answer = call(*arguments)
@@ -118,9 +120,9 @@ class Machine:
             if self.model.typed and type(self.model).__module__.startswith("splitbrain.checkers.objects.models"):
                 raise
             line = next((f" (line {frame.lineno})" for frame in reversed(traceback.extract_tb(error.__traceback__))), "")
-            raise self._wrong(number, f"{method} raised {type(error).__name__}: {error}{line}") from error
+            raise self._make_model_error(number, f"{method} raised {type(error).__name__}: {error}{line}") from error
 
-    def _wrong(self, number: int, what: str) -> UsageError:
+    def _make_model_error(self, number: int, what: str) -> UsageError:
         at = f" on {self.examples[number].text()}" if number >= 0 else ""
         model = self.model.source or self.model.name
         return UsageError(f"the model {model}{at}: {what}", way_out="correct the model; docs/checkers.md shows one")

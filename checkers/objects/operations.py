@@ -77,8 +77,8 @@ def by_key(history: History, words: Vocabulary, keyed: str = "auto", failed_cas:
     Failed operations had no effect and are dropped, unless their function is in `refusals` and `failed_cas` is "observes".
     Raises HistoryError for an operation that the model does not know, or that completes with another key.
     """
-    asking = words.asks | {other for other, name in words.names.items() if name in words.asks}
-    tuples = keyed == "tuple" or (keyed == "auto" and keyed_by_tuples(history.ops, asking))
+    queries = words.asks | {other for other, name in words.names.items() if name in words.asks}
+    tuples = keyed == "tuple" or (keyed == "auto" and keyed_by_tuples(history.ops, queries))
     refusals = words.refusals if failed_cas == "observes" else frozenset()
     keys: dict[Any, list[Operation]] = {}
     for call in history.calls():
@@ -94,8 +94,8 @@ def _operation(call: Call, words: Vocabulary, tuples: bool, refusals: Set[str]) 
     op, done = call.invoke, call.completion
     f = words.names.get(op.f, op.f)
     if words.fs and f not in words.fs:
-        there = ", ".join(sorted({*words.fs, *words.names}))
-        raise HistoryError(f"op {op.index}: a {words.model} has no {op.f!r}", way_out=f"it has: {there}; or name another model with --as")
+        known = ", ".join(sorted({*words.fs, *words.names}))
+        raise HistoryError(f"op {op.index}: a {words.model} has no {op.f!r}", way_out=f"it has: {known}; or name another model with --as")
     failed = call.outcome == FAIL
     if failed and f not in refusals:
         return None

@@ -116,31 +116,31 @@ def search_model(
         starts = [Start(model.initial)]
     crashed = sum(at < 0 for _, _, at in task.events)
 
-    def tried(supply: Supply, most: int) -> Stuck | None:
+    def run_pass(supply: Supply, max_configs: int) -> Stuck | None:
         """Run one pass with at most `max_configs` of the budget, and refund what it does not use."""
-        some = Effort(min(most, effort.left))
-        effort.left -= some.left
+        pass_budget = Effort(min(max_configs, effort.left))
+        effort.left -= pass_budget.left
         try:
-            return _Search(task, supply, some).run(starts, begin)
+            return _Search(task, supply, pass_budget).run(starts, begin)
         finally:
-            effort.left += max(some.left, 0)
+            effort.left += max(pass_budget.left, 0)
 
     if crashed and not exact:
         with suppress(OutOfBudget):
-            return tried(Supply(len(task.kinds), crashed), FIRST)
+            return run_pass(Supply(len(task.kinds), crashed), FIRST)
         for beam in BEAMS:
             with suppress(OutOfBudget):
                 narrow = Supply(len(task.kinds), crashed, beam=beam)
-                stuck = tried(narrow, NARROW * beam)
+                stuck = run_pass(narrow, NARROW * beam)
                 # A beam search is conclusive if it reaches the end, or if it never had to drop a configuration.
-                if stuck is None or not narrow.cut:
+                if stuck is None or not narrow.truncated:
                     return stuck
             if beam == BEAMS[0]:
                 with suppress(OutOfBudget):
-                    stuck = tried(Supply(len(task.kinds), crashed, boundless=True), QUICK)
+                    stuck = run_pass(Supply(len(task.kinds), crashed, boundless=True), QUICK)
                     if stuck is not None:
                         return stuck
-    return tried(Supply(len(task.kinds), crashed), effort.left)
+    return run_pass(Supply(len(task.kinds), crashed), effort.left)
 
 
 def starts_at(operations: Sequence[Operation], model: Model, effort: Effort, until: int, most: int) -> list[tuple[int, list[Start]]]:
@@ -151,9 +151,9 @@ def starts_at(operations: Sequence[Operation], model: Model, effort: Effort, unt
     task = _Task(operations, Machine(model))
     crashed = sum(at < 0 for _, _, at in task.events)
     search = _Search(task, Supply(len(task.kinds), crashed), effort)
-    search.remember, search.until = deque(maxlen=most), until
+    search.snapshots, search.until = deque(maxlen=most), until
     search.run([Start(model.initial)], -1)
-    return list(search.remember)
+    return list(search.snapshots)
 
 
 class _Task:
@@ -161,12 +161,12 @@ class _Task:
 
     def __init__(self, operations: Sequence[Operation], machine: Machine) -> None:
         self.machine = machine
-        self.live: list[Operation] = []
+        self.completed: list[Operation] = []
         self.act: list[int] = []
         self.kinds: list[int] = []  # acts of crashed ops
         self.examples: list[Operation] = []
         self.events: list[Event] = []
-        acts = [machine.act(op) for op in operations]
+        acts = [machine.intern_act(op) for op in operations]
         crashed = {at for at, op in enumerate(operations) if op.crashed and not machine.is_read[acts[at]]}
         crashed = _needed(crashed, operations, acts, machine)
         kind_of: dict[int, int] = {}
@@ -178,11 +178,11 @@ class _Task:
                     self.examples.append(op)
                 self.events.append((op.call, False, -1 - kind))
             elif not op.crashed:
-                self.events += [(op.call, False, len(self.live)), (op.ret, True, len(self.live))]
-                self.live.append(op)
+                self.events += [(op.call, False, len(self.completed)), (op.ret, True, len(self.completed))]
+                self.completed.append(op)
                 self.act.append(acts[at])
         self.events.sort()
-        self.told = any(op.result is not UNKNOWN for op in self.examples)  # only in a window: ops that return after it
+        self.has_known_results = any(op.result is not UNKNOWN for op in self.examples)  # only in a window: ops that return after it
 
 
 def _needed(crashed: set[int], operations: Sequence[Operation], acts: Sequence[int], machine: Machine) -> set[int]:
@@ -190,9 +190,12 @@ def _needed(crashed: set[int], operations: Sequence[Operation], acts: Sequence[i
     model = machine.model
     while True:
         observed = frozenset(
-            value for at, op in enumerate(operations) if not op.crashed or at in crashed for value in model.observes(machine.seen[acts[at]])
+            value
+            for at, op in enumerate(operations)
+            if not op.crashed or at in crashed
+            for value in model.observes(machine.views[acts[at]])
         )
-        useful = {at for at in crashed if not model.needless(machine.seen[acts[at]], observed)}
+        useful = {at for at in crashed if not model.needless(machine.views[acts[at]], observed)}
         if useful == crashed:
             return crashed
         crashed = useful
@@ -221,9 +224,9 @@ class _Search:
         self.round: _Round
         self.frontier: list[Config] = []
         self.free: list[int] = []
-        self.remember: deque[tuple[int, list[Start]]] | None = None
+        self.snapshots: deque[tuple[int, list[Start]]] | None = None
         self.until = -1
-        self.related = self.machine.model.__class__.commute is not Model.commute
+        self.can_commute = self.machine.model.__class__.commute is not Model.commute
 
     def run(self, starts: Sequence[Start], begin: int) -> Stuck | None:
         """Process all events, starting from `starts` at position `begin`. Return where the search gets stuck, or None."""
@@ -237,17 +240,17 @@ class _Search:
                 self._call(at)
                 continue
             bit = self.bit_of.pop(at)
-            after = self._act(self.frontier, bit)
+            after = self._advance(self.frontier, bit)
             if not after:
-                return self._stuck(self.frontier, at)
+                return self._build_stuck(self.frontier, at)
             self.frontier = after
             del self.open[bit]
             self.free.append(bit)
-            self._list()
-            if self.remember is not None and now <= self.until:
+            self._sort_pending()
+            if self.snapshots is not None and now <= self.until:
                 # The counts of used crashed ops are forgotten, which only allows more from this start.
-                some = dict.fromkeys((state, mask) for state, mask, _ in self.frontier)
-                self.remember.append((now, [self._start(state, mask) for state, mask in [*some][:MANY]]))
+                distinct = dict.fromkeys((state, mask) for state, mask, _ in self.frontier)
+                self.snapshots.append((now, [self._start(state, mask) for state, mask in [*distinct][:MANY]]))
         return None
 
     def _call(self, at: int) -> None:
@@ -256,40 +259,40 @@ class _Search:
             return
         bit = self.free.pop() if self.free else 1 << len(self.open)
         self.open[bit], self.bit_of[at] = at, bit
-        self._list()
+        self._sort_pending()
 
     def _config(self, start: Start) -> Config:
-        mask = sum(bit for bit, at in self.open.items() if self.task.live[at].call in start.acted)
-        return self.machine.state(start.state), mask, 0
+        mask = sum(bit for bit, at in self.open.items() if self.task.completed[at].call in start.acted)
+        return self.machine.intern_state(start.state), mask, 0
 
     def _start(self, state: int, mask: int) -> Start:
-        return Start(self.machine.states[state], frozenset(self.task.live[at].call for bit, at in self.open.items() if mask & bit))
+        return Start(self.machine.states[state], frozenset(self.task.completed[at].call for bit, at in self.open.items() if mask & bit))
 
-    def _list(self) -> None:
+    def _sort_pending(self) -> None:
         """Rebuild `pending`, in order of return."""
-        live, act = self.task.live, self.task.act
+        completed, act = self.task.completed, self.task.act
         earlier: dict[int, int] = {}
         self.pending = []
-        for bit, at in sorted(self.open.items(), key=lambda item: live[item[1]].ret):
+        for bit, at in sorted(self.open.items(), key=lambda item: completed[item[1]].ret):
             kind = act[at]
             self.pending.append(_Pending(bit, kind, earlier.get(kind, 0)))
             earlier[kind] = earlier.get(kind, 0) | bit
 
-    def _act(self, frontier: list[Config], bit: int) -> list[Config]:
+    def _advance(self, frontier: list[Config], bit: int) -> list[Config]:
         """Return the frontier after the operation with this bit returns. The bit is cleared in all its configurations."""
         if all(mask & bit for _, mask, _ in frontier):
             return [(state, mask ^ bit, used) for state, mask, used in frontier]
         self.round = _Round(self, bit)
-        self.round.go(frontier)
-        return self.round.arrived()
+        self.round.expand(frontier)
+        return self.round.get_frontier()
 
-    def _stuck(self, frontier: list[Config], at: int) -> Stuck:
+    def _build_stuck(self, frontier: list[Config], at: int) -> Stuck:
         states = self.machine.states
         before = [states[state] for state in dict.fromkeys(config[0] for config in frontier)]
         reached = [states[state] for state in dict.fromkeys(state for state, _ in self.round.reached)]
-        others = [self.task.live[other] for other in self.open.values() if other != at]
+        others = [self.task.completed[other] for other in self.open.values() if other != at]
         kinds = [op for op, count in zip(self.task.examples, self.supply.available, strict=True) if count]
-        return Stuck(self.task.live[at], before, reached, sorted(others, key=lambda op: op.call) + kinds)
+        return Stuck(self.task.completed[at], before, reached, sorted(others, key=lambda op: op.call) + kinds)
 
 
 class _Round:
@@ -305,40 +308,40 @@ class _Round:
         is_read = self.machine.is_read
         self.kinds = [kind for kind, count in enumerate(self.supply.available) if count]
         self.crashed = search.task.kinds
-        self.told = search.task.told
-        chosen = self._related(search) if search.related else search.pending
+        self.has_known_results = search.task.has_known_results
+        chosen = self._select_dependent(search) if search.can_commute else search.pending
         self.changing = [op for op in chosen if not is_read[op.act]]
         self.wanted = [(op.bit, op.act) for op in chosen]
         self.reads = [(op.bit, op.act) for op in search.pending if is_read[op.act]]
         # For each kind of crashed op, the bits of equal pending ops, which must take effect before it.
         self.equal = {kind: sum(op.bit for op in search.pending if op.act == self.crashed[kind]) for kind in self.kinds}
-        self.quiet: dict[int, int] = {}  # state -> bits of the read-only ops that are legal in it
+        self.legal_reads: dict[int, int] = {}  # state -> bits of the read-only ops that are legal in it
         self.reached: dict[tuple[int, int], list[int]] = {}
-        self.there: dict[tuple[int, int], list[int]] = {}
+        self.finished: dict[tuple[int, int], list[int]] = {}
         self.stack: list[Config] = []
 
-    def _related(self, search: _Search) -> list[_Pending]:
+    def _select_dependent(self, search: _Search) -> list[_Pending]:
         """Return the returning operation and all that do not commute with it, directly or through each other. Narrow `kinds` likewise."""
         commute, acts = self.machine.commute, self.crashed
-        ours = [op for op in search.pending if op.bit == self.bit]
+        dependent = [op for op in search.pending if op.bit == self.bit]
         others = [op for op in search.pending if op.bit != self.bit]
-        kinds, waiting, chosen = self.kinds, [op.act for op in ours], []
+        kinds, waiting, chosen = self.kinds, [op.act for op in dependent], []
         while waiting:
             act = waiting.pop()
-            near = [op for op in others if not commute(act, op.act)]
-            if near:
+            conflicting = [op for op in others if not commute(act, op.act)]
+            if conflicting:
                 others = [op for op in others if commute(act, op.act)]
-                ours += near
-                waiting += dict.fromkeys(op.act for op in near)
+                dependent += conflicting
+                waiting += dict.fromkeys(op.act for op in conflicting)
             found = [kind for kind in kinds if not commute(act, acts[kind])]
             if found:
                 kinds = [kind for kind in kinds if kind not in found]
                 chosen += found
                 waiting += [acts[kind] for kind in found]
         self.kinds = sorted(chosen)
-        return ours
+        return dependent
 
-    def go(self, frontier: list[Config]) -> None:
+    def expand(self, frontier: list[Config]) -> None:
         """Apply pending and crashed operations in every order that matters."""
         for config in frontier:
             self._enter(*config)
@@ -362,11 +365,11 @@ class _Round:
                 for next_ in after:
                     self._enter(next_, mask | other, used)
             if self.kinds:
-                self._crashed(state, mask, used)
+                self._apply_crashed(state, mask, used)
 
     def _enter(self, state: int, mask: int, used: int) -> None:
         """Add a configuration, unless it was reached with no more crashed operations. Legal read-only operations take effect at once."""
-        fitting = self.quiet.get(state)
+        fitting = self.legal_reads.get(state)
         if fitting is None:
             fitting = 0
             row = self.machine.steps[state]
@@ -376,16 +379,16 @@ class _Round:
                     after = self.machine.step(state, act)
                 if after:
                     fitting |= other
-            self.quiet[state] = fitting
+            self.legal_reads[state] = fitting
         mask |= fitting
         if mask & self.bit:
-            self.supply.keep(self.there, (state, mask ^ self.bit), used)
+            self.supply.keep(self.finished, (state, mask ^ self.bit), used)
         elif self.supply.keep(self.reached, (state, mask), used):
             self.stack.append((state, mask, used))
 
-    def _crashed(self, state: int, mask: int, used: int) -> None:
+    def _apply_crashed(self, state: int, mask: int, used: int) -> None:
         """Add the configurations reached by one crashed operation that may help a pending one."""
-        left, helps = self.supply.left(used), self.machine.helps
+        left, helps = self.supply.find_remaining(used), self.machine.helps
         wanted = [act for other, act in self.wanted if not mask & other]
         for kind in self.kinds:
             if not left[kind] or self.equal[kind] & ~mask:
@@ -396,10 +399,10 @@ class _Round:
                 after = self.machine.step(state, act)
             after = tuple(next_ for next_ in after if next_ != state)
             # `helps` assumes that the crashed op's result is unknown, so it is not asked if some results are known.
-            if after and (self.told or any(helps(state, act, want) for want in wanted)):
+            if after and (self.has_known_results or any(helps(state, act, want) for want in wanted)):
                 for next_ in after:
-                    self._enter(next_, mask, used + self.supply.one[kind])
+                    self._enter(next_, mask, used + self.supply.increment[kind])
 
-    def arrived(self) -> list[Config]:
+    def get_frontier(self) -> list[Config]:
         """Return the new frontier."""
-        return [(state, mask, used) for (state, mask), chain in self.there.items() for used in chain]
+        return [(state, mask, used) for (state, mask), chain in self.finished.items() for used in chain]

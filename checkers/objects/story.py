@@ -33,32 +33,32 @@ def next_ops(window: Window, model: Model) -> list[Next]:
     machine = Machine(model)
     found = []
     for op in [window.stuck.op, *window.stuck.pending]:
-        act = machine.act(op)
+        act = machine.intern_act(op)
         possible, impossible = [], []
         for state in window.stuck.reached[:KEPT]:
-            if machine.step(machine.state(state), act):
+            if machine.step(machine.intern_state(state), act):
                 possible.append(model.state_text(state))
             else:
-                impossible.append((model.state_text(state), model.why_not(state, machine.seen[act]) or "it is not possible there"))
+                impossible.append((model.state_text(state), model.why_not(state, machine.views[act]) or "it is not possible there"))
         found.append(Next(op, possible, impossible))
     return found
 
 
 def tell(window: Window, model: Model, following: Sequence[Next]) -> str:
     """Return the message: what happened, the state before it, and where and why every order fails."""
-    told = [op.text() for op in window.operations]
-    if len(told) > TOLD:
-        told = [*told[:2], f"… {len(told) - TOLD} more", *told[2 - TOLD :]]
+    descriptions = [op.text() for op in window.operations]
+    if len(descriptions) > TOLD:
+        descriptions = [*descriptions[:2], f"… {len(descriptions) - TOLD} more", *descriptions[2 - TOLD :]]
     start = _alternatives([_start(start, model) for start in window.starts])
     begin = f"{'At the start' if window.begin < 0 else f'After #{window.begin}'} the {model.name} {start}"
     blocked = following[0]
     reasons = list(dict.fromkeys(why for _, why in blocked.impossible))
     leaves = _alternatives([model.state_text(state) for state in window.stuck.reached])
     because = reasons[0] if len(reasons) == 1 else "in none of them is that possible"
-    helpless = [_helpless(other) for other in following[1:] if not other.possible and other.impossible][:2]
+    also_blocked = [_helpless(other) for other in following[1:] if not other.possible and other.impossible][:2]
     return (
-        f"these operations have no order that is possible for a {model.name}: {'; '.join(told)}. {begin}; "
-        f"when {window.stuck.op.text()} returns, every order of earlier ops leaves one that {leaves}, but {because}{''.join(helpless)}."
+        f"these operations have no order that is possible for a {model.name}: {'; '.join(descriptions)}. {begin}; "
+        f"when {window.stuck.op.text()} returns, every order of earlier ops leaves one that {leaves}, but {because}{''.join(also_blocked)}."
     )
 
 

@@ -21,13 +21,13 @@ class Supply:
 
         If `boundless`, operations are never used up. `beam`, unless 0, limits the number of counts kept per table entry.
         """
-        self.beam, self.cut, self.boundless = beam, False, boundless
+        self.beam, self.truncated, self.boundless = beam, False, boundless
         self.available = [0] * kinds
         self.width = most.bit_length() + 1
-        self.one = [0 if boundless else 1 << kind * self.width for kind in range(kinds)]
+        self.increment = [0 if boundless else 1 << kind * self.width for kind in range(kinds)]
         self.guard = sum(1 << kind * self.width + self.width - 1 for kind in range(kinds))
 
-    def left(self, used: int) -> list[bool]:
+    def find_remaining(self, used: int) -> list[bool]:
         """Return for each kind whether an unused operation is left."""
         field = (1 << self.width) - 1
         return [(used >> kind * self.width) & field < count for kind, count in enumerate(self.available)]
@@ -44,7 +44,7 @@ class Supply:
             if (guarded - other) & guard == guard:
                 return False
         if self.beam and len(chain) >= self.beam:
-            self.cut = True
+            self.truncated = True
             return False
         chain[:] = [other for other in chain if ((other | guard) - used) & guard != guard]
         chain.append(used)

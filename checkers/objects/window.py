@@ -50,14 +50,14 @@ def smallest(operations: Sequence[Operation], stuck: Stuck, model: Model) -> Win
     """
     end = stuck.op.ret
     part = [op if op.ret <= end else op._replace(ret=LATER) for op in operations if op.call < end]
-    shrinking = _Shrinking(part, stuck, model)
-    if len(shrinking.kept) > SMALL:
-        shrinking.leave_out_parts()
-        shrinking.leave_out_reads()
-    if len(shrinking.kept) > SMALL:
-        shrinking.begin_later()
-        shrinking.leave_out_reads()
-    return Window(shrinking.kept, shrinking.starts, shrinking.begin, shrinking.parts, shrinking.told())
+    shrinker = _Shrinking(part, stuck, model)
+    if len(shrinker.kept) > SMALL:
+        shrinker.leave_out_parts()
+        shrinker.leave_out_reads()
+    if len(shrinker.kept) > SMALL:
+        shrinker.begin_later()
+        shrinker.leave_out_reads()
+    return Window(shrinker.kept, shrinker.starts, shrinker.begin, shrinker.parts, shrinker.find_stuck())
 
 
 class _Shrinking:
@@ -69,9 +69,9 @@ class _Shrinking:
         self.parts: list[str] | None = None
         self.effort, self.tries = Effort(EFFORT), TRIES
         machine = Machine(model)
-        acts = {op.call: machine.act(op) for op in operations}
+        acts = {op.call: machine.intern_act(op) for op in operations}
         self.is_read = {call: machine.is_read[act] for call, act in acts.items()}
-        self.part = {call: model.part(machine.seen[act]) for call, act in acts.items()}
+        self.part = {call: model.part(machine.views[act]) for call, act in acts.items()}
 
     def fails(self, operations: Sequence[Operation], starts: Sequence[Start], begin: int) -> bool:
         """Return True if the operations certainly have no order."""
@@ -79,14 +79,14 @@ class _Shrinking:
         if not self.tries or self.effort.left < len(operations):
             return False
         self.tries -= 1
-        some = Effort(min(cost, self.effort.left))
-        before = some.left
+        budget = Effort(min(cost, self.effort.left))
+        before = budget.left
         try:
-            return search_model(operations, self.model, some, starts, begin) is not None
+            return search_model(operations, self.model, budget, starts, begin) is not None
         except OutOfBudget:
             return False
         finally:
-            self.effort.left -= before - max(some.left, 0) + len(operations) // 8
+            self.effort.left -= before - max(budget.left, 0) + len(operations) // 8
 
     def leave_out_parts(self) -> None:
         """Try to drop all operations on other parts of the object. This is sound only if no kept operation concerns all of it."""
@@ -98,26 +98,28 @@ class _Shrinking:
             if self.part[self.stuck.op.call] is None or not self.fails(without, self.starts, self.begin):
                 return
             self.kept = without
-        mine = self.part[self.stuck.op.call]
-        there = [part for part in dict.fromkeys(self.part[op.call] for op in self.kept) if part is not ANY_PART and part != mine]
+        stuck_part = self.part[self.stuck.op.call]
+        other_parts = [
+            part for part in dict.fromkeys(self.part[op.call] for op in self.kept) if part is not ANY_PART and part != stuck_part
+        ]
 
         def rest(without: Sequence[Hashable]) -> list[Operation]:
             gone = set(without)
             return [op for op in self.kept if self.part[op.call] not in gone]
 
-        self._leave_out(there, rest)
+        self._leave_out(other_parts, rest)
         if len(self.kept) < before:
             self.parts = list(dict.fromkeys(repr(self.part[op.call]) for op in self.kept if self.part[op.call] is not ANY_PART))
 
     def leave_out_reads(self) -> None:
         """Try to drop the read-only operations, except the one at which the search got stuck."""
-        loose = [op.call for op in self.kept if self.is_read[op.call] and op.call != self.stuck.op.call]
+        droppable = [op.call for op in self.kept if self.is_read[op.call] and op.call != self.stuck.op.call]
 
         def rest(without: Sequence[Hashable]) -> list[Operation]:
             gone = set(without)
             return [op for op in self.kept if op.call not in gone]
 
-        self._leave_out(loose, rest)
+        self._leave_out(droppable, rest)
 
     def _leave_out(self, items: Sequence[Hashable], rest: Callable[[Sequence[Hashable]], list[Operation]]) -> None:
         """Drop items in chunks of halving size while the violation remains. `rest` returns the operations without some items."""
@@ -125,21 +127,21 @@ class _Shrinking:
         while items and self.tries:
             left: list[Hashable] = []
             for start in range(0, len(items), chunk):
-                some = items[start : start + chunk]
-                without = rest(some)
+                batch = items[start : start + chunk]
+                without = rest(batch)
                 if self.fails(without, self.starts, self.begin):
                     self.kept = without
                 else:
-                    left += some
+                    left += batch
             if chunk == 1 and len(left) == len(items):
                 return
             items, chunk = left, max(1, min(chunk // 2, len(left)))
 
     def begin_later(self) -> None:
         """Try to start the window at a later return, after which few configurations were possible."""
-        some = Effort(min(20 * len(self.kept) + 500, self.effort.left))
+        budget = Effort(min(20 * len(self.kept) + 500, self.effort.left))
         try:
-            moments = starts_at(self.kept, self.model, some, self.stuck.op.call, MOMENTS)
+            moments = starts_at(self.kept, self.model, budget, self.stuck.op.call, MOMENTS)
         except OutOfBudget:
             return
         back = 1
@@ -151,13 +153,13 @@ class _Shrinking:
                 self.kept, self.starts, self.begin = after, starts, now
                 return
 
-    def told(self) -> Stuck:
+    def find_stuck(self) -> Stuck:
         """Return where the window gets stuck, with exact states if they are cheap to compute."""
         for exact in (True, False):
             try:
-                again = search_model(self.kept, self.model, EFFORT, self.starts, self.begin, exact=exact)
+                stuck = search_model(self.kept, self.model, EFFORT, self.starts, self.begin, exact=exact)
             except OutOfBudget:
                 continue
-            assert again is not None, "the window of a history that has no linearization has none"
-            return again
+            assert stuck is not None, "the window of a history that has no linearization has none"
+            return stuck
         return self.stuck

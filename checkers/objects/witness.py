@@ -37,23 +37,23 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     model = make_model(witness["model"], witness["settings"])
     calls = {quote["call"] for quote in witness["operations"]}
     objects = objects_of(history, vocabulary(model), model, witness["keyed"], witness["failed_cas"])
-    mine = next((ops for (key, _), ops in objects.items() if key == freeze(anomaly.key) and any(op.call in calls for op in ops)), [])
-    recorded = {op.call: op for op in mine}
+    object_ops = next((ops for (key, _), ops in objects.items() if key == freeze(anomaly.key) and any(op.call in calls for op in ops)), [])
+    recorded = {op.call: op for op in object_ops}
     quoted = [_quoted(recorded, quote) for quote in witness["operations"]]
     ops = [op for op in quoted if op is not None]
     if len(ops) < len(quoted) or len(calls) < len(ops) or not ops:
         return False
     begin, end, parts = witness["begin"], max((op.ret for op in ops if not op.crashed), default=-1), witness["parts"]
-    views = {op.call: act_of(op, model) for op in mine}
+    views = {op.call: act_of(op, model) for op in object_ops}
     if not model.typed:
         views = {call: plain(act) for call, act in views.items()}
-    for op in mine:
+    for op in object_ops:
         model.admit(views[op.call], f"op {op.index}")
     if parts is not None and any(
-        model.part(views[op.call]) is None and (op.call in calls or not model.reads(views[op.call])) for op in mine
+        model.part(views[op.call]) is None and (op.call in calls or not model.reads(views[op.call])) for op in object_ops
     ):
         return False
-    kept = [op for op in mine if parts is None or _on(model.part(views[op.call]), parts)]
+    kept = [op for op in object_ops if parts is None or _on(model.part(views[op.call]), parts)]
     if any(op.ret > begin and op.call < end and op.call not in calls and not model.reads(views[op.call]) for op in kept):
         return False
     earlier = [op for op in kept if op.ret <= begin]
@@ -87,7 +87,7 @@ def _reached(
 
     If `until` is given, operations that return at or after it need not take effect. Raises TooManyOrders.
     """
-    mark = (lambda state: state) if model.typed else stamp
+    state_key = (lambda state: state) if model.typed else stamp
     by_call = sorted(range(len(ops)), key=lambda i: ops[i].call)
     needed = {i for i in range(must) if not (until and ops[i].ret >= until)}
     place = {i: at for at, i in enumerate(by_call)}
@@ -101,7 +101,7 @@ def _reached(
         while begun < len(ops) and ops[by_call[begun]].call < first_return:  # nothing that is left had returned before it was called
             ready, first_return = ready | {by_call[begun]}, min(first_return, ops[by_call[begun]].ret)
             begun += 1
-        if (node := (begun, ready, mark(state))) in seen:
+        if (node := (begun, ready, state_key(state))) in seen:
             continue
         seen.add(node)
         if len(seen) > MOST:

@@ -37,14 +37,14 @@ class Orders(Invariant):
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield the `grace` with which the late orders would be in time."""
         if worst := max((ceil(anomaly.witness["late"]) for anomaly in verdict.anomalies if anomaly.type == LATE), default=0):
-            says = (
+            hint = (
                 f"an offer may take no order later than {self.grace:g} s after its end; if it may until {worst} s after: -o grace={worst}"
             )
-            yield Otherwise({"grace": worst}, says)
+            yield Otherwise({"grace": worst}, hint)
 
     def broken(self, acts: Sequence[Act], context: CheckContext) -> Iterator[Anomaly]:
         """Yield the violations of each rule in turn."""
-        shop = Shop.of(acts, context)
+        shop = Shop.from_ops(acts, context)
         yield from oversold(shop)
         yield from doubled(shop)
         yield from late(shop, self.grace)
@@ -54,12 +54,12 @@ class Orders(Invariant):
 
     def unseen(self, acts: Sequence[Act]) -> str:
         """Return why nothing can be concluded if no order or no read succeeded, else ""."""
-        lacking = [f for f in ("order", "read") if not any(act.ok and act.f == f for act in acts)]
-        return f"no {' and no '.join(lacking)} succeeded" if lacking else ""
+        missing_kinds = [f for f in ("order", "read") if not any(act.ok and act.f == f for act in acts)]
+        return f"no {' and no '.join(missing_kinds)} succeeded" if missing_kinds else ""
 
     def at_end(self, acts: Sequence[Act], context: CheckContext) -> list[AtEnd]:
         """Count the acknowledged offers, orders and latest texts that the final reads miss."""
-        return standing(Shop.of(acts, context), context.nodes) if context.phases else []
+        return standing(Shop.from_ops(acts, context), context.nodes) if context.phases else []
 
     def facts(self, acts: Sequence[Act]) -> dict[str, Any]:
         """Return the number of successful ops of each kind."""
@@ -87,7 +87,7 @@ class Shop(NamedTuple):
     shown: dict[Order, dict[Hashable, Act]]
 
     @classmethod
-    def of(cls, acts: Sequence[Act], context: CheckContext) -> Shop:
+    def from_ops(cls, acts: Sequence[Act], context: CheckContext) -> Shop:
         """Build the index from the ops."""
         reads = [act for act in acts if act.f == "read" and act.ok]
         shop = cls({act.asked["offer"]: act for act in acts if act.f == "offer"}, {}, {}, reads, _final(reads, context), {}, {})
@@ -121,16 +121,20 @@ def oversold(shop: Shop) -> Iterator[Anomaly]:
         for unit, act in units.items():
             holders.setdefault((offer, unit), {})[order] = act
     for (offer, unit), having in sorted(holders.items()):
-        proof = [op for act in having.values() for op in act.ops]
+        evidence_ops = [op for act in having.values() for op in act.ops]
         if len(having) > 1:
             who = " and ".join(f"order {order} (#{act.call}{act.place})" for order, act in having.items())
-            yield Anomaly(OVERSOLD, f"unit {unit} of {offer} was sold to {who}", proof, "twice", offer)
-        there = shop.offers[offer].asked["units"] if offer in shop.offers else None
-        if there is not None and not 0 <= unit < there:
+            yield Anomaly(OVERSOLD, f"unit {unit} of {offer} was sold to {who}", evidence_ops, "twice", offer)
+        unit_count = shop.offers[offer].asked["units"] if offer in shop.offers else None
+        if unit_count is not None and not 0 <= unit < unit_count:
             order, act = next(iter(having.items()))
-            proof = shop.offers[offer].ops + act.ops
+            evidence_ops = shop.offers[offer].ops + act.ops
             yield Anomaly(
-                OVERSOLD, f"order {order} (#{act.call}{act.place}) has unit {unit} of {offer}, which has {there}", proof, "beyond", offer
+                OVERSOLD,
+                f"order {order} (#{act.call}{act.place}) has unit {unit} of {offer}, which has {unit_count}",
+                evidence_ops,
+                "beyond",
+                offer,
             )
 
 
@@ -150,15 +154,15 @@ def late(shop: Shop, grace: float) -> Iterator[Anomaly]:
         if opened is None or not opened.ok or which not in shop.units:
             continue
         act = next((act for act in asked if act.outcome != FAIL), asked[0])
-        over = opened.ended + round((opened.asked["lasts"] * (1 + SLEW) + grace) * 1e9)
-        if act.began > over:
-            after = (act.began - over) / 1e9 + grace
+        deadline = opened.ended + round((opened.asked["lasts"] * (1 + SLEW) + grace) * 1e9)
+        if act.began > deadline:
+            after = (act.began - deadline) / 1e9 + grace
             message = (
                 f"order {order} (#{act.call}{act.place}) was taken, though it came {after:.3f} s after the end of {offer} (#{opened.call})"
             )
-            proof = next(iter(shop.units[which].values()))
+            evidence = next(iter(shop.units[which].values()))
             yield Anomaly(
-                LATE, message, opened.ops + act.ops + (proof.ops if proof is not act else []), "late", offer, witness={"late": after}
+                LATE, message, opened.ops + act.ops + (evidence.ops if evidence is not act else []), "late", offer, witness={"late": after}
             )
 
 
@@ -168,7 +172,7 @@ def missing(shop: Shop) -> Iterator[Anomaly]:
     for (offer, order), asked in shop.orders.items():
         if acknowledged := [act for act in asked if act.ok]:
             by_offer.setdefault(offer, []).append((order, min(acknowledged, key=lambda act: act.ret)))
-    told: dict[tuple[str | None, Order], Anomaly] = {}
+    reported: dict[tuple[str | None, Order], Anomaly] = {}
     for read in shop.reads:
         for offer in read.asked["offers"]:
             found = read.given["orders"].get(offer)
@@ -177,10 +181,10 @@ def missing(shop: Shop) -> Iterator[Anomaly]:
             for what, anomaly in wrong:
                 if anomaly is None:
                     continue
-                known = told.get((anomaly.kind, what))
+                known = reported.get((anomaly.kind, what))
                 if known is None or (known.type == STALE and anomaly.type != STALE):
-                    told[anomaly.kind, what] = anomaly
-    yield from told.values()
+                    reported[anomaly.kind, what] = anomaly
+    yield from reported.values()
 
 
 def _no_offer(shop: Shop, read: Act, offer: str) -> Anomaly | None:
@@ -233,11 +237,13 @@ def standing(shop: Shop, nodes: Sequence[str]) -> list[AtEnd]:
         shown = {node: read.given["orders"].get(offer) for node, read in by_node.items()}
         opened = shop.offers.get(offer)
         if opened is not None and opened.ok:
-            offers.add((offer,), {node: () if there is None else (offer,) for node, there in shown.items()}, [*answered, *nodes])
-        orders.add(asked.get(offer, ()), {node: there or () for node, there in shown.items()}, [*answered, *nodes])
+            offers.add(
+                (offer,), {node: () if offer_orders is None else (offer,) for node, offer_orders in shown.items()}, [*answered, *nodes]
+            )
+        orders.add(asked.get(offer, ()), {node: offer_orders or () for node, offer_orders in shown.items()}, [*answered, *nodes])
         for order in asked.get(offer, ()):
             latest = max((act.asked["text"] for act in shop.changes.get((offer, order), ()) if act.ok and act.ret < began), default=0)
-            having = {node: there[order]["text"] for node, there in shown.items() if there and order in there}
+            having = {node: offer_orders[order]["text"] for node, offer_orders in shown.items() if offer_orders and order in offer_orders}
             if latest and having:  # a missing order is counted as an order
                 newest = {node: (order,) if type(text) is int and text >= latest else () for node, text in having.items()}
                 texts.add((order,), newest, [])
@@ -275,9 +281,9 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
     If the rule depends on the absence of an op, all orders and changes of that offer are included.
     """
-    every = acts(history)
+    all_ops = acts(history)
     absent = anomaly.type in (LATE, PHANTOM, PHANTOM_CHANGE)
     quoted = [
-        act for act in every if act.call in anomaly.ops or (absent and act.f in ("order", "change") and act.asked["offer"] == anomaly.key)
+        act for act in all_ops if act.call in anomaly.ops or (absent and act.f in ("order", "change") and act.asked["offer"] == anomaly.key)
     ]
     return any((each.kind, each.key) == (anomaly.kind, anomaly.key) for each in Orders().broken(quoted, CheckContext()))

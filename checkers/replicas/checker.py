@@ -48,16 +48,16 @@ class Replicas:
             return findings.verdict(
                 facts, f"{counted(len(dumps), 'node has', 'nodes have')} a dump that succeeded; two are needed to compare"
             )
-        restless = _restless(all_acts, dumps)
+        changing = _restless(all_acts, dumps)
         for key in dict.fromkeys(key for dump in dumps.values() for key in dump.holds):
             values = {node: dump.holds.get(key, ABSENT) for node, dump in dumps.items()}
             if len(set(values.values())) > 1:
                 facts["differing"] += 1
-                if key in restless or EVERYTHING in restless:
+                if key in changing or EVERYTHING in changing:
                     facts["unsettled"] += 1
                 else:
                     findings.add(DIVERGENCE, (), partial(_tell, key, values, dumps))
-        return findings.verdict(facts, _why_unknown(facts, dumps, restless, context))
+        return findings.verdict(facts, _why_unknown(facts, dumps, changing, context))
 
 
 def last_dumps(all_acts: Sequence[Act]) -> dict[str, Dump]:
@@ -105,11 +105,11 @@ def _touched(act: Act) -> list[Any]:
     return [EVERYTHING]
 
 
-def _why_unknown(facts: Mapping[str, Any], dumps: Mapping[str, Dump], restless: Mapping[Any, Act], context: CheckContext) -> str:
+def _why_unknown(facts: Mapping[str, Any], dumps: Mapping[str, Dump], changing: Mapping[Any, Act], context: CheckContext) -> str:
     if missing := [node for node in context.nodes if node not in dumps]:
         return f"no dump of {', '.join(missing)} succeeded"
     if facts["unsettled"]:
-        act = next(iter(restless.values()))
+        act = next(iter(changing.values()))
         differ = counted(facts["unsettled"], "key differs", "keys differ")
         return f"{differ}, and writes to them may have come between the dumps (the first is {act.f} #{act.call})"
     return "" if any(dump.holds for dump in dumps.values()) else "all dumps are empty, so nothing was compared"
@@ -119,10 +119,10 @@ def _tell(key: Hashable, values: Mapping[str, Hashable], dumps: Mapping[str, Dum
     by_value: dict[Hashable, list[str]] = {}
     for node, value in values.items():
         by_value.setdefault(value, []).append(node)
-    said = [f"{_show(value)} on {', '.join(f'{node} (#{dumps[node].act.call})' for node in nodes)}" for value, nodes in by_value.items()]
+    parts = [f"{_show(value)} on {', '.join(f'{node} (#{dumps[node].act.call})' for node in nodes)}" for value, nodes in by_value.items()]
     ops = sorted(index for dump in dumps.values() for index in dump.act.ops)
     witness = {"key": plain(key), "dumps": {node: dump.act.call for node, dump in dumps.items()}}
-    return Anomaly(DIVERGENCE, f"{show(key)} is {'; '.join(said)}", ops, key=plain(key), witness=witness)
+    return Anomaly(DIVERGENCE, f"{show(key)} is {'; '.join(parts)}", ops, key=plain(key), witness=witness)
 
 
 def _show(value: Hashable) -> str:

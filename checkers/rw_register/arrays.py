@@ -49,8 +49,8 @@ def steps_from(columns: TxnColumns) -> Steps | None:
     write_at, write = np.empty(txns + 1, np.int64), np.empty(numbered, np.int64)
     ok = columns.outcome == OK
     ret = np.where(ok, columns.ret, NEVER)
-    made = (key, writer, reader_at, reader, write_at, write, first, latest, chain)
-    count = arrange(columns.call, ret, of_key, of_txn, kept, read_at, read, *made, NEVER)
+    outputs = (key, writer, reader_at, reader, write_at, write, first, latest, chain)
+    count = arrange(columns.call, ret, of_key, of_txn, kept, read_at, read, *outputs, NEVER)
     # Group the versions by key, each key's in order of earliest completion.
     ranked = np.flatnonzero(kept)
     ranked = ranked[np.lexsort((first[ranked], of_key[ranked]))]

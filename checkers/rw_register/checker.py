@@ -88,19 +88,21 @@ class RwRegister(StartsAs):
         """
         expected = self.consistency or model_named(context.expected or STRICT)
         if not history.by_sessions and (self.initial is None or type(self.initial) is int):
-            swift = history if self.initial is None else _from_null(history, self.initial)
-            if (first := tried(swift)).facts is not None:
+            normalized = history if self.initial is None else _from_null(history, self.initial)
+            if (first := tried(normalized)).facts is not None:
                 return compose(Counter(), [], expected, first.facts, DECIDED)
-            if not self.assumed and (verdict := refuted(swift, expected, first)) is not None:
-                return self.explained(verdict)
-        return self.explained(judge(self.from_null(read_register_txns(history)), expected, self.assumed, by_sessions=history.by_sessions))
+            if not self.assumed and (verdict := refuted(normalized, expected, first)) is not None:
+                return self.add_initial_note(verdict)
+        return self.add_initial_note(
+            judge(self.replace_initial(read_register_txns(history)), expected, self.assumed, by_sessions=history.by_sessions)
+        )
 
 
 def _from_null(history: History, initial: int) -> History:
     """Return a history that has only columns, in which the initial value is replaced by null."""
-    made = History([])
-    made.txns = None if history.txns is None else columns_from_null(history.txns, initial)
-    return made
+    result = History([])
+    result.txns = None if history.txns is None else columns_from_null(history.txns, initial)
+    return result
 
 
 def judge(txns: Sequence[Txn], expected: str, assumed: Sequence[str] = (), *, by_sessions: bool = False) -> Verdict:
@@ -129,20 +131,20 @@ def judge(txns: Sequence[Txn], expected: str, assumed: Sequence[str] = (), *, by
     if not counts and not any(reading.txn.outcome == OK for key in versions.keys.values() for reading in key.readings):
         return Verdict("unknown", reason="no transaction that read anything succeeded, so nothing was observed", facts=facts)
     violated = ruled_out(counts)
-    settled = settle(timed, expected, violated, assumed, by_sessions=by_sessions)
-    fresh = [anomaly for anomaly in settled.anomalies if anomaly.type not in counts]
-    counts.update({type_: count for type_, count in settled.counts.items() if type_ not in counts})
+    outcome = settle(timed, expected, violated, assumed, by_sessions=by_sessions)
+    new_anomalies = [anomaly for anomaly in outcome.anomalies if anomaly.type not in counts]
+    counts.update({type_: count for type_, count in outcome.counts.items() if type_ not in counts})
     decided = BY_CYCLES - OF_REAL_TIME if by_sessions else BY_CYCLES
-    return compose(counts, [*anomalies, *fresh], expected, facts, decided | settled.holds, settled.undecided)
+    return compose(counts, [*anomalies, *new_anomalies], expected, facts, decided | outcome.holds, outcome.undecided)
 
 
 def _without_versions(
     txns: Sequence[Txn], expected: str, facts: dict[str, Any], assumed: Sequence[str], reason: str, *, by_sessions: bool
 ) -> Verdict:
     """Check a history in which a value was written twice. The searches for an order need no versions and may still decide it."""
-    settled = settle(txns, expected, frozenset(), assumed, by_sessions=by_sessions)
-    if settled.counts or settled.holds:
-        return compose(Counter(settled.counts), settled.anomalies, expected, facts, frozenset(settled.holds), settled.undecided or reason)
+    outcome = settle(txns, expected, frozenset(), assumed, by_sessions=by_sessions)
+    if outcome.counts or outcome.holds:
+        return compose(Counter(outcome.counts), outcome.anomalies, expected, facts, frozenset(outcome.holds), outcome.undecided or reason)
     return Verdict("unknown", reason=reason, facts=facts)
 
 
@@ -158,12 +160,12 @@ def _twice(versions: Versions) -> str:
 
 def _add_cycles(versions: Versions, found: Dependencies, counts: Counter[str], anomalies: list[Anomaly]) -> None:
     cycles = find_cycles(versions.txns, versions.committed, found)
-    broken = fractures(versions, found.always)
+    fractured_reads = fractures(versions, found.always)
     counts.update(cycle.type for cycle in cycles)
-    counts.update({"cyclic-versions": len(found.cyclic), "fractured-read": len(broken)})
+    counts.update({"cyclic-versions": len(found.cyclic), "fractured-read": len(fractured_reads)})
     for type_ in [type_ for type_, count in counts.items() if not count]:
         del counts[type_]
     by_suffix = {"process": found.process, "realtime": found.realtime}
     anomalies += [tell_cyclic(claims) for claims in found.cyclic[:SHOWN]]
     anomalies += [tell_cycle(cycle, versions.txns, by_suffix.get(cycle.type.rpartition("-")[2], found.always)) for cycle in shown(cycles)]
-    anomalies += [tell_fracture(fracture) for fracture in sorted(broken, key=lambda one: len(one.steps))[:SHOWN]]
+    anomalies += [tell_fracture(fracture) for fracture in sorted(fractured_reads, key=lambda one: len(one.steps))[:SHOWN]]

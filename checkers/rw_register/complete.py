@@ -39,41 +39,41 @@ class Settled:
 
 def settle(txns: Sequence[Txn], expected: str, violated: frozenset[str], assumed: Sequence[str], *, by_sessions: bool) -> Settled:
     """Decide the promised model unless it is already violated. For a small history, decide the other models too."""
-    settled = Settled()
+    result = Settled()
     wanted = [expected] if expected not in violated else []
     if len(txns) <= FEW:
         wanted += [model for model in (CAUSAL, *ASKED) if model not in violated and model != expected]
     for model in wanted:
-        if model in settled.holds or model in violated:
+        if model in result.holds or model in violated:
             continue
-        why = settled.undecided
-        violated |= _causal(txns, settled, assumed) if model == CAUSAL else _orders(txns, model, settled, assumed, by_sessions, expected)
+        previous_reason = result.undecided
+        violated |= _causal(txns, result, assumed) if model == CAUSAL else _orders(txns, model, result, assumed, by_sessions, expected)
         if model != expected:
-            settled.undecided = why
-    return settled
+            result.undecided = previous_reason
+    return result
 
 
-def _causal(txns: Sequence[Txn], settled: Settled, assumed: Sequence[str]) -> frozenset[str]:
+def _causal(txns: Sequence[Txn], result: Settled, assumed: Sequence[str]) -> frozenset[str]:
     """Decide causal consistency, apart from the user's assumptions. Update `result` and return the violated models."""
     from splitbrain.checkers.weak_isolation.checker import compose
     from splitbrain.checkers.weak_isolation.levels import judge
 
     judgement = judge(txns, sessions=False)
-    if judgement.broken is not None:
-        return _take(settled, compose(judgement, CAUSAL, False))
+    if judgement.violated_level is not None:
+        return _take(result, compose(judgement, CAUSAL, False))
     if judgement.unclear is not None:  # an ambiguous read was left out, which can only hide an anomaly
-        settled.undecided = f"whether {CAUSAL} holds is not known: {compose(judgement, CAUSAL, False).reason}"
+        result.undecided = f"whether {CAUSAL} holds is not known: {compose(judgement, CAUSAL, False).reason}"
         return frozenset()
     if not _keeps(CAUSAL, assumed):
-        settled.undecided = _assumed(CAUSAL)
+        result.undecided = _assumed(CAUSAL)
         return frozenset()
-    told = [txn for txn in txns if txn.outcome == INFO and any(mop.kind == READ and mop.value is not UNSEEN for mop in txn.mops)]
-    if told and not _causal_with(txns):
-        settled.undecided = (
-            f"#{told[0].call}, whose outcome is unknown, reports what it read; nothing here decides {CAUSAL} with such reads"
+    info_readers = [txn for txn in txns if txn.outcome == INFO and any(mop.kind == READ and mop.value is not UNSEEN for mop in txn.mops)]
+    if info_readers and not _causal_with(txns):
+        result.undecided = (
+            f"#{info_readers[0].call}, whose outcome is unknown, reports what it read; nothing here decides {CAUSAL} with such reads"
         )
         return frozenset()
-    settled.holds |= implied([CAUSAL])
+    result.holds |= implied([CAUSAL])
     return frozenset()
 
 
@@ -85,29 +85,29 @@ def _causal_with(txns: Sequence[Txn]) -> bool:
     if versions.repeated is not None:  # unknown which writer of a value was observed
         return False
     committed = versions.committed
-    return judge([txn._replace(outcome=OK) if committed[txn.number] else txn for txn in txns], sessions=False).broken is None
+    return judge([txn._replace(outcome=OK) if committed[txn.number] else txn for txn in txns], sessions=False).violated_level is None
 
 
-def _orders(txns: Sequence[Txn], model: str, settled: Settled, assumed: Sequence[str], by_sessions: bool, expected: str) -> frozenset[str]:
+def _orders(txns: Sequence[Txn], model: str, result: Settled, assumed: Sequence[str], by_sessions: bool, expected: str) -> frozenset[str]:
     """Decide a model by searching for an order, apart from the user's assumptions. Update `result` and return the violated models.
 
     A model outside SEARCHABLE_MODELS is decided only if a stronger one holds.
     """
     from splitbrain.checkers.serial.checker import judge
 
-    asked = asked_for(model)
-    if asked is None:
+    searched = asked_for(model)
+    if searched is None:
         return frozenset()
-    if len(txns) > MANY and asked in NO_TIME and not by_sessions and _keeps(asked, assumed) and has_serial_order(txns, SLACKS):
-        settled.holds |= implied(["serializable"])
+    if len(txns) > MANY and searched in NO_TIME and not by_sessions and _keeps(searched, assumed) and has_serial_order(txns, SLACKS):
+        result.holds |= implied(["serializable"])
         return frozenset()
-    verdict = judge(txns, asked, by_sessions=by_sessions)
+    verdict = judge(txns, searched, by_sessions=by_sessions)
     held = implied(verdict.holds) if verdict.valid is True else frozenset()
     kept = frozenset(one for one in held if _keeps(one, assumed))
-    settled.holds |= implied(kept)
-    if model == expected and model not in settled.holds:
-        settled.undecided = _why(verdict, model, asked, bool(held))
-    return _take(settled, verdict) if verdict.valid is False else frozenset()
+    result.holds |= implied(kept)
+    if model == expected and model not in result.holds:
+        result.undecided = _why(verdict, model, searched, bool(held))
+    return _take(result, verdict) if verdict.valid is False else frozenset()
 
 
 def asked_for(model: str) -> str | None:
@@ -115,12 +115,12 @@ def asked_for(model: str) -> str | None:
     return model if model in ASKED else next((stronger for stronger in ASKED if model in implied([stronger])), None)
 
 
-def _take(settled: Settled, verdict: Verdict) -> frozenset[str]:
+def _take(result: Settled, verdict: Verdict) -> frozenset[str]:
     """Add the verdict's anomalies of types not seen so far, and return the models that they rule out."""
-    fresh = [anomaly for anomaly in verdict.anomalies if anomaly.type not in settled.counts]
-    settled.anomalies += fresh
-    settled.counts.update({anomaly.type: verdict.counts[anomaly.type] for anomaly in fresh})
-    return frozenset(model for anomaly in fresh for model in anomaly.rules_out)
+    new_anomalies = [anomaly for anomaly in verdict.anomalies if anomaly.type not in result.counts]
+    result.anomalies += new_anomalies
+    result.counts.update({anomaly.type: verdict.counts[anomaly.type] for anomaly in new_anomalies})
+    return frozenset(model for anomaly in new_anomalies for model in anomaly.rules_out)
 
 
 def _keeps(model: str, assumed: Sequence[str]) -> bool:
@@ -135,11 +135,11 @@ def _assumed(model: str) -> str:
     return f"no anomaly breaks {model}, and an order that explains all reads exists, but it may contradict what was assumed about the keys"
 
 
-def _why(verdict: Verdict, model: str, asked: str, found: bool) -> str:
+def _why(verdict: Verdict, model: str, searched: str, found: bool) -> str:
     if verdict.valid == "unknown":
-        return f"no anomaly breaks {model}; whether {asked} holds is unknown: {verdict.reason}"
+        return f"no anomaly breaks {model}; whether {searched} holds is unknown: {verdict.reason}"
     if found:
         return _assumed(model)
-    if model != asked:
-        return f"no anomaly breaks {model}, but {asked}, which would imply it, does not hold"
+    if model != searched:
+        return f"no anomaly breaks {model}, but {searched}, which would imply it, does not hold"
     return ""

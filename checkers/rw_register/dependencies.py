@@ -97,11 +97,11 @@ Edge = tuple[Txn, Txn, Why]
 
 def add_edges(edges: Edges, found: Iterable[Edge]) -> None:
     """Add the edges, skipping self-loops. Each pair of transactions keeps its first edge of the smallest kind."""
-    for first, second, why in found:
+    for first, second, evidence in found:
         if first.number != second.number:
             known = edges.get((first.number, second.number))
-            if known is None or why.kind < known.kind:
-                edges[first.number, second.number] = why
+            if known is None or evidence.kind < known.kind:
+                edges[first.number, second.number] = evidence
 
 
 def together(edges: Edges, more: Edges) -> Edges:
@@ -109,10 +109,10 @@ def together(edges: Edges, more: Edges) -> Edges:
     if not more:
         return edges
     both = dict(edges)
-    for pair, why in more.items():
+    for pair, evidence in more.items():
         known = both.get(pair)
-        if known is None or why.kind < known.kind:
-            both[pair] = why
+        if known is None or evidence.kind < known.kind:
+            both[pair] = evidence
     return both
 
 
@@ -127,9 +127,9 @@ def _reads_from(versions: Versions, key: Key) -> Iterator[Edge]:
 def _replaced(versions: Versions, key: Key, claims: Iterable[Before]) -> Iterator[Edge]:
     """Yield the ww and rw edges that follow from these claims."""
     for claim in claims:
-        following = key.version(claim.after, versions.committed)
+        following = key.committed_writer(claim.after, versions.committed)
         assert following is not None
-        writer = key.version(claim.before, versions.committed)
+        writer = key.committed_writer(claim.before, versions.committed)
         if writer is not None:
             yield writer, following, Why(WW, key.name, claim.after, claim.before, claim)
         for reader in key.readers.get(claim.before, ()):

@@ -118,14 +118,14 @@ def _is_odd(begin, end, known, f, key, value, length, null):  # type: ignore[no-
     for m in range(begin, end):
         if f[m] == WRITE or (length[m] == NULL_LENGTH and not known):
             continue
-        held = null if length[m] == NULL_LENGTH else value[m]
+        read_value = null if length[m] == NULL_LENGTH else value[m]
         for i in range(m - 1, begin - 1, -1):
             if key[i] == key[m] and (f[i] == WRITE or length[i] != NULL_LENGTH or known):
-                if held != (value[i] if f[i] == WRITE or length[i] != NULL_LENGTH else null):
+                if read_value != (value[i] if f[i] == WRITE or length[i] != NULL_LENGTH else null):
                     return True
                 break
         for i in range(m + 1, end):
-            if f[i] == WRITE and key[i] == key[m] and value[i] == held:
+            if f[i] == WRITE and key[i] == key[m] and value[i] == read_value:
                 return True
     return False
 
@@ -137,7 +137,7 @@ def sift(outcome, first, size, f, key, value, length, null, committed, shown, of
     Store (transaction, micro-op) in `strange` for each read of a value that was never written, was aborted, or was not its writer's last.
     Return the number of rows.
     """
-    noted = 0
+    recorded = 0
     for t in range(len(first)):
         if not committed[t]:
             continue
@@ -146,9 +146,9 @@ def sift(outcome, first, size, f, key, value, length, null, committed, shown, of
         for m in range(begin, end):
             v = shown[m]
             if v == NEVER_WRITTEN or (0 <= v < len(of_txn) and (not final[v] or outcome[of_txn[v]] == FAIL)):
-                strange[noted, 0], strange[noted, 1] = t, m
-                noted += 1
-    return noted
+                strange[recorded, 0], strange[recorded, 1] = t, m
+                recorded += 1
+    return recorded
 
 
 @njit(cache=True, nogil=True)
@@ -165,22 +165,22 @@ def before_writing(first, size, f, key, of_key, of_txn, kept, shown, before):  #
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _note(found, noted, call, ret, component, s, t, kind, graph, by, after, earlier):  # type: ignore[no-untyped-def]
+def _note(found, recorded, call, ret, component, s, t, kind, graph, by, after, earlier):  # type: ignore[no-untyped-def]
     """Record the edge s -> t if `found` has room, and return the number of edges, stored or not.
 
     If `component` is empty, edges that real time implies are skipped. Otherwise edges between components are skipped.
     """
     if s == t or (ret[s] < call[t] if len(component) == 0 else component[s] != component[t]):
-        return noted
-    if noted < len(found):
-        found[noted, 0], found[noted, 1], found[noted, 2] = s, t, kind
+        return recorded
+    if recorded < len(found):
+        found[recorded, 0], found[recorded, 1], found[recorded, 2] = s, t, kind
         if found.shape[1] > 3:
-            found[noted, 3], found[noted, 4], found[noted, 5], found[noted, 6] = graph, by, after, earlier
-    return noted + 1
+            found[recorded, 3], found[recorded, 4], found[recorded, 5], found[recorded, 6] = graph, by, after, earlier
+    return recorded + 1
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _replaced(found, noted, times, of_txn, read_by, graph, by, after, earlier):  # type: ignore[no-untyped-def]
+def _replaced(found, recorded, times, of_txn, read_by, graph, by, after, earlier):  # type: ignore[no-untyped-def]
     """Record the ww and rw edges of the claim that version `earlier` precedes `after`.
 
     If the writer had read the earlier version, the ww edge is left out, because it is already there as wr.
@@ -189,43 +189,43 @@ def _replaced(found, noted, times, of_txn, read_by, graph, by, after, earlier): 
     reader_at, reader = read_by
     t = of_txn[after]
     if by != OWN:
-        noted = _note(found, noted, call, ret, component, of_txn[earlier], t, WW, graph, by, after, earlier)
+        recorded = _note(found, recorded, call, ret, component, of_txn[earlier], t, WW, graph, by, after, earlier)
     for at in range(reader_at[earlier], reader_at[earlier + 1]):
-        noted = _note(found, noted, call, ret, component, reader[at], t, RW, graph, by, after, earlier)
-    return noted
+        recorded = _note(found, recorded, call, ret, component, reader[at], t, RW, graph, by, after, earlier)
+    return recorded
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _from_start(found, noted, times, of_txn, read_by, start, open_, count, most, near):  # type: ignore[no-untyped-def]
+def _from_start(found, recorded, times, of_txn, read_by, start, candidates, count, most, near):  # type: ignore[no-untyped-def]
     """Record rw edges from the readers of null to the writers of the first `count` versions in `candidates`.
 
     With more than `most` pairs, each reader gets only the first `near` writers and those around it, as in dependencies.py.
     """
     call, ret, component = times
     reader_at, reader = read_by
-    some = count * (reader_at[start + 1] - reader_at[start]) > most
+    too_many = count * (reader_at[start + 1] - reader_at[start]) > most
     for at in range(reader_at[start], reader_at[start + 1]):
         r = reader[at]
-        skip = on = end = count
-        if some:
-            place, reach = 0, count
+        head_end = window_start = end = count
+        if too_many:
+            place, upper = 0, count
             # Binary search for the reader's position among the writers.
-            while place < reach:
-                middle = (place + reach) // 2
-                if of_txn[open_[middle]] < r:
+            while place < upper:
+                middle = (place + upper) // 2
+                if of_txn[candidates[middle]] < r:
                     place = middle + 1
                 else:
-                    reach = middle
-            skip, on, end = min(count, near), max(near, place - near), min(count, place + near)
-        for i in range(skip):
-            noted = _note(found, noted, call, ret, component, r, of_txn[open_[i]], RW, ALWAYS, INITIAL, open_[i], start)
-        for i in range(on, end):
-            noted = _note(found, noted, call, ret, component, r, of_txn[open_[i]], RW, ALWAYS, INITIAL, open_[i], start)
-    return noted
+                    upper = middle
+            head_end, window_start, end = min(count, near), max(near, place - near), min(count, place + near)
+        for i in range(head_end):
+            recorded = _note(found, recorded, call, ret, component, r, of_txn[candidates[i]], RW, ALWAYS, INITIAL, candidates[i], start)
+        for i in range(window_start, end):
+            recorded = _note(found, recorded, call, ret, component, r, of_txn[candidates[i]], RW, ALWAYS, INITIAL, candidates[i], start)
+    return recorded
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _in_real_time(found, noted, times, of_txn, read_by, finals, by_return, begin, end, newest):  # type: ignore[no-untyped-def]
+def _in_real_time(found, recorded, times, of_txn, read_by, finals, by_return, begin, end, newest):  # type: ignore[no-untyped-def]
     """Record the edges between versions whose writers follow each other directly in real time, like `successive` in orders.py.
 
     Pairs within one process were recorded earlier.
@@ -247,8 +247,8 @@ def _in_real_time(found, noted, times, of_txn, read_by, finals, by_return, begin
             newest[kept] = ended
             count = kept + 1
         for i in range(count):
-            noted = _replaced(found, noted, times, of_txn, read_by, REALTIME, LATER, after, newest[i])
-    return noted
+            recorded = _replaced(found, recorded, times, of_txn, read_by, REALTIME, LATER, after, newest[i])
+    return recorded
 
 
 @njit(cache=True, nogil=True)
@@ -266,36 +266,36 @@ def edges(  # type: ignore[no-untyped-def]
     """
     call, ret, component = times
     reader_at, reader = read_by
-    open_, newest = np.empty(len(finals), np.int64), np.empty(len(finals), np.int64)
+    candidates, newest = np.empty(len(finals), np.int64), np.empty(len(finals), np.int64)
     # Per process: its last acknowledged version, valid only if stamp is the current key.
     last, stamp = np.empty(len(call), np.int64), np.full(len(call), -1, np.int64)
-    noted = 0
+    recorded = 0
     for k in range(len(final_at) - 1):
         begin, end = final_at[k], final_at[k + 1]
         for at in range(met_at[k], met_at[k + 1]):
             v = met[at]
             for place in range(reader_at[v], reader_at[v + 1]):  # wr; also from a failed writer, which is on no cycle
-                noted = _note(found, noted, call, ret, component, of_txn[v], reader[place], WR, ALWAYS, INITIAL, v, -1)
+                recorded = _note(found, recorded, call, ret, component, of_txn[v], reader[place], WR, ALWAYS, INITIAL, v, -1)
         # A version follows the one that its writer read. The others are only known to follow null.
         count = 0
         for at in range(begin, end):
             v = finals[at]
             if 0 <= before[v] < len(of_txn) and kept[before[v]]:
-                noted = _replaced(found, noted, times, of_txn, read_by, ALWAYS, OWN, v, before[v])
+                recorded = _replaced(found, recorded, times, of_txn, read_by, ALWAYS, OWN, v, before[v])
             else:
-                open_[count] = v
+                candidates[count] = v
                 count += 1
         # Then the edges from null, from process order and from real time.
-        noted = _from_start(found, noted, times, of_txn, read_by, starts[k], open_, count, most, near)
+        recorded = _from_start(found, recorded, times, of_txn, read_by, starts[k], candidates, count, most, near)
         for at in range(begin, end):
             v = finals[at]
-            one = process[of_txn[v]]
-            if stamp[one] == k:
-                noted = _replaced(found, noted, times, of_txn, read_by, PROCESS, LATER, v, last[one])
+            session = process[of_txn[v]]
+            if stamp[session] == k:
+                recorded = _replaced(found, recorded, times, of_txn, read_by, PROCESS, LATER, v, last[session])
             if outcome[of_txn[v]] == OK:
-                last[one], stamp[one] = v, k
-        noted = _in_real_time(found, noted, times, of_txn, read_by, finals, by_return, begin, end, newest)
-    return noted
+                last[session], stamp[session] = v, k
+        recorded = _in_real_time(found, recorded, times, of_txn, read_by, finals, by_return, begin, end, newest)
+    return recorded
 
 
 @njit(cache=True, nogil=True, _nrt=False)
@@ -315,7 +315,7 @@ def sights(first, size, f, key, committed, shown, of_txn, found):  # type: ignor
     transaction, the micro-op that read the other version). Return the number of rows. If it exceeds len(found), call again.
     """
     writes = len(of_txn)
-    noted = 0
+    recorded = 0
     for t in range(len(first)):
         if not committed[t]:
             continue
@@ -327,8 +327,8 @@ def sights(first, size, f, key, committed, shown, of_txn, found):  # type: ignor
                 v = shown[j]
                 if v < 0 or (v < writes and of_txn[v] == a) or not _own(a, key[j], first, size, f, key):
                     continue
-                if noted < len(found):
-                    found[noted, 0], found[noted, 2], found[noted, 3], found[noted, 4] = a, t, i, j
-                    found[noted, 1] = of_txn[v] if v < writes else -1
-                noted += 1
-    return noted
+                if recorded < len(found):
+                    found[recorded, 0], found[recorded, 2], found[recorded, 3], found[recorded, 4] = a, t, i, j
+                    found[recorded, 1] = of_txn[v] if v < writes else -1
+                recorded += 1
+    return recorded

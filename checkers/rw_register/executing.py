@@ -48,7 +48,7 @@ def execute(
         at += 1
         if state[root] == 2:
             continue
-        moment = ret[root]
+        deadline = ret[root]
         stack[0] = root
         state[root] = 1
         depth = 1
@@ -57,7 +57,7 @@ def execute(
             if steps < 0:
                 return -1
             txn = stack[depth - 1]
-            needed, there = prerequisite(
+            needed, current_version = prerequisite(
                 txn, read_at, read, write_at, write, reader_at, reader, key, writer, chain, rank_at, rank, first, last, starts, state, now,
                 waiting, head, note, noted, following,
             )  # fmt: skip
@@ -67,9 +67,9 @@ def execute(
                 attempt = 0 if count > farthest + SETTLED else attempt
                 depth -= 1
                 continue
-            soft[depth - 1] = there
+            soft[depth - 1] = current_version
             # A prerequisite can be pushed unless it is on the stack already or was invoked after the root completed.
-            if needed >= 0 and state[needed] == 0 and call[needed] < moment:
+            if needed >= 0 and state[needed] == 0 and call[needed] < deadline:
                 state[needed] = 1
                 stack[depth] = needed
                 depth += 1
@@ -130,10 +130,10 @@ def mend(chosen, count, stack, soft, writer, place, note, noted, of, following, 
 
 def replay(order, call, ret, due, read_at, read, write_at, write, key, now, done):
     """Return whether the order is valid: each acknowledged transaction once, within its interval, and every read sees the last write."""
-    moment = call[order[0]] if len(order) else 0
+    deadline = call[order[0]] if len(order) else 0
     for txn in order:
-        moment = max(moment, call[txn])
-        if moment >= ret[txn] or done[txn]:
+        deadline = max(deadline, call[txn])
+        if deadline >= ret[txn] or done[txn]:
             return False
         done[txn] = 1
         for at in range(read_at[txn], read_at[txn + 1]):
@@ -153,8 +153,8 @@ def places(due, rank, starts, due_place, rank_place, now):
         due_place[due[place]] = place
     for place in range(len(rank)):
         rank_place[rank[place]] = place
-    for name in range(len(now)):
-        now[name] = starts + name
+    for key_number in range(len(now)):
+        now[key_number] = starts + key_number
 
 
 def wrong_turn(
@@ -235,9 +235,9 @@ def take_back(txn, read_at, read, write_at, write, reader_at, key, rank_place, s
     """Undo the execution of a transaction."""
     state[txn] = 0
     for at in range(write_at[txn], write_at[txn + 1]):
-        name = key[write[at]]
-        now[name] = was[at]
-        head[name] = min(head[name], rank_place[write[at]])
+        key_number = key[write[at]]
+        now[key_number] = was[at]
+        head[key_number] = min(head[key_number], rank_place[write[at]])
     for at in range(read_at[txn], read_at[txn + 1]):
         waiting[read[at]] = reader_at[read[at]]
 
@@ -266,22 +266,22 @@ def prerequisite(
         one = following[one]
     for at in range(write_at[txn], write_at[txn + 1]):
         version = write[at]
-        name = key[version]
-        while head[name] < rank_at[name + 1] and state[writer[rank[head[name]]]] == 2:
-            head[name] += 1
+        key_number = key[version]
+        while head[key_number] < rank_at[key_number + 1] and state[writer[rank[head[key_number]]]] == 2:
+            head[key_number] += 1
         # Then, for each key that it writes, the versions of other chains that real time puts first.
-        for place in range(head[name], rank_at[name + 1]):
+        for place in range(head[key_number], rank_at[key_number + 1]):
             other = rank[place]
             if first[other] >= last[version]:
                 break
             if chain[other] != chain[version] and state[writer[other]] != 2:
                 return writer[other], -1
         # Last, the remaining readers of the version that it would overwrite: the soft dependencies.
-        there = now[name]
-        while waiting[there] < reader_at[there + 1] and state[reader[waiting[there]]] == 2:
-            waiting[there] += 1
-        for place in range(waiting[there], reader_at[there + 1]):
+        current_version = now[key_number]
+        while waiting[current_version] < reader_at[current_version + 1] and state[reader[waiting[current_version]]] == 2:
+            waiting[current_version] += 1
+        for place in range(waiting[current_version], reader_at[current_version + 1]):
             other = reader[place]
             if other != txn and state[other] != 2:
-                return other, there
+                return other, current_version
     return -1, -1

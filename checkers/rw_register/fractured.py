@@ -60,25 +60,25 @@ def fractures(versions: Versions, always: Edges) -> list[Fracture]:
     """Return the fractured reads: those with a read of null, one per reader, and then a shortest cycle for each component."""
     wrote = _written(versions)
     found: list[Fracture] = []
-    order: dict[tuple[int, int], Why | Demand] = {pair: why for pair, why in always.items() if why.kind != RW}
+    order: dict[tuple[int, int], Why | Demand] = {pair: evidence for pair, evidence in always.items() if evidence.kind != RW}
     for number, seen in _sights(versions).items():
         reader = versions.txns[number]
         read = _reads(versions, reader)
-        over_null: Fracture | None = None
-        for sight in seen if len(read) > 1 else ():
-            own = wrote.get(sight.writer.number, {})
+        null_fracture: Fracture | None = None
+        for observed in seen if len(read) > 1 else ():
+            own = wrote.get(observed.writer.number, {})
             for key, value in read:
                 if key not in own:
                     continue
                 if value is None:
-                    over_null = over_null or torn_over_null(sight, reader, key, own[key])
+                    null_fracture = null_fracture or torn_over_null(observed, reader, key, own[key])
                     continue
                 write = versions.keys[key].writes.get(value)
-                if write is not None and write.txn is not sight.writer and versions.committed[write.txn.number]:
-                    demand = Demand(WW, key, value, reader, sight.key, sight.value)
-                    order.setdefault((sight.writer.number, write.txn.number), demand)
-        if over_null is not None:
-            found.append(over_null)
+                if write is not None and write.txn is not observed.writer and versions.committed[write.txn.number]:
+                    demand = Demand(WW, key, value, reader, observed.key, observed.value)
+                    order.setdefault((observed.writer.number, write.txn.number), demand)
+        if null_fracture is not None:
+            found.append(null_fracture)
     following: list[list[int]] = [[] for _ in versions.txns]
     for source, target in order:
         following[source].append(target)
@@ -136,7 +136,7 @@ def broken_orders(txns: Sequence[Txn], order: Mapping[tuple[int, int], Why | Dem
         assert path is not None
         first = path.index(min(path))
         steps = [(members[source], members[target]) for source, _, target in path[first:] + path[:first]]
-        proved = [(txns[source], order[source, target], txns[target]) for source, target in steps]
-        if any(isinstance(why, Demand) for _, why, _ in proved):
-            found.append(Fracture(proved))
+        explained_steps = [(txns[source], order[source, target], txns[target]) for source, target in steps]
+        if any(isinstance(evidence, Demand) for _, evidence, _ in explained_steps):
+            found.append(Fracture(explained_steps))
     return found

@@ -109,32 +109,32 @@ def judge_columns(
     `steps` is the input of the failed search for a serial order, and `ended` the positions where it failed. A history of at most `few`
     transactions is left to the caller, which also decides the other models.
     """
-    noted = _note(columns)
-    if noted is None or len(columns.call) <= few:
+    index = _note(columns)
+    if index is None or len(columns.call) <= few:
         return None
     txns = Cast(columns)
-    findings = _phenomena(columns, noted, txns)
-    found = _dependencies(columns, noted, txns)
-    broken = _fractures(columns, noted, txns)
-    if found is None or broken is None:
+    findings = _phenomena(columns, index, txns)
+    found = _dependencies(columns, index, txns)
+    fractured_reads = _fractures(columns, index, txns)
+    if found is None or fractured_reads is None:
         return None
     parts, graphs = found
     cycles = [] if parts is None else cycles_in(txns, _members(parts.component, parts.cyclic), parts.rank.tolist(), graphs)
     counts = Counter(finding.type for finding in findings)
     counts.update(cycle.type for cycle in cycles)
-    counts.update({"fractured-read": len(broken)} if broken else {})
-    more = Settled() if expected in ruled_out(counts) else _settled(txns, expected, steps, ended)
-    if more is None:
+    counts.update({"fractured-read": len(fractured_reads)} if fractured_reads else {})
+    searched = Settled() if expected in ruled_out(counts) else _settled(txns, expected, steps, ended)
+    if searched is None:
         return None
     anomalies = [tell_finding(finding) for finding in first_of_each(findings, SHOWN)]
     by_suffix = {"process": graphs.process, "realtime": graphs.realtime}
     anomalies += [tell_cycle(cycle, txns, by_suffix.get(cycle.type.rpartition("-")[2], graphs.always)) for cycle in shown(cycles)]
-    anomalies += [tell_fracture(fracture) for fracture in sorted(broken, key=lambda one: len(one.steps))[:SHOWN]]
-    anomalies += more.anomalies
-    counts.update(more.counts)
+    anomalies += [tell_fracture(fracture) for fracture in sorted(fractured_reads, key=lambda one: len(one.steps))[:SHOWN]]
+    anomalies += searched.anomalies
+    counts.update(searched.counts)
     outcomes = Counter(columns.outcome.tolist())
-    facts: dict[str, Any] = {"txns": len(txns), "ok": outcomes[1], "fail": outcomes[2], "info": outcomes[3], "keys": len(noted.names)}
-    return compose(counts, anomalies, expected, facts, BY_READS | more.holds)
+    facts: dict[str, Any] = {"txns": len(txns), "ok": outcomes[1], "fail": outcomes[2], "info": outcomes[3], "keys": len(index.names)}
+    return compose(counts, anomalies, expected, facts, BY_READS | searched.holds)
 
 
 def _settled(txns: Cast, expected: str, steps: Steps | None, ended: tuple[int, int]) -> Settled | None:
@@ -172,8 +172,8 @@ def _note(columns: TxnColumns) -> Noted | None:
     numbered = int((table >= 0).sum())  # the columns also hold micro-ops that no transaction refers to
     of_key, of_value, of_txn, final = of_key[:numbered], of_value[:numbered], of_txn[:numbered], final[:numbered]
     committed, shown, rank = np.zeros(txns, np.bool_), np.full(len(columns.f), UNREAD, np.int64), np.full(keys, -1, np.int64)
-    held = (columns.value, columns.length, NULL, table, of_key, of_value, of_txn)
-    if not commit(columns.outcome, *row, *held, committed, shown, rank):
+    value_columns = (columns.value, columns.length, NULL, table, of_key, of_value, of_txn)
+    if not commit(columns.outcome, *row, *value_columns, committed, shown, rank):
         return None
     kept = final & committed[of_txn]
     before = np.empty(numbered, np.int64)
@@ -186,40 +186,40 @@ def _note(columns: TxnColumns) -> Noted | None:
     return Noted(of_key, of_value, of_txn, final, kept, committed, shown, before, (reader_at, reader), met_at, met, rank, names)
 
 
-def _phenomena(columns: TxnColumns, noted: Noted, txns: Cast) -> list[Finding]:
+def _phenomena(columns: TxnColumns, index: Noted, txns: Cast) -> list[Finding]:
     """Return the same phenomena as phenomena.py, by building `Key` objects with only the suspicious versions."""
     import numpy as np
 
     from splitbrain.checkers.rw_register.edge_kernels import sift
     from splitbrain.harness.history.columns import NULL
 
-    odd, strange = np.zeros(len(txns), np.bool_), np.empty((int((noted.shown >= -1).sum()), 2), np.int64)
+    suspect, bad_reads = np.zeros(len(txns), np.bool_), np.empty((int((index.shown >= -1).sum()), 2), np.int64)
     count = sift(
-        columns.outcome, columns.first, columns.size, columns.f, columns.key, columns.value, columns.length, NULL, noted.committed,
-        noted.shown, noted.of_txn, noted.final, odd, strange,
+        columns.outcome, columns.first, columns.size, columns.f, columns.key, columns.value, columns.length, NULL, index.committed,
+        index.shown, index.of_txn, index.final, suspect, bad_reads,
     )  # fmt: skip
-    findings = [finding for number in np.flatnonzero(odd).tolist() for finding in of_transaction(txns[number])]
+    findings = [finding for number in np.flatnonzero(suspect).tolist() for finding in of_transaction(txns[number])]
     keys: dict[int, Key] = {}
-    for number, at in strange[:count].tolist():
+    for number, at in bad_reads[:count].tolist():
         value = columns.element(columns.value[at])
         known = _key(columns, keys, int(columns.key[at])).readers.setdefault(value, [])
         if not known or known[-1] is not txns[number]:
             known.append(txns[number])
-        if (write := int(noted.shown[at])) >= 0:
-            keys[int(columns.key[at])].writes[value] = Write(txns[int(noted.of_txn[write])], bool(noted.final[write]))
+        if (write := int(index.shown[at])) >= 0:
+            keys[int(columns.key[at])].writes[value] = Write(txns[int(index.of_txn[write])], bool(index.final[write]))
     # Lost updates: versions that several transactions read and then overwrote.
-    updates = np.flatnonzero(noted.kept & (noted.before >= 0))
-    of_version = noted.before[updates]
-    several = np.bincount(of_version, minlength=len(noted.read_by[0]))[of_version] > 1
+    updates = np.flatnonzero(index.kept & (index.before >= 0))
+    of_version = index.before[updates]
+    several = np.bincount(of_version, minlength=len(index.read_by[0]))[of_version] > 1
     for write, version in zip(updates[several].tolist(), of_version[several].tolist(), strict=True):
-        key = _key(columns, keys, int(noted.of_key[write]))
-        value = columns.element(noted.of_value[version]) if version < len(noted.of_txn) else None
+        key = _key(columns, keys, int(index.of_key[write]))
+        value = columns.element(index.of_value[version]) if version < len(index.of_txn) else None
         if value is not None and value not in key.writes:
-            key.writes[value] = Write(txns[int(noted.of_txn[version])], True)
+            key.writes[value] = Write(txns[int(index.of_txn[version])], True)
         known = key.readers.setdefault(value, [])
         if value is None or (key.writes[value].final and key.writes[value].txn.outcome != FAIL):  # else all its readers were added above
-            known.append(txns[int(noted.of_txn[write])])
-    return findings + [finding for number in sorted(keys, key=lambda one: int(noted.rank[one])) for finding in of_key(keys[number])]
+            known.append(txns[int(index.of_txn[write])])
+    return findings + [finding for number in sorted(keys, key=lambda one: int(index.rank[one])) for finding in of_key(keys[number])]
 
 
 def _key(columns: TxnColumns, keys: dict[int, Key], number: int) -> Key:
@@ -228,46 +228,46 @@ def _key(columns: TxnColumns, keys: dict[int, Key], number: int) -> Key:
     return keys[number]
 
 
-def _dependencies(columns: TxnColumns, noted: Noted, txns: Cast) -> tuple[Components | None, Dependencies] | None:
+def _dependencies(columns: TxnColumns, index: Noted, txns: Cast) -> tuple[Components | None, Dependencies] | None:
     """Return the components (None without a cycle) and the edges inside them, or None if there are too many edges."""
     import numpy as np
 
-    plain = _edges(columns, noted, np.empty(0, np.int32), 3)
+    plain = _edges(columns, index, np.empty(0, np.int32), 3)
     if plain is None:
         return None
     graph = Graph(len(txns), plain[:, 0].astype(np.int32), plain[:, 1].astype(np.int32), plain[:, 2].astype(np.int8))
     if is_forward(graph, columns.call, columns.ret):
         return None, Dependencies({}, {}, {}, [])
-    parts = components_of(graph, len(columns.kind), columns.call, columns.ret, noted.committed)
-    rows = _edges(columns, noted, parts.component, 7)
+    parts = components_of(graph, len(columns.kind), columns.call, columns.ret, index.committed)
+    rows = _edges(columns, index, parts.component, 7)
     if rows is None:
         return None
     graphs: list[Edges] = [{}, {}, {}]
     for place, edges in enumerate(graphs):
-        add_edges(edges, _named(columns, noted, txns, rows[rows[:, 3] == place]))
+        add_edges(edges, _named(columns, index, txns, rows[rows[:, 3] == place]))
     process = together(graphs[0], graphs[1])
     return parts, Dependencies(graphs[0], process, together(process, graphs[2]), [])
 
 
-def _edges(columns: TxnColumns, noted: Noted, component: Shorts, width: int) -> Ints | None:
+def _edges(columns: TxnColumns, index: Noted, component: Shorts, width: int) -> Ints | None:
     """Run the edge kernel with rows of `width` columns, growing the array as needed. Return None if there are too many rows."""
     import numpy as np
 
     from splitbrain.checkers.rw_register.edge_kernels import edges
 
     call, ret = columns.call, columns.ret
-    finals = np.flatnonzero(noted.kept)
-    ranks = noted.rank[noted.of_key[finals]]
-    by_return = finals[np.lexsort((ret[noted.of_txn[finals]], ranks))]
+    finals = np.flatnonzero(index.kept)
+    ranks = index.rank[index.of_key[finals]]
+    by_return = finals[np.lexsort((ret[index.of_txn[finals]], ranks))]
     finals = finals[np.argsort(ranks, kind="stable")]
-    final_at = np.concatenate(([0], np.cumsum(np.bincount(ranks, minlength=len(noted.names)))))
+    final_at = np.concatenate(([0], np.cumsum(np.bincount(ranks, minlength=len(index.names)))))
     _, process = np.unique(columns.process[call], return_inverse=True)
-    starts = len(noted.of_txn) + noted.names
+    starts = len(index.of_txn) + index.names
     found = np.empty((1 << 16 if width > 3 else 2 * len(columns.f) + 1024, width), np.int64)
     while True:
         count = edges(
-            (call, ret, component), columns.outcome, process, noted.of_txn, noted.kept, noted.before, noted.read_by,
-            noted.met, noted.met_at, finals, by_return, final_at, starts, MOST_PAIRS, NEAR, found,
+            (call, ret, component), columns.outcome, process, index.of_txn, index.kept, index.before, index.read_by,
+            index.met, index.met_at, finals, by_return, final_at, starts, MOST_PAIRS, NEAR, found,
         )  # fmt: skip
         if count > MOST_EDGES * (10 if width == 3 else 1):
             return None
@@ -276,14 +276,14 @@ def _edges(columns: TxnColumns, noted: Noted, component: Shorts, width: int) -> 
         found = np.empty((count, width), np.int64)
 
 
-def _named(columns: TxnColumns, noted: Noted, txns: Cast, rows: Ints) -> Iterator[Edge]:
+def _named(columns: TxnColumns, index: Noted, txns: Cast, rows: Ints) -> Iterator[Edge]:
     """Decode rows of the edge kernel into edges with their evidence."""
     for source, target, kind, graph, by, after, before in rows.tolist():
-        key, value = columns.key_name(noted.of_key[after]), columns.element(noted.of_value[after])
+        key, value = columns.key_name(index.of_key[after]), columns.element(index.of_value[after])
         if kind == WR or by == 0:
             yield txns[source], txns[target], Why(kind, key, value)
             continue
-        earlier, writer, following = columns.element(noted.of_value[before]), int(noted.of_txn[before]), txns[int(noted.of_txn[after])]
+        earlier, writer, following = columns.element(index.of_value[before]), int(index.of_txn[before]), txns[int(index.of_txn[after])]
         source_of = (OWN, PROCESS_ORDER, REAL_TIME)[graph]
         claim = Before(earlier, value, source_of, following if graph == 0 else txns[writer], following)
         yield txns[source], txns[target], Why(kind, key, value, earlier, claim)
@@ -298,44 +298,46 @@ def _members(component: Shorts, cyclic: Flags) -> list[list[int]]:
     return list(groups.values())
 
 
-def _fractures(columns: TxnColumns, noted: Noted, txns: Cast) -> list[Fracture] | None:
+def _fractures(columns: TxnColumns, index: Noted, txns: Cast) -> list[Fracture] | None:
     """Return the same fractured reads as fractured.py, or None if there are too many edges."""
     import numpy as np
 
-    reader_at, reader = noted.read_by
-    writes = len(noted.of_txn)
+    reader_at, reader = index.read_by
+    writes = len(index.of_txn)
     # Build the graph of wr edges and demands. `writer` is parallel to `reader`, up to the readers of null.
-    writer = noted.of_txn[np.repeat(np.arange(writes), np.diff(reader_at[: writes + 1]))]
-    known = noted.committed[writer]
-    seen = _sights(columns, noted)
+    writer = index.of_txn[np.repeat(np.arange(writes), np.diff(reader_at[: writes + 1]))]
+    known = index.committed[writer]
+    seen = _sights(columns, index)
     demands = seen[seen[:, 1] >= 0]
     source, target = np.concatenate((writer[known], demands[:, 0])), np.concatenate((reader[: len(writer)][known], demands[:, 1]))
     component = strong(len(txns), source.astype(np.int32), target.astype(np.int32))
     cyclic = np.bincount(component)[component] > 1
     order: dict[tuple[int, int], Why | Demand] = {}
     if cyclic.any():
-        rows = _edges(columns, noted, component, 7)
+        rows = _edges(columns, index, component, 7)
         if rows is None:
             return None
         reads: Edges = {}
-        add_edges(reads, _named(columns, noted, txns, rows[rows[:, 2] == WR]))
+        add_edges(reads, _named(columns, index, txns, rows[rows[:, 2] == WR]))
         order.update(reads)
     # Keep the reads of null and the demands on cycles, and visit them in the order of the plain rules.
-    torn = seen[(seen[:, 1] < 0) | (component[seen[:, 0]] == component[seen[:, 1]])]
-    over_null: dict[int, Fracture] = {}
-    ranks = noted.rank[columns.key[torn[:, 3]]]
-    for first, other, number, at, held in torn[np.lexsort((torn[:, 3], ranks, torn[:, 4], torn[:, 0], torn[:, 2]))].tolist():
-        key, value = columns.key_name(columns.key[held]), columns.element(columns.value[held])
-        sight = Sight(txns[first], columns.key_name(columns.key[at]), columns.element(columns.value[at]))
+    relevant = seen[(seen[:, 1] < 0) | (component[seen[:, 0]] == component[seen[:, 1]])]
+    null_fractures: dict[int, Fracture] = {}
+    ranks = index.rank[columns.key[relevant[:, 3]]]
+    for first, other, number, at, other_mop in relevant[
+        np.lexsort((relevant[:, 3], ranks, relevant[:, 4], relevant[:, 0], relevant[:, 2]))
+    ].tolist():
+        key, value = columns.key_name(columns.key[other_mop]), columns.element(columns.value[other_mop])
+        observed = Sight(txns[first], columns.key_name(columns.key[at]), columns.element(columns.value[at]))
         if other >= 0:
-            order.setdefault((first, other), Demand(WW, key, value, txns[number], sight.key, sight.value))
-        elif number not in over_null:
-            own = next(mop.value for mop in reversed(sight.writer.mops) if mop.kind == WRITE and mop.key == key)
-            over_null[number] = torn_over_null(sight, txns[number], key, own)
-    return [*over_null.values(), *broken_orders(txns, order, _members(component, cyclic))]
+            order.setdefault((first, other), Demand(WW, key, value, txns[number], observed.key, observed.value))
+        elif number not in null_fractures:
+            own = next(mop.value for mop in reversed(observed.writer.mops) if mop.kind == WRITE and mop.key == key)
+            null_fractures[number] = torn_over_null(observed, txns[number], key, own)
+    return [*null_fractures.values(), *broken_orders(txns, order, _members(component, cyclic))]
 
 
-def _sights(columns: TxnColumns, noted: Noted) -> Ints:
+def _sights(columns: TxnColumns, index: Noted) -> Ints:
     """Run the kernel that finds partial views of a transaction, growing the array as needed."""
     import numpy as np
 
@@ -344,7 +346,7 @@ def _sights(columns: TxnColumns, noted: Noted) -> Ints:
     found = np.empty((len(columns.call), 5), np.int64)
     while True:
         row = (columns.first, columns.size, columns.f, columns.key)
-        count = sights(*row, noted.committed, noted.shown, noted.of_txn, found)
+        count = sights(*row, index.committed, index.shown, index.of_txn, found)
         if count <= len(found):
             return found[:count]
         found = np.empty((count, 5), np.int64)

@@ -44,12 +44,12 @@ def note_writes(outcome, first, size, f, key, value, null, table, of_key, of_val
             place = slot(table, key[at], value[at], of_key, of_value)
             if table[place] >= 0 or value[at] == null:
                 return False
-            name = key[at]
-            if stamp[name] == txn:
-                final[last[name]] = False
-            stamp[name], last[name] = txn, count
+            key_number = key[at]
+            if stamp[key_number] == txn:
+                final[last[key_number]] = False
+            stamp[key_number], last[key_number] = txn, count
             table[place] = count
-            of_key[count], of_value[count], of_txn[count], final[count] = name, value[at], txn, True
+            of_key[count], of_value[count], of_txn[count], final[count] = key_number, value[at], txn, True
             count += 1
     return True
 
@@ -70,26 +70,26 @@ def note_reads(  # type: ignore[no-untyped-def]
             continue
         committed[txn] = True
         for at in range(first[txn], first[txn] + size[txn]):
-            name = key[at]
-            held = value[at]
+            key_number = key[at]
+            seen_value = value[at]
             if f[at] != WRITE:
                 if length[at] == NULL_LENGTH:
-                    held = null
+                    seen_value = null
                 elif length[at] != SCALAR:
                     return False
-                if stamp[name] == txn:
-                    if state[name] != held:
+                if stamp[key_number] == txn:
+                    if state[key_number] != seen_value:
                         return False
                     continue
-                version = writes + name
-                if held != null:
-                    version = table[slot(table, name, held, of_key, of_value)]
+                version = writes + key_number
+                if seen_value != null:
+                    version = table[slot(table, key_number, seen_value, of_key, of_value)]
                     if version < 0 or not final[version] or of_txn[version] == txn or outcome[of_txn[version]] == FAIL:
                         return False
                     committed[of_txn[version]] = True
                 read[count] = version
                 count += 1
-            stamp[name], state[name] = txn, held
+            stamp[key_number], state[key_number] = txn, seen_value
     read_at[len(outcome)] = count
     for txn in range(len(outcome)):
         # The reads of a committed transaction with unknown outcome would count too, which this path does not support.
@@ -134,9 +134,9 @@ def arrange(call, ret, of_key, of_txn, kept, read_at, read, key, writer, reader_
                     chain[head(chain, write[w])] = head(chain, version)
     for version in range(len(key)):
         # Gather `first` and `last` at each chain's representative; the next loop copies them to all members.
-        one = head(chain, version)
-        chain[version] = one
-        first[one], last[one] = min(first[one], first[version]), max(last[one], last[version])
+        root = head(chain, version)
+        chain[version] = root
+        first[root], last[root] = min(first[root], first[version]), max(last[root], last[version])
     for version in range(len(key)):
         first[version], last[version] = first[chain[version]], last[chain[version]]
     return count

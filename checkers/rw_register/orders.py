@@ -66,14 +66,14 @@ def assumed_order(versions: Versions, key: Key, assumed: Sequence[str], cyclic: 
         if source not in assumed:
             continue
         known = {(claim.before, claim.after) for claim in kept}
-        fresh: dict[tuple[Hashable, Hashable], Before] = {}
+        new_claims: dict[tuple[Hashable, Hashable], Before] = {}
         for claim in sources[source](versions, key):
             if (claim.before, claim.after) not in known:
-                fresh.setdefault((claim.before, claim.after), claim)
-        together = [*kept, *fresh.values()]
-        contradiction = _contradiction(key, together)
+                new_claims.setdefault((claim.before, claim.after), claim)
+        combined = [*kept, *new_claims.values()]
+        contradiction = _contradiction(key, combined)
         if contradiction is None:
-            kept = together
+            kept = combined
         else:
             cyclic.append(CyclicVersions(key.name, contradiction))
     return kept
@@ -83,18 +83,18 @@ def read_before_write(versions: Versions, key: Key) -> Iterator[Before]:
     """Yield a claim for each committed transaction that read one version of the key and then wrote another."""
     for _, txn in key.finals:
         read, written = external_read(txn, key.name), external_write(txn, key.name)
-        if read is not UNSEEN and read is not None and read != written and key.version(read, versions.committed) is not None:
+        if read is not UNSEEN and read is not None and read != written and key.committed_writer(read, versions.committed) is not None:
             yield Before(read, written, OWN, txn, txn)
 
 
 def of_each_process(key: Key) -> Iterator[Before]:
     """Yield claims for the versions that one process wrote in succession."""
-    lines: dict[int, list[tuple[Hashable, Txn]]] = {}
+    sessions: dict[int, list[tuple[Hashable, Txn]]] = {}
     for value, txn in key.finals:
-        lines.setdefault(txn.process, []).append((value, txn))
-    for line in lines.values():
-        line.sort(key=lambda version: version[1].call)
-        for (before, first), (after, second) in _after_acknowledged(line):
+        sessions.setdefault(txn.process, []).append((value, txn))
+    for session in sessions.values():
+        session.sort(key=lambda version: version[1].call)
+        for (before, first), (after, second) in _after_acknowledged(session):
             yield Before(before, after, PROCESS_ORDER, first, second)
 
 
@@ -125,13 +125,13 @@ def successive(txns: Iterable[Txn]) -> Iterator[tuple[Txn, Txn]]:
             newest.append(txn)
 
 
-def _after_acknowledged(line: Sequence[tuple[Hashable, Txn]]) -> Iterator[tuple[tuple[Hashable, Txn], tuple[Hashable, Txn]]]:
+def _after_acknowledged(session: Sequence[tuple[Hashable, Txn]]) -> Iterator[tuple[tuple[Hashable, Txn], tuple[Hashable, Txn]]]:
     """Pair each version of a process with the last acknowledged one before it.
 
     A transaction with unknown outcome may take effect later, so it precedes nothing.
     """
     last: tuple[Hashable, Txn] | None = None
-    for version in line:
+    for version in session:
         if last is not None:
             yield last, version
         if version[1].outcome == OK:
@@ -150,11 +150,11 @@ def _touching(versions: Versions, key: Key) -> list[Txn]:
 
 
 def _by_process(versions: Versions, key: Key) -> Iterator[Before]:
-    lines: dict[int, list[_Shown]] = {}
-    for shown in _shown(versions, key):
-        lines.setdefault(shown.txn.process, []).append(shown)
-    for line in lines.values():
-        yield from _in_turn(line, SEQUENTIAL)
+    sessions: dict[int, list[_Shown]] = {}
+    for access in _shown(versions, key):
+        sessions.setdefault(access.txn.process, []).append(access)
+    for session in sessions.values():
+        yield from _in_turn(session, SEQUENTIAL)
 
 
 def _by_real_time(versions: Versions, key: Key) -> Iterator[Before]:
@@ -173,38 +173,38 @@ def _shown(versions: Versions, key: Key) -> list[_Shown]:
     """Return the first and last version of the key for each transaction that uses it, in order of invocation."""
 
     def version(value: Hashable) -> Hashable:
-        return value if value is None or key.version(value, versions.committed) is not None else UNSEEN
+        return value if value is None or key.committed_writer(value, versions.committed) is not None else UNSEEN
 
-    shown = []
+    accesses = []
     for txn in _touching(versions, key):
         read, written = external_read(txn, key.name), external_write(txn, key.name)
-        shown.append(_Shown(txn, version(written if read is UNSEEN else read), version(read if written is UNSEEN else written)))
-    return shown
+        accesses.append(_Shown(txn, version(written if read is UNSEEN else read), version(read if written is UNSEEN else written)))
+    return accesses
 
 
-def _in_turn(shown: Sequence[_Shown], source: str) -> Iterator[Before]:
+def _in_turn(accesses: Sequence[_Shown], source: str) -> Iterator[Before]:
     """Yield the claims within each transaction and from it to its direct successors, omitting implied claims."""
 
     def end(txn: Txn) -> int:
         return NEVER if txn.outcome != OK else txn.call if source == SEQUENTIAL else txn.ret  # one process's calls never overlap
 
-    targets = [one for one in shown if one.first is not UNSEEN]
+    targets = [one for one in accesses if one.first is not UNSEEN]
     calls = [one.txn.call for one in targets]
-    for one in shown:
+    for one in accesses:
         if one.last is UNSEEN:
             continue
         if one.first is not UNSEEN and one.first is not None and one.first != one.last:
             yield Before(one.first, one.last, source, one.txn, one.txn)
         # `earliest_end` is the first completion among the successors so far. Anything invoked after it is not a direct
         # successor.
-        least = NEVER
+        earliest_end = NEVER
         for at in range(bisect_right(calls, end(one.txn)), len(targets)):
             target = targets[at]
-            if target.txn.call > least:
+            if target.txn.call > earliest_end:
                 break
             if target.first != one.last:
                 yield Before(one.last, target.first, source, one.txn, target.txn)
-            least = min(least, end(target.txn))  # a transaction with a first version has a last one
+            earliest_end = min(earliest_end, end(target.txn))  # a transaction with a first version has a last one
 
 
 def _contradiction(key: Key, claims: Sequence[Before]) -> list[Before] | None:
@@ -217,11 +217,11 @@ def _contradiction(key: Key, claims: Sequence[Before]) -> list[Before] | None:
         if claim.after is None:
             return [claim]
     following: list[list[int]] = [[] for _ in values]
-    proof: dict[tuple[int, int], Before] = {}
+    claim_of: dict[tuple[int, int], Before] = {}
     for claim in claims:
         pair = values[claim.before], values[claim.after]
         following[pair[0]].append(pair[1])
-        proof.setdefault(pair, claim)
+        claim_of.setdefault(pair, claim)
     component = strong_components(following)
     sizes: dict[int, int] = {}
     for number in component:
@@ -231,7 +231,7 @@ def _contradiction(key: Key, claims: Sequence[Before]) -> list[Before] | None:
         if sizes[component[start]] > 1:
             path = _round(following, component, start)
             best = path if best is None or len(path) < len(best) else best
-    return None if best is None else [proof[pair] for pair in pairwise([*best, best[0]])]
+    return None if best is None else [claim_of[pair] for pair in pairwise([*best, best[0]])]
 
 
 def _round(following: Sequence[Sequence[int]], component: Sequence[int], start: int) -> list[int]:

@@ -60,24 +60,24 @@ def of_key(key: Key) -> Iterator[Finding]:
 def _internal(txn: Txn) -> Iterator[Finding]:
     """Replay the transaction and yield the first mismatch for each key."""
     known: dict[Hashable, Hashable] = {}
-    told: set[Hashable] = set()
+    reported: set[Hashable] = set()
     for mop in txn.mops:
         if mop.kind != WRITE and mop.value is UNSEEN:
             continue
-        if mop.kind != WRITE and known.get(mop.key, mop.value) != mop.value and mop.key not in told:
-            told.add(mop.key)
+        if mop.kind != WRITE and known.get(mop.key, mop.value) != mop.value and mop.key not in reported:
+            reported.add(mop.key)
             yield Finding("internal", (txn,), mop.key, mop.value, known[mop.key])
         known[mop.key] = mop.value
 
 
 def _future_reads(txn: Txn) -> Iterator[Finding]:
     later: set[tuple[Hashable, Hashable]] = set()
-    told: set[tuple[Hashable, Hashable]] = set()
+    reported: set[tuple[Hashable, Hashable]] = set()
     for mop in reversed(txn.mops):
         if mop.kind == WRITE:
             later.add((mop.key, mop.value))
-        elif (mop.key, mop.value) in later and (mop.key, mop.value) not in told:
-            told.add((mop.key, mop.value))
+        elif (mop.key, mop.value) in later and (mop.key, mop.value) not in reported:
+            reported.add((mop.key, mop.value))
             yield Finding("future-read", (txn,), mop.key, mop.value)
 
 

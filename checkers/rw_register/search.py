@@ -20,11 +20,13 @@ from splitbrain.harness.op import OK
 def find_cycles(txns: Sequence[Txn], committed: Sequence[bool], found: Dependencies) -> list[Cycle]:
     """Return the cycles to report, component by component."""
     nodes = [txn.number for txn in txns if committed[txn.number]]
-    lines = _process_edges(txns, nodes)
-    groups = cyclic_components(with_real_time(txns, nodes, [*found.realtime, *lines]), len(txns))
+    process_pairs = _process_edges(txns, nodes)
+    groups = cyclic_components(with_real_time(txns, nodes, [*found.realtime, *process_pairs]), len(txns))
     if not groups:
         return []
-    rank = strong_components(with_real_time(txns, nodes, [*(pair for pair, why in found.realtime.items() if why.kind != RW), *lines]))
+    rank = strong_components(
+        with_real_time(txns, nodes, [*(pair for pair, why in found.realtime.items() if why.kind != RW), *process_pairs])
+    )
     return cycles_in(txns, groups, rank, found)
 
 

@@ -230,12 +230,12 @@ def serial_order(steps: Steps, loops: Loops = PLAIN) -> Any:
 def attempt(steps: Steps, loops: Loops = PLAIN) -> tuple[Any, tuple[int, int]]:
     """Return (a serial order or None, the positions in the history between which the search failed)."""
     txns, versions, keys = len(steps.call), len(steps.key), len(steps.rank_at) - 1
-    starts, most, filled = versions - keys, 8 * txns + 100, loops.filled
+    starts, max_constraints, filled = versions - keys, 8 * txns + 100, loops.filled
     # The windows start as the call intervals. Each round narrows them and infers more constraints.
     low, high = steps.call.copy(), steps.ret.copy()
     of_reads, of_writes, of_readers = (steps.read_at, steps.read), (steps.write_at, steps.write), (steps.reader_at, steps.reader)
     ranked = (steps.chain, steps.rank_at, steps.rank, steps.first, steps.last, starts)
-    note, noted, of, following = filled(txns, -1), filled(most, 0), filled(most, 0), filled(most, 0)
+    note, noted, of, following = filled(txns, -1), filled(max_constraints, 0), filled(max_constraints, 0), filled(max_constraints, 0)
     notes = known = 0
     for number in range(ROUNDS):
         narrowings = NARROWINGS if number else FIRST_NARROWINGS
@@ -245,10 +245,10 @@ def attempt(steps: Steps, loops: Loops = PLAIN) -> tuple[Any, tuple[int, int]]:
         notes = loops.infer(
             low, high, *of_reads, *of_writes, *of_readers, steps.key, steps.writer, *ranked, note, noted, of, following, notes
         )
-        settled = notes == known
-        if settled or not number:  # the first windows are usually narrow enough
+        converged = notes == known
+        if converged or not number:  # the first windows are usually narrow enough
             found = _executed(steps, high, [one.copy() for one in (note, noted, of, following)], notes, loops)
-            if found[0] is not None or settled:
+            if found[0] is not None or converged:
                 return found
         known = notes
     return _executed(steps, high, [note, noted, of, following], notes, loops)

@@ -55,14 +55,14 @@ def tell_fracture(fracture: Fracture) -> Anomaly:
 
 
 def _tell_steps(type_: str, steps: Sequence[tuple[Txn, int, Why | Demand | None, Txn]]) -> Anomaly:
-    cast = [first for first, _, _, _ in steps]
-    cast += [why.reader for _, _, why, _ in steps if isinstance(why, Demand)]
-    names = _cast(cast)
-    told = [_edge(first, kind, why, second, names) for first, kind, why, second in steps]
-    by_name = {names[txn.number]: txn for txn in cast}
+    involved = [first for first, _, _, _ in steps]
+    involved += [why.reader for _, _, why, _ in steps if isinstance(why, Demand)]
+    names = _cast(involved)
+    witness_edges = [_edge(first, kind, why, second, names) for first, kind, why, second in steps]
+    by_name = {names[txn.number]: txn for txn in involved}
     mentioned = ". ".join(quoted(name, txn, said) for name, txn in by_name.items())
-    message = f"{mentioned}. {'; '.join(edge['why'] for edge in told)}: so T1 comes before itself, a contradiction."
-    return anomaly(type_, message, by_name, _value, {"edges": told})
+    message = f"{mentioned}. {'; '.join(edge['why'] for edge in witness_edges)}: so T1 comes before itself, a contradiction."
+    return anomaly(type_, message, by_name, _value, {"edges": witness_edges})
 
 
 def _edge(first: Txn, kind: int, why: Why | Demand | None, second: Txn, names: dict[int, str]) -> dict[str, Any]:
@@ -74,9 +74,9 @@ def _edge(first: Txn, kind: int, why: Why | Demand | None, second: Txn, names: d
     if isinstance(why, Demand):
         reader = names[why.reader.number]
         seen = f"{reader} saw {name}, whose {_shown(why.shown)} it read in {show(why.seen)}"
-        held = f"and yet read {show(why.key)} as {_shown(why.value)} of {other}, though {name} wrote there too"
+        read_other = f"and yet read {show(why.key)} as {_shown(why.value)} of {other}, though {name} wrote there too"
         through = {"kind": "demand", "through": reader, "seen": plain(why.seen), "shown": _plain(why.shown)}
-        return edge | through | {"why": f"{seen}, {held}: so {name} came before {other}"}
+        return edge | through | {"why": f"{seen}, {read_other}: so {name} came before {other}"}
     if why.kind == WR:
         return edge | {"why": f"{other} read {_shown(why.value)} in {show(why.key)}, which {name} wrote"}
     shown = None if why.claim is None else [why.claim.first.call, why.claim.second.call]
@@ -118,9 +118,9 @@ _SOURCES: dict[str, Callable[[Before], str]] = {
 
 def tell_cyclic(found: CyclicVersions) -> Anomaly:
     """Return the anomaly for contradictory claims about a version order."""
-    cast = [txn for claim in found.claims for txn in (claim.first, claim.second)]
-    names = _cast(cast)
-    by_name = {names[txn.number]: txn for txn in cast}
+    involved = [txn for claim in found.claims for txn in (claim.first, claim.second)]
+    names = _cast(involved)
+    by_name = {names[txn.number]: txn for txn in involved}
     key = show(found.key)
     claims = [
         {
@@ -133,8 +133,8 @@ def tell_cyclic(found: CyclicVersions) -> Anomaly:
         for claim in found.claims
     ]
     mentioned = ". ".join(quoted(name, txn, said) for name, txn in list(by_name.items())[:QUOTED])
-    nothing = " Nothing comes before null, the state at the start:" if found.claims[-1].after is None else ""
-    message = f"{mentioned}.{nothing} {'; '.join(str(claim['why']) for claim in claims)}: a contradiction."
+    null_note = " Nothing comes before null, the state at the start:" if found.claims[-1].after is None else ""
+    message = f"{mentioned}.{null_note} {'; '.join(str(claim['why']) for claim in claims)}: a contradiction."
     witness = {"edges": [], "key": plain(found.key), "claims": claims}
     return anomaly("cyclic-versions", message, by_name, _value, witness, plain(found.key))
 
@@ -143,8 +143,8 @@ def tell_finding(finding: Finding) -> Anomaly:
     """Return the anomaly for a phenomenon without a cycle."""
     names = _cast(finding.txns)
     by_name = {names[txn.number]: txn for txn in finding.txns}
-    told = _SAID[finding.type](finding, list(by_name))
-    message = f"{'. '.join(quoted(name, txn, said) for name, txn in list(by_name.items())[:QUOTED])}. {told}, a contradiction."
+    sentence = _SAID[finding.type](finding, list(by_name))
+    message = f"{'. '.join(quoted(name, txn, said) for name, txn in list(by_name.items())[:QUOTED])}. {sentence}, a contradiction."
     witness = {"edges": [], "key": plain(finding.key), "value": _plain(finding.value), "expected": _plain(finding.expected)}
     return anomaly(finding.type, message, by_name, _value, witness, plain(finding.key))
 

@@ -55,7 +55,7 @@ class Key:
         self.finals: list[tuple[Hashable, Txn]] = []
         self.readers: dict[Hashable, list[Txn]] = {}
 
-    def settle(self, committed: Sequence[bool]) -> None:
+    def build_index(self, committed: Sequence[bool]) -> None:
         """Fill `readers` and `finals`, after all reads have been added."""
         self.readings.sort(key=lambda reading: (reading.txn.number, reading.at))
         for reading in self.readings:
@@ -64,7 +64,7 @@ class Key:
                 known.append(reading.txn)
         self.finals = [(value, write.txn) for value, write in self.writes.items() if write.final and committed[write.txn.number]]
 
-    def version(self, value: Hashable, committed: Sequence[bool]) -> Txn | None:
+    def committed_writer(self, value: Hashable, committed: Sequence[bool]) -> Txn | None:
         """Return the committed transaction whose last write to the key is this value, or None."""
         write = self.writes.get(value)
         return write.txn if write is not None and write.final and committed[write.txn.number] else None
@@ -82,13 +82,13 @@ class Versions:
         self.keys: dict[Hashable, Key] = {}
         self.repeated: Repeat | None = None
         for txn in txns:
-            self._note_writes(txn)
+            self._record_writes(txn)
         self.committed = [txn.outcome == OK for txn in txns]
-        self._note_readings(txn for txn in txns if txn.outcome == OK)
+        self._record_readings(txn for txn in txns if txn.outcome == OK)
         for key in self.keys.values():
-            key.settle(self.committed)
+            key.build_index(self.committed)
 
-    def _note_writes(self, txn: Txn) -> None:
+    def _record_writes(self, txn: Txn) -> None:
         last: dict[Hashable, Hashable] = {}
         for mop in txn.mops:
             key = self.keys.get(mop.key)
@@ -104,7 +104,7 @@ class Versions:
             last[mop.key] = mop.value
             key.writes[mop.value] = Write(txn, True)
 
-    def _note_readings(self, txns: Iterable[Txn]) -> None:
+    def _record_readings(self, txns: Iterable[Txn]) -> None:
         """Record these transactions' reads. If a read shows that a writer with unknown outcome committed, record its reads too."""
         waiting = list(txns)
         while waiting:

@@ -35,10 +35,11 @@ def tighten(
         changed = from_notes(low, high, noted, of, notes)
         changed = from_reads(low, high, read_at, read, writer, starts) or changed
         zones(low, high, reader_at, reader, writer, chain, first, last, starts)
-        for name in range(len(rank_at) - 1):
-            arrange(rank, rank_at[name], rank_at[name + 1], first, last)
+        for key_number in range(len(rank_at) - 1):
+            arrange(rank, rank_at[key_number], rank_at[key_number + 1], first, last)
             changed = (
-                from_order(rank, rank_at[name], rank_at[name + 1], low, high, reader_at, reader, writer, chain, first, last) or changed
+                from_order(rank, rank_at[key_number], rank_at[key_number + 1], low, high, reader_at, reader, writer, chain, first, last)
+                or changed
             )
         if not changed:
             return
@@ -103,11 +104,11 @@ def arrange(rank, begin, end, first, last):
 
 def by_first(rank, rank_at, first):
     """Sort each key's versions by the earliest completion in their chains."""
-    for name in range(len(rank_at) - 1):
-        for at in range(rank_at[name] + 1, rank_at[name + 1]):
+    for key_number in range(len(rank_at) - 1):
+        for at in range(rank_at[key_number] + 1, rank_at[key_number + 1]):
             version = rank[at]
             place = at
-            while place > rank_at[name] and first[rank[place - 1]] > first[version]:
+            while place > rank_at[key_number] and first[rank[place - 1]] > first[version]:
                 rank[place] = rank[place - 1]
                 place -= 1
             rank[place] = version
@@ -145,22 +146,22 @@ def infer(
 ):  # fmt: skip
     """Add constraints from the real-time order of versions, and whatever they and the reads imply for other keys. Return the total."""
     at = notes
-    for name in range(len(rank_at) - 1):
-        begin, end = rank_at[name], rank_at[name + 1]
+    for key_number in range(len(rank_at) - 1):
+        begin, end = rank_at[key_number], rank_at[key_number + 1]
         for place in range(begin + 1, end):
             later = rank[place]
             after = writer[later]
-            near = 0
+            matches = 0
             for back in range(place - 1, max(begin - 1, place - 1 - NEAR), -1):
                 earlier = rank[back]
                 if chain[earlier] == chain[later] or first[earlier] >= last[later]:
                     continue
-                near += 1
+                matches += 1
                 notes = must(writer[earlier], after, low, high, note, noted, of, following, notes)
                 for one in range(reader_at[earlier], reader_at[earlier + 1]):
                     notes = must(reader[one], after, low, high, note, noted, of, following, notes)
                 # The three nearest predecessors are enough for a good guess.
-                if near == 3:
+                if matches == 3:
                     break
     for txn in range(len(low)):
         for place in range(read_at[txn], read_at[txn + 1]):
@@ -202,14 +203,14 @@ def imply(
     # For a key that `early` writes: another version that `late` reads is newer, and if `late` writes the key too, it
     # follows the readers of `early`'s version.
     for w in range(write_at[early], write_at[early + 1]):
-        mine = write[w]
+        early_version = write[w]
         for place in range(read_at[late], read_at[late + 1]):
             version = read[place]
-            if key[version] == key[mine] and version != mine and version < starts:
+            if key[version] == key[early_version] and version != early_version and version < starts:
                 notes = must(early, writer[version], low, high, note, noted, of, following, notes)
         for place in range(write_at[late], write_at[late + 1]):
-            if key[write[place]] == key[mine]:
-                for one in range(reader_at[mine], reader_at[mine + 1]):
+            if key[write[place]] == key[early_version]:
+                for one in range(reader_at[early_version], reader_at[early_version + 1]):
                     notes = must(reader[one], late, low, high, note, noted, of, following, notes)
     # If `late` writes a key that `early` read, it follows the writer and all readers of that version.
     for place in range(read_at[early], read_at[early + 1]):

@@ -62,7 +62,7 @@ class _Memory:
         self.nil = nil
         self.register, self.keyed, self.failed_cas, self.budget = register, keyed, failed_cas, budget
         self.initial = "" if register == "kv" and initial is None else freeze(initial)
-        self.decided = self.model
+        self.checked_model = self.model
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with at most one anomaly: the first violation, shrunk. Facts: {"operations", "processes", "keys"}."""
@@ -76,7 +76,7 @@ class _Memory:
             reason = f"{len(program.nodes)} operations of {processes} processes are more than this checker can order in memory"
             return Verdict("unknown", reason=reason, facts=facts)
         sources = Sources(program)
-        verdict = self._sequential(program, sources) if self.model == SEQUENTIAL else self._views(program, sources)
+        verdict = self._check_sequential(program, sources) if self.model == SEQUENTIAL else self._check_views(program, sources)
         verdict.facts = facts
         return verdict
 
@@ -84,39 +84,41 @@ class _Memory:
         """Yield other assumptions, about the initial value or reads of null, that might explain the anomaly."""
         return of_registers(history, verdict, thaw(self.initial), self.nil)
 
-    def _sequential(self, program: Program, sources: Sources) -> Verdict:
+    def _check_sequential(self, program: Program, sources: Sources) -> Verdict:
         if sources.unwritten:
-            return self._invalid(program, {sources.unwritten[0]})
+            return self._build_invalid_verdict(program, {sources.unwritten[0]})
         graph, cycle = forced_order(program, sources)
         if cycle is not None:
-            return self._invalid(program, graph.support(cycle))
+            return self._build_invalid_verdict(program, graph.find_support(cycle))
         try:
             if has_order(program, graph, self.budget):
                 return Verdict(True, holds=[self.model])
         except OutOfBudget:
             return Verdict("unknown", reason=f"it needs more than {self.budget} states to say whether there is a sequential order")
-        return self._invalid(program, set(range(len(program.nodes))))
+        return self._build_invalid_verdict(program, set(range(len(program.nodes))))
 
-    def _views(self, program: Program, sources: Sources) -> Verdict:
+    def _check_views(self, program: Program, sources: Sources) -> Verdict:
         if sources.unwritten:
-            return self._invalid(program, {sources.unwritten[0]})
-        found = broken(program, sources, self.decided)
+            return self._build_invalid_verdict(program, {sources.unwritten[0]})
+        found = broken(program, sources, self.checked_model)
         if found is not None:
-            return self._invalid(program, found.graph.support(found.cycle))
-        if sources.unsure:
-            node = program.nodes[sources.unsure[0]]
-            what = "was refused" if node.op.f == NOT else "saw a string" if self._strings(program) else "saw a value with several writers"
-            unsure = f"{counted(len(sources.unsure), 'operation')}, first #{node.op.index}, {what}"
+            return self._build_invalid_verdict(program, found.graph.find_support(found.cycle))
+        if sources.ambiguous:
+            node = program.nodes[sources.ambiguous[0]]
+            what = (
+                "was refused" if node.op.f == NOT else "saw a string" if self._has_appends(program) else "saw a value with several writers"
+            )
+            unsure = f"{counted(len(sources.ambiguous), 'operation')}, first #{node.op.index}, {what}"
             reason = f"{unsure}: what they saw is not certain; nothing certain is wrong"
             return Verdict("unknown", reason=reason)
-        return Verdict(True, holds=[self.decided] if self.decided in table().implies else [])
+        return Verdict(True, holds=[self.checked_model] if self.checked_model in table().implies else [])
 
-    def _strings(self, program: Program) -> bool:
+    def _has_appends(self, program: Program) -> bool:
         return any(node.op.f == APPEND for node in program.nodes)
 
-    def _invalid(self, program: Program, start: set[int]) -> Verdict:
-        part = smallest(program, self.decided, start) if len(start) <= SHRUNK else program.part(start)
-        names = _ruled_out(self.decided)
+    def _build_invalid_verdict(self, program: Program, start: set[int]) -> Verdict:
+        part = smallest(program, self.checked_model, start) if len(start) <= SHRUNK else program.restrict(start)
+        names = _ruled_out(self.checked_model)
         quoted = [
             {
                 "f": node.op.f,
@@ -133,7 +135,7 @@ class _Memory:
         ops = sorted({index for node in part.nodes for index in (node.op.index, node.op.done) if index >= 0})
         keys = {node.key for node in part.nodes}
         key = thaw(next(iter(keys))) if len(keys) == 1 else None
-        anomaly = Anomaly(TYPES[self.decided], tell(part, self.decided), ops, self.decided, key, names, witness)
+        anomaly = Anomaly(TYPES[self.checked_model], tell(part, self.checked_model), ops, self.checked_model, key, names, witness)
         return Verdict(False, anomalies=[anomaly], counts={anomaly.type: 1}, not_models=weakest(names))
 
 
@@ -169,4 +171,4 @@ class CausalRegister(_Memory):
         super().__init__(**options)
         if not isinstance(one_order, bool):
             raise UsageError(f"one_order is {one_order!r}", way_out="say true or false")
-        self.decided = CONVERGENT if one_order else CAUSAL
+        self.checked_model = CONVERGENT if one_order else CAUSAL

@@ -63,7 +63,7 @@ class Graph:
         for place in self.nodes:
             node = program.nodes[place]
             chain = of_process.get(node.process)
-            before = self._before(place)
+            before = self._find_predecessor(place)
             if node.op.crashed or chain is None:
                 chain = len(self.chains)
                 self.chains.append([])
@@ -75,7 +75,7 @@ class Graph:
                 self.into[place][before] = Why(PROCESS)
         self.on_key: dict[tuple[Any, int], tuple[list[int], list[int]]] = {}
 
-    def _before(self, place: int) -> int:
+    def _find_predecessor(self, place: int) -> int:
         """Return the node's nearest predecessor in program order that is in this graph, or -1."""
         before = self.program.nodes[place].after
         while before >= 0 and before not in self.position:
@@ -90,7 +90,7 @@ class Graph:
             positions.append(self.position[place])
             places.append(place)
 
-    def read_from(self, reads: Iterable[int]) -> None:
+    def add_reads_from(self, reads: Iterable[int]) -> None:
         """Add an edge to each read from the write that it saw. A read of the initial value precedes each chain's first write of its key."""
         for read in reads:
             write = self.sources.source[read]
@@ -111,14 +111,14 @@ class Graph:
         self.into[after][before] = why
         return True
 
-    def close(self) -> list[int] | None:
+    def compute_clocks(self) -> list[int] | None:
         """Compute all clocks in topological order and return None. If there is no such order, return a short cycle instead."""
         out: dict[int, list[int]] = {place: [] for place in self.nodes}
-        missing = {place: len(self.into[place]) for place in self.nodes}
+        in_degree = {place: len(self.into[place]) for place in self.nodes}
         for place in self.nodes:
             for before in self.into[place]:
                 out[before].append(place)
-        ready = [place for place in self.nodes if not missing[place]]
+        ready = [place for place in self.nodes if not in_degree[place]]
         heapify(ready)
         self.clock = {}
         self.sorted: list[int] = []
@@ -134,14 +134,14 @@ class Graph:
             self.clock[place] = clock
             self.sorted.append(place)
             for after in out[place]:
-                missing[after] -= 1
-                if not missing[after]:
+                in_degree[after] -= 1
+                if not in_degree[after]:
                     heappush(ready, after)
         if len(self.sorted) == len(self.nodes):
             return None
-        return self._cycle({place for place in self.nodes if missing[place]}, out)
+        return self._find_short_cycle({place for place in self.nodes if in_degree[place]}, out)
 
-    def _cycle(self, left: set[int], out: dict[int, list[int]]) -> list[int]:
+    def _find_short_cycle(self, left: set[int], out: dict[int, list[int]]) -> list[int]:
         """Return a shortest cycle through one of the first 200 unsorted nodes, preferring the earliest; failing that, any cycle."""
         best: list[int] = []
         for start in sorted(left)[:200]:
@@ -169,9 +169,9 @@ class Graph:
                 best = path[::-1]
             if len(best) == 2:
                 break
-        return best if best else self._any_cycle(left)
+        return best if best else self._find_any_cycle(left)
 
-    def _any_cycle(self, left: set[int]) -> list[int]:
+    def _find_any_cycle(self, left: set[int]) -> list[int]:
         """Return some cycle. Every unsorted node has an unsorted predecessor, so walking backwards must repeat a node."""
         place = min(left)
         seen: dict[int, int] = {}
@@ -195,10 +195,10 @@ class Graph:
             if write < 0:
                 continue  # it saw the initial value, so `add_reads_from` made all its edges
             for chain in range(len(self.chains)):
-                there = self.on_key.get((key, chain))
-                if there is None:
+                writes = self.on_key.get((key, chain))
+                if writes is None:
                     continue
-                positions, places = there
+                positions, places = writes
                 # Only the chain's last write before the read needs an edge; its earlier ones follow by program order.
                 at = bisect_right(positions, clock[chain]) - 1
                 while at >= 0 and places[at] == read:
@@ -206,14 +206,14 @@ class Graph:
                 if at >= 0 and places[at] != write and not self.precedes(places[at], write):
                     new |= self.add(places[at], write, Why(BEFORE, write, read, self.round))
                 if later:
-                    new |= self._later(read, write, places)
+                    new |= self._derive_after(read, write, places)
         return new
 
-    def _later(self, read: int, write: int, places: list[int]) -> bool:
+    def _derive_after(self, read: int, write: int, places: list[int]) -> bool:
         """Apply the rule AFTER to one chain's writes, `places`. Return whether an edge was added."""
-        mine, position = self.chain[write], self.position[write]
+        write_chain, position = self.chain[write], self.position[write]
         # Clocks grow along a chain, so a binary search finds its first write that follows `write`.
-        at = bisect_left(places, position, key=lambda place: self.clock[place][mine])
+        at = bisect_left(places, position, key=lambda place: self.clock[place][write_chain])
         while at < len(places) and places[at] in (read, write):
             at += 1
         if at < len(places) and not self.precedes(read, places[at]):
@@ -223,55 +223,55 @@ class Graph:
     def saturate(self, reads: Collection[int], *, later: bool, rounds: int = 1 << 30) -> list[int] | None:
         """Apply the rules until nothing is new. Return the cycle that arose, or None."""
         while True:
-            cycle = self.close()
+            cycle = self.compute_clocks()
             if cycle is not None or not rounds or not self.derive(reads, later=later):
                 return cycle
             rounds -= 1
 
-    def path(self, before: int, after: int, rounds: int) -> list[int]:
+    def find_path(self, before: int, after: int, rounds: int) -> list[int]:
         """Return a shortest path between two nodes over edges found before round `rounds`, or [] if there is none."""
         parent = {after: after}
         waiting = [after]
         while waiting and before not in parent:
             following = []
             for place in waiting:
-                for other, why in self.into[place].items():
-                    if why.round < rounds and other not in parent:
+                for other, reason in self.into[place].items():
+                    if reason.round < rounds and other not in parent:
                         parent[other] = place
                         following.append(other)
             waiting = following
         if before not in parent:
             return []
-        way = [before]
-        while way[-1] != after:
-            way.append(parent[way[-1]])
-        return way
+        route = [before]
+        while route[-1] != after:
+            route.append(parent[route[-1]])
+        return route
 
-    def grounds(self, before: int, after: int) -> list[int]:
+    def find_premise(self, before: int, after: int) -> list[int]:
         """Return the path from which an edge was derived by BEFORE or AFTER; [] for other edges."""
-        why = self.into[after][before]
+        reason = self.into[after][before]
         # Only edges of earlier rounds count, so that no explanation is circular.
-        if why.rule == BEFORE:
-            return self.path(before, why.read, why.round)
-        if why.rule == AFTER and why.write >= 0:
-            return self.path(why.write, after, why.round)
+        if reason.rule == BEFORE:
+            return self.find_path(before, reason.read, reason.round)
+        if reason.rule == AFTER and reason.write >= 0:
+            return self.find_path(reason.write, after, reason.round)
         return []
 
-    def support(self, cycle: list[int]) -> set[int]:
+    def find_support(self, cycle: list[int]) -> set[int]:
         """Return all nodes that are needed to derive the edges of a cycle."""
         nodes = set(cycle)
         waiting = list(zip(cycle, cycle[1:] + cycle[:1], strict=True))
         done = set(waiting)
         while waiting:
             before, after = waiting.pop()
-            why = self.into[after][before]
-            nodes.update(place for place in (before, after, why.write, why.read) if place >= 0)
-            way = self.grounds(before, after)
-            more = list(itertools.pairwise(way))
-            if why.rule == BEFORE:
-                more.append((after, why.read))
-            if why.write >= 0 and why.rule == AFTER:
-                more.append((why.write, before))
+            reason = self.into[after][before]
+            nodes.update(place for place in (before, after, reason.write, reason.read) if place >= 0)
+            route = self.find_premise(before, after)
+            more = list(itertools.pairwise(route))
+            if reason.rule == BEFORE:
+                more.append((after, reason.read))
+            if reason.write >= 0 and reason.rule == AFTER:
+                more.append((reason.write, before))
             for edge in more:
                 if edge not in done and edge[0] in self.into[edge[1]]:
                     done.add(edge)

@@ -47,7 +47,7 @@ class Program(NamedTuple):
     nodes: list[Node]
     initial: Any
 
-    def part(self, kept: Iterable[int], as_writes: frozenset[int] = frozenset()) -> Program:
+    def restrict(self, kept: Iterable[int], as_writes: frozenset[int] = frozenset()) -> Program:
         """Return the program of only the `kept` nodes, with program order preserved. Each cas in `as_writes` is relaxed to a write."""
         places = sorted(kept)
         new = {old: place for place, old in enumerate(places)}
@@ -81,8 +81,8 @@ def _useful(operations: Sequence[Operation]) -> list[Operation]:
     """Return the operations on a key without the crashed ones that cannot matter."""
     operations = [op for op in operations if not (op.crashed and op.f in (READ, NOT))]
     while not any(op.f in (NOT, APPEND) for op in operations):
-        asked = {op.a for op in operations if op.f in (READ, CAS)}
-        useful = [op for op in operations if not op.crashed or op.written in asked]
+        needed = {op.a for op in operations if op.f in (READ, CAS)}
+        useful = [op for op in operations if not op.crashed or op.written in needed]
         if len(useful) == len(operations):
             break
         operations = useful
@@ -102,18 +102,18 @@ class Sources:
         self.writers: dict[tuple[Any, Any], list[int]] = {}
         self.source: dict[int, int] = {}
         self.unwritten: list[int] = []
-        self.unsure: list[int] = []
+        self.ambiguous: list[int] = []
         appended = {node.key for node in program.nodes if node.op.f == APPEND}
         for place, node in enumerate(program.nodes):
             if node.writes and node.key not in appended:
                 self.writers.setdefault((node.key, node.op.written), []).append(place)
         for place, node in enumerate(program.nodes):
             if node.op.f == NOT or (node.reads and node.key in appended):
-                self.unsure.append(place)
+                self.ambiguous.append(place)
             elif node.reads:
-                self._ask(place, node, program.initial)
+                self._resolve(place, node, program.initial)
 
-    def _ask(self, place: int, node: Node, initial: Any) -> None:
+    def _resolve(self, place: int, node: Node, initial: Any) -> None:
         """Find the source of a node's value, and record it in `source`, `unwritten` or `ambiguous`."""
         writers = self.writers.get((node.key, node.op.a), [])
         others = [writer for writer in writers if writer != place]
@@ -124,9 +124,9 @@ class Sources:
         elif not others and node.op.a != initial:
             self.unwritten.append(place)
         else:
-            self.unsure.append(place)
+            self.ambiguous.append(place)
 
-    def happened(self, program: Program) -> list[int]:
+    def list_certain_writes(self, program: Program) -> list[int]:
         """Return the writes that certainly took effect: those that were acknowledged, or are the only writer of a value that was read."""
         seen = set(self.source.values())
         return [place for place, node in enumerate(program.nodes) if node.writes and (not node.op.crashed or place in seen)]

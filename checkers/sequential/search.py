@@ -40,16 +40,16 @@ def has_order(program: Program, graph: Graph | None, budget: int) -> bool:
 
     `graph` is the forced order with its clocks computed, or None.
     """
-    searching = _Search(program, graph)
-    start: State = (tuple(0 for _ in searching.lines), 0, tuple(program.initial for _ in searching.keys))
+    search = _Search(program, graph)
+    start: State = (tuple(0 for _ in search.lines), 0, tuple(program.initial for _ in search.keys))
     seen: dict[tuple[Any, ...], list[int]] = {}
     stack = [start]
     while stack:
-        state = searching.advance(stack.pop())
-        if searching.over(state):
+        state = search.advance(stack.pop())
+        if search.is_complete(state):
             return True
-        lines, used, held = state
-        masks = seen.setdefault((lines, held), [])
+        lines, used, values = state
+        masks = seen.setdefault((lines, values), [])
         # Crashed ops need not take effect, so an earlier visit that used a subset of them could do all that this one can.
         if any(not mask & ~used for mask in masks):
             continue
@@ -58,7 +58,7 @@ def has_order(program: Program, graph: Graph | None, budget: int) -> bool:
         if budget < 0:
             raise OutOfBudget
         # Reversed, so that the most promising successor is popped first.
-        stack += reversed(searching.following(state))
+        stack += reversed(search.list_successors(state))
     return False
 
 
@@ -88,32 +88,32 @@ class _Search:
                 self.lines.append([])
             self.place[place] = line, len(self.lines[line])
             self.lines[line].append(place)
-        self._count()
-        self.forced = {} if graph is None else {place: self._needs(place, graph) for place in range(len(self.nodes))}
+        self._build_indexes()
+        self.forced = {} if graph is None else {place: self._list_preconditions(place, graph) for place in range(len(self.nodes))}
 
-    def _count(self) -> None:
+    def _build_indexes(self) -> None:
         """Build the indexes of the positions at which operations observe a value, write it, or change a key."""
-        self.asks: dict[tuple[Any, Any], dict[int, list[int]]] = {}
-        self.makes: dict[tuple[Any, Any], dict[int, list[int]]] = {}
-        self.may_make: dict[tuple[Any, Any], int] = {}
+        self.readers: dict[tuple[Any, Any], dict[int, list[int]]] = {}
+        self.writers: dict[tuple[Any, Any], dict[int, list[int]]] = {}
+        self.crashed_writers: dict[tuple[Any, Any], int] = {}
         self.changes: dict[Any, dict[int, list[int]]] = {}
-        self.strings = {node.key for node in self.nodes if node.op.f == APPEND}
-        self.refused = {node.key for node in self.nodes if node.op.f == NOT}
+        self.appended_keys = {node.key for node in self.nodes if node.op.f == APPEND}
+        self.failed_cas_keys = {node.key for node in self.nodes if node.op.f == NOT}
         for place, node in enumerate(self.nodes):
             if node.op.crashed:
                 if node.writes:
                     value = (node.key, node.op.written)
-                    self.may_make[value] = self.may_make.get(value, 0) | self.bit[place]
+                    self.crashed_writers[value] = self.crashed_writers.get(value, 0) | self.bit[place]
                 continue
             line, position = self.place[place]
             if node.reads:
-                self.asks.setdefault((node.key, node.op.a), {}).setdefault(line, []).append(position)
+                self.readers.setdefault((node.key, node.op.a), {}).setdefault(line, []).append(position)
             if node.writes:
-                self.makes.setdefault((node.key, node.op.written), {}).setdefault(line, []).append(position)
+                self.writers.setdefault((node.key, node.op.written), {}).setdefault(line, []).append(position)
             if node.op.f not in (READ, NOT):
                 self.changes.setdefault(node.key, {}).setdefault(line, []).append(position)
 
-    def _needs(self, place: int, graph: Graph) -> list[tuple[int, int]]:
+    def _list_preconditions(self, place: int, graph: Graph) -> list[tuple[int, int]]:
         """Return the node's preconditions outside its own line: each is (line, minimum position), or (-1, bit of a crashed op)."""
         needs = []
         for before, why in graph.into[place].items():
@@ -124,42 +124,42 @@ class _Search:
                 needs.append((line, position + 1))
         return needs
 
-    def over(self, state: State) -> bool:
+    def is_complete(self, state: State) -> bool:
         return all(at == len(line) for at, line in zip(state[0], self.lines, strict=True))
 
     def advance(self, state: State) -> State:
         """Return the state after applying all operations that can take effect without a choice."""
-        lines, used, held = list(state[0]), state[1], list(state[2])
+        lines, used, values = list(state[0]), state[1], list(state[2])
         moved = True
         while moved:
             moved = False
             for line, ops in enumerate(self.lines):
-                while lines[line] < len(ops) and self._at_once(ops[lines[line]], line, lines, used, held):
+                while lines[line] < len(ops) and self._is_eager(ops[lines[line]], line, lines, used, values):
                     node = self.nodes[ops[lines[line]]]
-                    held[self.keys[node.key]] = step(held[self.keys[node.key]], node.op)[1]
+                    values[self.keys[node.key]] = step(values[self.keys[node.key]], node.op)[1]
                     lines[line] += 1
                     moved = True
-        return tuple(lines), used, tuple(held)
+        return tuple(lines), used, tuple(values)
 
-    def _at_once(self, place: int, line: int, lines: list[int], used: int, held: list[Any]) -> bool:
+    def _is_eager(self, place: int, line: int, lines: list[int], used: int, values: list[Any]) -> bool:
         """Return whether the next operation of a line can take effect now without losing a solution."""
         node = self.nodes[place]
-        legal, _after = step(held[self.keys[node.key]], node.op)
-        if not legal or not self._allowed(place, lines, used):
+        legal, _after = step(values[self.keys[node.key]], node.op)
+        if not legal or not self._meets_preconditions(place, lines, used):
             return False
         if node.op.f in (READ, NOT) or (node.op.f == CAS and node.op.a == node.op.b):
             return True
-        return self._safe(place, line, lines, used, held)
+        return self._is_safe_write(place, line, lines, used, values)
 
-    def _allowed(self, place: int, lines: list[int] | tuple[int, ...], used: int) -> bool:
-        return all((used & far) if line < 0 else lines[line] >= far for line, far in self.forced.get(place, ()))
+    def _meets_preconditions(self, place: int, lines: list[int] | tuple[int, ...], used: int) -> bool:
+        return all((used & required) if line < 0 else lines[line] >= required for line, required in self.forced.get(place, ()))
 
-    def _safe(self, place: int, line: int, lines: list[int], used: int, held: list[Any]) -> bool:
+    def _is_safe_write(self, place: int, line: int, lines: list[int], used: int, values: list[Any]) -> bool:
         """Return whether all other remaining writes of the key must come later, and no remaining op observes its current value."""
         graph, key = self.graph, self.nodes[place].key
-        if graph is None or key in self.strings or key in self.refused:
+        if graph is None or key in self.appended_keys or key in self.failed_cas_keys:
             return False
-        if self._left(self.asks, (key, held[self.keys[key]]), lines, place):
+        if self._has_remaining(self.readers, (key, values[self.keys[key]]), lines, place):
             return False
         for other, positions in self.changes[key].items():
             at = bisect_left(positions, lines[other])
@@ -169,7 +169,9 @@ class _Search:
             used & bit or other == place or self.nodes[other].key != key or graph.precedes(place, other) for other, bit in self.bit.items()
         )
 
-    def _left(self, table: dict[tuple[Any, Any], dict[int, list[int]]], value: tuple[Any, Any], lines: list[int], but: int = -1) -> bool:
+    def _has_remaining(
+        self, table: dict[tuple[Any, Any], dict[int, list[int]]], value: tuple[Any, Any], lines: list[int], but: int = -1
+    ) -> bool:
         """Return whether a remaining operation other than `but` is listed for the (key, value) in an index, `readers` or `writers`."""
         for line, positions in table.get(value, {}).items():
             at = bisect_left(positions, lines[line])
@@ -179,65 +181,70 @@ class _Search:
                 return True
         return False
 
-    def following(self, state: State) -> list[State]:
+    def list_successors(self, state: State) -> list[State]:
         """Return the states after one more write, cas or append: first those that a next operation waits for, then by invocation."""
-        lines, used, held = list(state[0]), state[1], state[2]
+        lines, used, values = list(state[0]), state[1], state[2]
         fronts = [ops[at] for at, ops in zip(lines, self.lines, strict=True) if at < len(ops)]
         found: list[tuple[int, State]] = []
         wanted = {(self.nodes[place].key, self.nodes[place].op.a) for place in fronts if self.nodes[place].op.f in (READ, CAS)}
         for place in fronts:
             node = self.nodes[place]
             key = self.keys[node.key]
-            legal, after = step(held[key], node.op)
-            if not legal or node.op.f in (READ, NOT) or not self._allowed(place, lines, used):
+            legal, after = step(values[key], node.op)
+            if not legal or node.op.f in (READ, NOT) or not self._meets_preconditions(place, lines, used):
                 continue
             line = self.place[place][0]
             lines[line] += 1
-            if not self._lost(node.key, held[key], after, lines, used):
+            if not self._loses_needed_value(node.key, values[key], after, lines, used):
                 rank = place if (node.key, after) in wanted else place + len(self.nodes)
-                found.append((rank, (tuple(lines), used, (*held[:key], after, *held[key + 1 :]))))
+                found.append((rank, (tuple(lines), used, (*values[:key], after, *values[key + 1 :]))))
             lines[line] -= 1
-        found += self._crashed(lines, used, held, fronts)
+        found += self._list_crashed_successors(lines, used, values, fronts)
         return [state for _, state in sorted(found, key=lambda pair: pair[0])]
 
-    def _crashed(self, lines: list[int], used: int, held: tuple[Any, ...], fronts: list[int]) -> list[tuple[int, State]]:
+    def _list_crashed_successors(self, lines: list[int], used: int, values: tuple[Any, ...], fronts: list[int]) -> list[tuple[int, State]]:
         """Return (rank, state) for each crashed operation that can usefully take effect now. `fronts` has the next op of each line."""
         found: list[tuple[int, State]] = []
         tried: set[tuple[Any, ...]] = set()
         for place in self.crashed:
             node = self.nodes[place]
             kind = (node.key, node.op.f, node.op.a, node.op.b)
-            if used & self.bit[place] or kind in tried or not self._called(node.after, lines) or not self._allowed(place, lines, used):
+            if (
+                used & self.bit[place]
+                or kind in tried
+                or not self._has_passed(node.after, lines)
+                or not self._meets_preconditions(place, lines, used)
+            ):
                 continue
             key = self.keys[node.key]
-            legal, after = step(held[key], node.op)
-            if not legal or after == held[key] or not self._asked(node.key, after, fronts, used):
+            legal, after = step(values[key], node.op)
+            if not legal or after == values[key] or not self._is_observed_next(node.key, after, fronts, used):
                 continue
             tried.add(kind)
-            using = used | self.bit[place]
-            if not self._lost(node.key, held[key], after, lines, using):
-                found.append((place, (tuple(lines), using, (*held[:key], after, *held[key + 1 :]))))
+            new_used = used | self.bit[place]
+            if not self._loses_needed_value(node.key, values[key], after, lines, new_used):
+                found.append((place, (tuple(lines), new_used, (*values[:key], after, *values[key + 1 :]))))
         return found
 
-    def _called(self, after: int, lines: list[int]) -> bool:
+    def _has_passed(self, after: int, lines: list[int]) -> bool:
         """Return whether the node `after`, a crashed operation's predecessor in its process, has taken effect."""
         if after < 0:
             return True
         line, position = self.place[after]
         return lines[line] > position
 
-    def _asked(self, key: Any, value: Any, fronts: list[int], used: int) -> bool:
+    def _is_observed_next(self, key: Any, value: Any, fronts: list[int], used: int) -> bool:
         """Return whether an operation that may be next observes the value."""
-        if key in self.strings:
+        if key in self.appended_keys:
             return True
-        near = [*fronts, *(place for place in self.crashed if not used & self.bit[place])]
+        candidates = [*fronts, *(place for place in self.crashed if not used & self.bit[place])]
         return any(
             node.key == key and ((node.op.f in (READ, CAS) and node.op.a == value) or (node.op.f == NOT and node.op.a != value))
-            for node in (self.nodes[place] for place in near)
+            for node in (self.nodes[place] for place in candidates)
         )
 
-    def _lost(self, key: Any, before: Any, after: Any, lines: list[int], used: int) -> bool:
+    def _loses_needed_value(self, key: Any, before: Any, after: Any, lines: list[int], used: int) -> bool:
         """Return whether a remaining operation observes the overwritten value, and none can write it again."""
-        if key in self.strings or before == after or not self._left(self.asks, (key, before), lines):
+        if key in self.appended_keys or before == after or not self._has_remaining(self.readers, (key, before), lines):
             return False
-        return not (self._left(self.makes, (key, before), lines) or self.may_make.get((key, before), 0) & ~used)
+        return not (self._has_remaining(self.writers, (key, before), lines) or self.crashed_writers.get((key, before), 0) & ~used)

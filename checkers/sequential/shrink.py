@@ -23,9 +23,9 @@ LARGE = 400  # with more nodes, dropping them one by one takes too long
 def forced_order(program: Program, sources: Sources) -> tuple[Graph, list[int] | None]:
     """Return the saturated order that sequential consistency forces, and its cycle or None."""
     graph = Graph(program, sources)
-    graph.set_writes(sources.happened(program))
+    graph.set_writes(sources.list_certain_writes(program))
     known = sorted(sources.source)
-    graph.read_from(known)
+    graph.add_reads_from(known)
     return graph, graph.saturate(known, later=True)
 
 
@@ -51,29 +51,29 @@ def smallest(program: Program, model: str, start: set[int]) -> Program:
     The cost is bounded by MAX_ATTEMPTS and MAX_STATES.
     """
     kept = _with_writers(program, start)
-    if not refuted(program.part(kept), model, EFFORT):
+    if not refuted(program.restrict(kept), model, EFFORT):
         kept = set(range(len(program.nodes)))
     tries, effort = TRIES, EFFORT
     as_writes: set[int] = set()
 
-    def fails(part: set[int], plain: set[int]) -> bool:
+    def fails(part: set[int], relaxed: set[int]) -> bool:
         nonlocal tries, effort
         if tries <= 0 or effort <= 0:
             return False
         tries -= 1
-        most = min(effort, 20 * len(part) + 500)
+        max_states = min(effort, 20 * len(part) + 500)
         effort -= len(part)
-        return refuted(program.part(part, frozenset(plain)), model, most)
+        return refuted(program.restrict(part, frozenset(relaxed)), model, max_states)
 
     # Drop nodes in ever smaller chunks. When no single one can go, relax cas to writes, which may free more.
     chunk = max(1, len(kept) // 2)
     while True:
         changed = False
-        loose = [place for place in sorted(kept) if _removable(program, place, kept - {place}, as_writes)]
-        for first in range(0, len(loose), chunk):
-            some = [p for p in loose[first : first + chunk] if p in kept]
-            rest = kept - set(some)
-            if some and all(_removable(program, p, rest, as_writes) for p in some) and fails(rest, as_writes):
+        droppable = [place for place in sorted(kept) if _removable(program, place, kept - {place}, as_writes)]
+        for first in range(0, len(droppable), chunk):
+            batch = [p for p in droppable[first : first + chunk] if p in kept]
+            rest = kept - set(batch)
+            if batch and all(_removable(program, p, rest, as_writes) for p in batch) and fails(rest, as_writes):
                 kept, changed = rest, True
         if changed:
             continue
@@ -86,7 +86,7 @@ def smallest(program: Program, model: str, start: set[int]) -> Program:
                 as_writes.add(place)
                 changed = True
         if not changed:
-            return program.part(kept, frozenset(as_writes))
+            return program.restrict(kept, frozenset(as_writes))
 
 
 def _with_writers(program: Program, start: set[int]) -> set[int]:
@@ -94,21 +94,21 @@ def _with_writers(program: Program, start: set[int]) -> set[int]:
 
     A failed cas depends on every writer of its key, so it is kept only if `start` is the whole program.
     """
-    makers: dict[object, list[int]] = {}
+    writers: dict[object, list[int]] = {}
     appended = {node.key for node in program.nodes if node.op.f == APPEND}
     for place, node in enumerate(program.nodes):
         if node.op.f not in (READ, NOT):
-            makers.setdefault(node.key if node.key in appended else (node.key, node.op.written), []).append(place)
+            writers.setdefault(node.key if node.key in appended else (node.key, node.op.written), []).append(place)
     everything = len(start) == len(program.nodes)
     kept = {place for place in start if everything or program.nodes[place].op.f != NOT}
     waiting = sorted(kept)
     while waiting:
         node = program.nodes[waiting.pop()]
         if node.op.f in (READ, CAS):
-            for maker in (*makers.get((node.key, node.op.a), ()), *makers.get(node.key, ())):
-                if maker not in kept:
-                    kept.add(maker)
-                    waiting.append(maker)
+            for writer in (*writers.get((node.key, node.op.a), ()), *writers.get(node.key, ())):
+                if writer not in kept:
+                    kept.add(writer)
+                    waiting.append(writer)
     return kept
 
 
@@ -118,11 +118,11 @@ def _removable(program: Program, place: int, rest: set[int], as_writes: set[int]
     if node.op.f in (READ, NOT):
         return True
     for other in rest:
-        looker = program.nodes[other]
-        if looker.key != node.key:
+        observer = program.nodes[other]
+        if observer.key != node.key:
             continue
-        if looker.op.f in (NOT, APPEND) or (node.op.f == APPEND and looker.op.f == READ):
+        if observer.op.f in (NOT, APPEND) or (node.op.f == APPEND and observer.op.f == READ):
             return False
-        if looker.op.f in (READ, CAS) and other not in as_writes and looker.op.a == node.op.written:
+        if observer.op.f in (READ, CAS) and other not in as_writes and observer.op.a == node.op.written:
             return False
     return True

@@ -39,23 +39,23 @@ def tell(program: Program, model: str) -> str:
         who = f"process {found.process}" if found.process is not None else "anybody"
     head = MEANING[model].format(who=who)
     if cycle is None:
-        told = [node.text() for node in program.nodes]
-        if len(told) > TOLD:
-            told = [*told[:TOLD], f"… {len(told) - TOLD} more"]
-        return f"{head}; each way to order these fails: {'; '.join(told)}."
-    return f"{head}: {'; '.join(_Teller(graph).circle(cycle))}."
+        descriptions = [node.text() for node in program.nodes]
+        if len(descriptions) > TOLD:
+            descriptions = [*descriptions[:TOLD], f"… {len(descriptions) - TOLD} more"]
+        return f"{head}; each way to order these fails: {'; '.join(descriptions)}."
+    return f"{head}: {'; '.join(_Teller(graph).explain_cycle(cycle))}."
 
 
 class _Teller:
     """Explains a cycle. It describes each operation in full once and by its number afterwards, and an edge's premises before the edge."""
 
     def __init__(self, graph: Graph) -> None:
-        self.graph, self.named, self.told = graph, set[int](), set[tuple[int, int]]()
+        self.graph, self.named, self.explained = graph, set[int](), set[tuple[int, int]]()
         self.lines: list[str] = []
 
-    def circle(self, cycle: list[int]) -> list[str]:
+    def explain_cycle(self, cycle: list[int]) -> list[str]:
         for before, after in zip(cycle, cycle[1:] + cycle[:1], strict=True):
-            self._edge(before, after)
+            self._explain_edge(before, after)
         around = " < ".join(self._number(place) for place in [*cycle, cycle[0]])
         return [*self.lines, f"a circle: {around}"]
 
@@ -68,27 +68,27 @@ class _Teller:
         self.named.add(place)
         return self.graph.program.nodes[place].text()
 
-    def _edge(self, before: int, after: int) -> None:
-        if (before, after) in self.told:
+    def _explain_edge(self, before: int, after: int) -> None:
+        if (before, after) in self.explained:
             return
-        self.told.add((before, after))
-        why, way = self.graph.into[after][before], self.graph.grounds(before, after)
-        for one, two in itertools.pairwise(way):
-            self._edge(one, two)
-        steps = " < ".join(map(self._number, way))
-        if why.rule == PROCESS:
+        self.explained.add((before, after))
+        reason, premise = self.graph.into[after][before], self.graph.find_premise(before, after)
+        for one, two in itertools.pairwise(premise):
+            self._explain_edge(one, two)
+        steps = " < ".join(map(self._number, premise))
+        if reason.rule == PROCESS:
             first = self._name(before)
             self.lines.append(f"{first}, then {self._name(after)} (same process)")
-        elif why.rule == READS:
+        elif reason.rule == READS:
             first = self._name(before)
             self.lines.append(f"{first}, then {self._name(after)}, which saw that value")
-        elif why.rule == BEFORE:
-            read, first = self._name(why.read), self._name(before)
+        elif reason.rule == BEFORE:
+            read, first = self._name(reason.read), self._name(before)
             self.lines.append(
                 f"so {first} is before {self._name(after)}: it is before {read} ({steps}), which saw the value of {self._number(after)}"
             )
-        elif why.rule == AFTER and why.write >= 0:
-            read, write = self._name(before), self._name(why.write)
+        elif reason.rule == AFTER and reason.write >= 0:
+            read, write = self._name(before), self._name(reason.write)
             self.lines.append(f"{read}, which saw the value of {write}, comes before {self._name(after)}, which comes after that ({steps})")
         else:
             read = self._name(before)

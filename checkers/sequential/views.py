@@ -42,7 +42,7 @@ class Broken(NamedTuple):
 
 def broken(program: Program, sources: Sources, model: str) -> Broken | None:
     """Return the violation of the first process, in order of invocation, whose view has a cycle; None if no violation is certain."""
-    happened = sources.happened(program)
+    happened = sources.list_certain_writes(program)
     writes, known = set(happened), sorted(sources.source)
     if model == PRAM:
         causality = None
@@ -52,7 +52,7 @@ def broken(program: Program, sources: Sources, model: str) -> Broken | None:
         for read in known:
             if (write := sources.source[read]) >= 0:
                 causality.add(write, read, Why(READS))
-        cycle = causality.close()
+        cycle = causality.compute_clocks()
         if cycle is not None:
             return Broken(None, causality, cycle)
     if model == CONVERGENT:
@@ -79,7 +79,7 @@ def _converges(graph: Graph, reads: list[int]) -> Broken | None:
                 if graph.precedes(other, read):
                     graph.add(read, other, Why(AFTER, -1, read))
     graph.derive(reads, later=False)
-    cycle = graph.close()
+    cycle = graph.compute_clocks()
     return None if cycle is None else Broken(None, graph, cycle)
 
 
@@ -92,5 +92,5 @@ def _view(program: Program, sources: Sources, writes: set[int], reads: list[int]
         for place, into in causality.into.items():
             graph.into[place] = dict(into)
     graph.set_writes(writes)
-    graph.read_from(reads)
+    graph.add_reads_from(reads)
     return graph

@@ -47,7 +47,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         return not _some_order(ops, _program_order(ops), initial, set(range(len(ops))))
     if model == "convergent":
         return not _one_order(ops, initial)
-    return any(not _some_view(ops, who, model == "causal", initial) for who in dict.fromkeys(one.process for one in ops))
+    return any(not _some_view(ops, viewer, model == "causal", initial) for viewer in dict.fromkeys(one.process for one in ops))
 
 
 @remembered
@@ -68,15 +68,15 @@ def _as_quoted(recorded: Mapping[int, _Quoted], quote: Mapping[str, Any]) -> _Qu
 
 
 def _rest_does_not_matter(recorded: Mapping[int, _Quoted], quoted: Sequence[_Quoted]) -> bool:
-    there = {one.op.index for one in quoted}
-    asked = {(one.key, one.op.a) for one in quoted if one.op.f in (READ, CAS)}
-    looked = {one.key for one in quoted if one.op.f in (READ, CAS, NOT)}
+    quoted_indices = {one.op.index for one in quoted}
+    needed = {(one.key, one.op.a) for one in quoted if one.op.f in (READ, CAS)}
+    observed_keys = {one.key for one in quoted if one.op.f in (READ, CAS, NOT)}
     strict = {one.key for one in quoted if one.op.f == NOT}
     strings = {one.key for one in recorded.values() if one.op.f == APPEND}
     for index, one in recorded.items():
-        if index in there or one.op.f in (READ, NOT):
+        if index in quoted_indices or one.op.f in (READ, NOT):
             continue
-        if one.key in strict or (one.key in strings and one.key in looked) or (one.key, one.op.written) in asked:
+        if one.key in strict or (one.key in strings and one.key in observed_keys) or (one.key, one.op.written) in needed:
             return False
     return True
 
@@ -89,26 +89,26 @@ def _program_order(ops: Sequence[_Quoted]) -> set[tuple[int, int]]:
 
 def _some_order(ops: Sequence[_Quoted], order: set[tuple[int, int]], initial: Any, answering: set[int]) -> bool:
     """Return whether some total order extends `order` and explains the results of the ops in `answering`. Crashed ops may be left out."""
-    dead: set[tuple[frozenset[int], tuple[tuple[str, Any], ...]]] = set()
+    dead_ends: set[tuple[frozenset[int], tuple[tuple[str, Any], ...]]] = set()
 
-    def complete(left: frozenset[int], held: dict[Any, Any]) -> bool:
+    def can_complete(left: frozenset[int], values: dict[Any, Any]) -> bool:
         if all(ops[i].op.crashed for i in left):
             return True
-        state = (left, tuple((repr(key), held[key]) for key in sorted(held, key=repr)))
-        if state in dead:
+        state = (left, tuple((repr(key), values[key]) for key in sorted(values, key=repr)))
+        if state in dead_ends:
             return False
         for i in left:
             if any((j, i) in order for j in left):
                 continue
-            legal, after = _step(held.get(ops[i].key, initial), ops[i].op, i in answering)
-            if legal and complete(left - {i}, {**held, ops[i].key: after}):
+            legal, after = _step(values.get(ops[i].key, initial), ops[i].op, i in answering)
+            if legal and can_complete(left - {i}, {**values, ops[i].key: after}):
                 return True
-        dead.add(state)
-        if len(dead) > MOST:
+        dead_ends.add(state)
+        if len(dead_ends) > MOST:
             raise TooManyOrders(f"{len(ops)} operations have too many orders to try them all")
         return False
 
-    return complete(frozenset(range(len(ops))), {})
+    return can_complete(frozenset(range(len(ops))), {})
 
 
 def _step(state: Any, op: Operation, answers: bool) -> tuple[bool, Any]:
@@ -141,20 +141,20 @@ def _causality(ops: Sequence[_Quoted], order: set[tuple[int, int]]) -> set[tuple
     return found
 
 
-def _some_view(ops: Sequence[_Quoted], who: Any, causal: bool, initial: Any) -> bool:
+def _some_view(ops: Sequence[_Quoted], viewer: Any, causal: bool, initial: Any) -> bool:
     """Return whether a process has a legal order of all writes and its own reads. If causality is ambiguous, assume that it has."""
     order = _program_order(ops)
     closed = _causality(ops, order) if causal else order
     if closed is None or any((i, i) in closed for i in range(len(ops))):
         return closed is None
-    mine = [i for i, one in enumerate(ops) if one.op.f in (WRITE, CAS) or one.process == who]
-    answering = {n for n, i in enumerate(mine) if ops[i].process == who and not ops[i].op.crashed}
+    visible = [i for i, one in enumerate(ops) if one.op.f in (WRITE, CAS) or one.process == viewer]
+    answering = {n for n, i in enumerate(visible) if ops[i].process == viewer and not ops[i].op.crashed}
     seen = {(ops[i].key, ops[i].op.a) for i in range(len(ops)) if ops[i].op.f in (READ, CAS)}
     part = []
-    for i in mine:  # a crashed write whose value was seen did take effect
+    for i in visible:  # a crashed write whose value was seen did take effect
         op = ops[i].op
         part.append(ops[i]._replace(op=op._replace(ret=-1)) if op.crashed and (ops[i].key, op.written) in seen else ops[i])
-    return _some_order(part, {(mine.index(i), mine.index(j)) for i, j in closed if i in mine and j in mine}, initial, answering)
+    return _some_order(part, {(visible.index(i), visible.index(j)) for i, j in closed if i in visible and j in visible}, initial, answering)
 
 
 def _one_order(ops: Sequence[_Quoted], initial: Any) -> bool:

@@ -88,12 +88,12 @@ def verify_order(
     """
     started: dict[int, int] = {}
     ended: dict[int, int] = {}
-    store: dict[Hashable, Hashable] = {}
+    database: dict[Hashable, Hashable] = {}
     written: dict[Hashable, int] = {}
     for step, (number, starts, commits) in enumerate(moments):
         body = body_of(txns[number])
         if starts:
-            if number in started or body.trouble or any(store.get(key) != value for key, value in body.reads.items()):
+            if number in started or body.trouble or any(database.get(key) != value for key, value in body.reads.items()):
                 return False
             started[number] = step
         if commits:
@@ -102,17 +102,17 @@ def verify_order(
             if any(written.get(key, -1) > started[number] for key in body.writes):
                 return False
             ended[number] = step
-            store.update(body.writes)
+            database.update(body.writes)
             written.update(dict.fromkeys(body.writes, step))
     if started.keys() != ended.keys() or any(txns[number].outcome == FAIL for number in started):
         return False
     if any(txn.outcome == OK and txn.number not in ended for txn in txns):
         return False
-    there = [txn for txn in txns if txn.number in ended]
-    if first is not None and first in ended and any(started[t.number] < ended[first] for t in there if t.number != first):
+    committed_txns = [txn for txn in txns if txn.number in ended]
+    if first is not None and first in ended and any(started[t.number] < ended[first] for t in committed_txns if t.number != first):
         return False
-    return not (sessions and _late(there, started, ended, by_process=True)) and not (
-        real_time and _late(there, started, ended, by_process=False)
+    return not (sessions and _late(committed_txns, started, ended, by_process=True)) and not (
+        real_time and _late(committed_txns, started, ended, by_process=False)
     )
 
 

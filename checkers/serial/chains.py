@@ -56,14 +56,14 @@ class Chains:
         self.after: dict[tuple[Hashable, int], int] = {}
         self.seen_by: dict[tuple[Hashable, int], list[int]] = {}
         self.ambiguous: dict[int, list[int]] = {}
-        self._read_all()
+        self._classify_reads()
         self.all: list[Chain] = []
         self.of: dict[tuple[Hashable, int], Chain] = {}
         self.by_key: dict[Hashable, list[Chain]] = {}
         for key, writers in problem.writers.items():
             self._link(key, writers)
 
-    def _read_all(self) -> None:
+    def _classify_reads(self) -> None:
         bodies, optional = self.problem.bodies, self.problem.optional
         rivals: dict[tuple[Hashable, int], list[int]] = {}
         for number in self.problem.taken:

@@ -62,8 +62,8 @@ class Serial(StartsAs):
         expected = self.consistency or model_named(context.expected or default)
         first = 0 if history.header.get("first_txn") else None
         with _no_collection():
-            txns = self.from_null(read_register_txns(history))
-            return self.explained(judge(txns, expected, by_sessions=history.by_sessions, first=first, budget=self.budget))
+            txns = self.replace_initial(read_register_txns(history))
+            return self.add_initial_note(judge(txns, expected, by_sessions=history.by_sessions, first=first, budget=self.budget))
 
 
 @contextmanager
@@ -90,8 +90,8 @@ def judge(txns: Sequence[Txn], expected: str, *, by_sessions: bool = False, firs
     decision = decide(txns, expected, by_sessions=by_sessions, first=first, budget=budget)
     facts |= {"conflicts": decision.conflicts, "choices": decision.choices}
     if decision.valid is None:
-        way_out = f"give more with -o budget={10 * max(budget, 1)}"
-        return Verdict("unknown", reason=f"the search was given up after {decision.conflicts} conflicts; {way_out}", facts=facts)
+        hint = f"give more with -o budget={10 * max(budget, 1)}"
+        return Verdict("unknown", reason=f"the search was given up after {decision.conflicts} conflicts; {hint}", facts=facts)
     held: frozenset[str] = frozenset()
     if decision.valid:
         held = kept(txns, decision, by_sessions=by_sessions)
@@ -131,16 +131,16 @@ def kept(txns: Sequence[Txn], decision: Decision, *, by_sessions: bool) -> froze
 
 def tell(decision: Decision, txns: Sequence[Txn]) -> tuple[list[Anomaly], dict[str, int]]:
     """Return the anomalies of an invalid decision, at most 8 of each type, and the count of each type."""
-    told = [tell_finding(finding, txns) for finding in _first_of_each(decision)]
+    explanations = [tell_finding(finding, txns) for finding in _first_of_each(decision)]
     counts = dict(Counter(finding.type for finding in decision.findings))
     if decision.refutation is not None:
-        told.append(tell_refutation(decision.refutation, txns))
-        counts[told[-1].type] = 1
-    return [Anomaly(one.type, one.message, one.ops, rules_out=rules_out(one.models), witness=one.witness) for one in told], counts
+        explanations.append(tell_refutation(decision.refutation, txns))
+        counts[explanations[-1].type] = 1
+    return [Anomaly(one.type, one.message, one.ops, rules_out=rules_out(one.models), witness=one.witness) for one in explanations], counts
 
 
 def _first_of_each(decision: Decision) -> list[Finding]:
     by_type: dict[str, list[Finding]] = {}
     for finding in decision.findings:
         by_type.setdefault(finding.type, []).append(finding)
-    return [finding for same in by_type.values() for finding in same[:SHOWN]]
+    return [finding for group in by_type.values() for finding in group[:SHOWN]]

@@ -52,40 +52,40 @@ class Choices:
 
     def __init__(self, events: Events, graph: Ordered) -> None:
         self.events, self.graph = events, graph
-        self.search = Search(graph, self._prefers)
+        self.search = Search(graph, self._preferred_value)
         self.all: list[Choice] = []
         self.number: dict[Choice, int] = {}
 
-    def _new(self, choice: Choice, when_true: list[tuple[int, int]], when_false: list[tuple[int, int]]) -> int:
-        number = self.search.variable(when_true, when_false)
+    def _add_variable(self, choice: Choice, when_true: list[tuple[int, int]], when_false: list[tuple[int, int]]) -> int:
+        number = self.search.add_variable(when_true, when_false)
         self.all.append(choice)
         self.number[choice] = number
         return number
 
-    def fate(self, txn: int) -> bool | None:
+    def chosen_outcome(self, txn: int) -> bool | None:
         """Return whether an optional transaction was chosen to commit, or None if that is not a variable yet."""
         number = self.number.get(Committed(txn))
         return None if number is None else self.search.value[number] == 1
 
-    def before(self, a: Chain, b: Chain) -> int:
+    def order_literal(self, a: Chain, b: Chain) -> int:
         """Return the literal for "a precedes b"."""
         first, second = (a, b) if a.number < b.number else (b, a)
         choice = Before(first.number, second.number)
         number = self.number.get(choice)
         if number is None:
-            true = [edge[:2] for edge in self.events.between(first, second)]
-            false = [edge[:2] for edge in self.events.between(second, first)]
-            number = self._new(choice, true, false)
+            true = [edge[:2] for edge in self.events.edges_if_before(first, second)]
+            false = [edge[:2] for edge in self.events.edges_if_before(second, first)]
+            number = self._add_variable(choice, true, false)
         return 2 * number + (first is not a)
 
-    def committed(self, txn: int) -> int | None:
+    def commit_literal(self, txn: int) -> int | None:
         """Return the literal for "txn committed", or None if the transaction is not optional."""
         if txn not in self.events.problem.optional:
             return None
         number = self.number.get(Committed(txn))
-        return 2 * (self._new(Committed(txn), [], []) if number is None else number)
+        return 2 * (self._add_variable(Committed(txn), [], []) if number is None else number)
 
-    def read(self, read: Read) -> bool:
+    def add_read_choice(self, read: Read) -> bool:
         """Add the choice of which writer a read saw. Return False if it exists already."""
         if Saw(read.txn, read.key, read.sources[0]) in self.number:
             return False
@@ -93,27 +93,27 @@ class Choices:
         for writer in read.sources:
             events = self.events
             edges = [] if writer == START else [(events.commit[writer], events.start[read.txn])]
-            literal = 2 * self._new(Saw(read.txn, read.key, writer), edges, [])
+            literal = 2 * self._add_variable(Saw(read.txn, read.key, writer), edges, [])
             clause.append(literal)
-            committed = None if writer == START else self.committed(writer)
+            committed = None if writer == START else self.commit_literal(writer)
             if committed is not None:
                 # Reading from an optional writer means that it committed.
-                self.search.give([negated(literal), committed])
-        needed = self.committed(read.txn)
+                self.search.add_clause([negated(literal), committed])
+        needed = self.commit_literal(read.txn)
         # The read saw one of its possible writers, unless the reader did not commit.
-        self.search.give(clause if needed is None else [negated(needed), *clause])
+        self.search.add_clause(clause if needed is None else [negated(needed), *clause])
         return True
 
-    def overwritten(self, saw: Saw, writer: int) -> bool:
+    def add_overwritten(self, saw: Saw, writer: int) -> bool:
         """Require the reader to precede `writer` if it saw `saw.writer` and that precedes `writer`. Return False if already added."""
         choice = Overwritten(saw, writer)
         if choice in self.number:
             return False
-        implied = 2 * self._new(choice, [(self.events.start[saw.reader], self.events.commit[writer])], [])
-        self.search.give([*map(negated, self.causes(choice)), implied])
+        implied = 2 * self._add_variable(choice, [(self.events.start[saw.reader], self.events.commit[writer])], [])
+        self.search.add_clause([*map(negated, self.causes(choice)), implied])
         return True
 
-    def needs(self, choice: Overwritten) -> Before | None:
+    def required_order(self, choice: Overwritten) -> Before | None:
         """Return the order of chains that this edge also depends on, or None if its writer certainly comes later."""
         saw, chains = choice.saw, self.events.chains
         if saw.writer == START:
@@ -125,26 +125,26 @@ class Choices:
         """Return the literals that together imply this edge."""
         saw, chains = choice.saw, self.events.chains
         causes = [2 * self.number[saw]]
-        if self.needs(choice) is not None:
-            causes.append(self.before(chains.of[saw.key, saw.writer], chains.of[saw.key, choice.writer]))
+        if self.required_order(choice) is not None:
+            causes.append(self.order_literal(chains.of[saw.key, saw.writer], chains.of[saw.key, choice.writer]))
         return causes
 
-    def grounds(self, literal: int) -> list[int]:
+    def underlying_literals(self, literal: int) -> list[int]:
         """Return the literals that imply a derived literal, or else the literal itself."""
         choice = self.all[literal >> 1]
         return self.causes(choice) if isinstance(choice, Overwritten) else [literal]
 
-    def _prefers(self, variable: int) -> bool:
+    def _preferred_value(self, variable: int) -> bool:
         """Return the value to try first for a variable: the one that changes the current order least."""
         choice, place = self.all[variable], self.graph.place
         if isinstance(choice, Saw):
-            return self._nearest(choice)
+            return self._is_nearest_writer(choice)
         if not isinstance(choice, Before):
             return False
         moved = [max(place[a] - place[b] for a, b in self.search.edges[2 * variable + side]) for side in (0, 1)]
         return moved[0] <= moved[1]
 
-    def _nearest(self, choice: Saw) -> bool:
+    def _is_nearest_writer(self, choice: Saw) -> bool:
         """Return whether this writer is the last of the read's possible writers before the reader in the current order."""
         events, place = self.events, self.graph.place
         read = next(read for read in events.problem.reads[choice.reader] if read.key == choice.key)

@@ -88,17 +88,17 @@ def decide(txns: Sequence[Txn], model: str, *, by_sessions: bool = False, first:
         return Decision(False, findings=chains.findings)
     wanted = MODELS[model]
     sessions, real_time = wanted.sessions or (wanted.real_time and by_sessions), wanted.real_time and not by_sessions
-    own, fullest = Order(sessions, real_time, first), Order(by_sessions, not by_sessions, first)
+    required, strictest = Order(sessions, real_time, first), Order(by_sessions, not by_sessions, first)
     # Most systems are stricter than required, and a stricter order is easier to find.
-    tries = [(False, fullest), (wanted.snapshots, fullest)]
-    if fullest.real_time and not real_time:
+    tries = [(False, strictest), (wanted.snapshots, strictest)]
+    if strictest.real_time and not real_time:
         tries += [(wanted.snapshots, Order(sessions, True, first, lag)) for lag in LAGS if lag < txns[-1].call]
     for snapshots, known in dict.fromkeys(tries):
-        if (snapshots, known) != (wanted.snapshots, own):
+        if (snapshots, known) != (wanted.snapshots, required):
             decision = _decide(chains, known, snapshots, by_sessions, min(budget, FIRST_BUDGET))
             if decision.valid:
                 return decision
-    return _decide(chains, own, wanted.snapshots, by_sessions, budget)
+    return _decide(chains, required, wanted.snapshots, by_sessions, budget)
 
 
 def _decide(chains: Chains, known: Order, snapshots: bool, by_sessions: bool, budget: int) -> Decision:
@@ -107,10 +107,10 @@ def _decide(chains: Chains, known: Order, snapshots: bool, by_sessions: bool, bu
     if pruned.dead is not None or len(pruned.order) < len(events.txn):
         return Decision(False, refutation=refute_settled(pruned))
     guessed = Guess(events, pruned.order, zip(pruned.source, pruned.target), hints(events, by_sessions=by_sessions)).order()
-    done = execute(chains.problem, _steps(events, guessed), {})
-    if not done.wrong:
-        return Decision(True, _moments(events, guessed, done.absent))
-    return _search(pruned, guessed, done.wrong, budget)
+    execution = execute(chains.problem, _steps(events, guessed), {})
+    if not execution.wrong:
+        return Decision(True, _moments(events, guessed, execution.absent))
+    return _search(pruned, guessed, execution.wrong, budget)
 
 
 def _steps(events: Events, order: Sequence[int]) -> list[tuple[int, bool, bool]]:
@@ -133,45 +133,45 @@ def _search(pruned: Pruned, order: list[int], wrong: list[Wrong], budget: int) -
     search = choices.search
     while True:
         values = list(search.value)  # copied now, because adding clauses undoes decisions
-        news = [_choose(choices, values, one) for one in wrong]
-        assert any(news), "every round must add a choice"
+        added = [_choose(choices, values, one) for one in wrong]
+        assert any(added), "every round must add a choice"
         answer = search.run(budget)
         if answer is None:
             return Decision(None, conflicts=search.conflicts, choices=len(choices.all))
         if answer is False:
             return Decision(False, refutation=refute(choices, pruned), conflicts=search.conflicts, choices=len(choices.all))
         order = sorted(range(len(graph.place)), key=graph.place.__getitem__)
-        decided = {txn: fate for txn in events.problem.optional if (fate := choices.fate(txn)) is not None}
-        done = execute(events.problem, _steps(events, order), decided)
-        wrong = done.wrong
+        decided = {txn: committed for txn in events.problem.optional if (committed := choices.chosen_outcome(txn)) is not None}
+        execution = execute(events.problem, _steps(events, order), decided)
+        wrong = execution.wrong
         if not wrong:
-            return Decision(True, _moments(events, order, done.absent), conflicts=search.conflicts, choices=len(choices.all))
+            return Decision(True, _moments(events, order, execution.absent), conflicts=search.conflicts, choices=len(choices.all))
 
 
 def _choose(choices: Choices, values: Sequence[int], wrong: Wrong) -> bool:
     """Add the choice that would have prevented this error. Return False if this round has added it already."""
     chains, count = choices.events.chains, len(choices.all)
     if wrong.reader is None:
-        choices.before(chains.of[wrong.key, wrong.found], chains.of[wrong.key, wrong.other])
+        choices.order_literal(chains.of[wrong.key, wrong.found], chains.of[wrong.key, wrong.other])
         return len(choices.all) > count
     reader, key, found = wrong.reader, wrong.key, wrong.found
     read = next(read for read in chains.problem.reads[reader] if read.key == key)
     # The read's writer is certain, so only its order relative to the writer that got in the way is open.
     if len(read.sources) == 1 and reader not in chains.problem.optional:
-        choices.before(chains.of[key, read.sources[0]], chains.of[key, found])
+        choices.order_literal(chains.of[key, read.sources[0]], chains.of[key, found])
         return len(choices.all) > count
     # For an ambiguous read, first choose its writer. If that was chosen already, keep later versions after the reader.
-    if choices.read(read):
+    if choices.add_read_choice(read):
         return True
     writer = next((w for w in read.sources if values[choices.number[Saw(reader, key, w)]] == 1), None)
     if writer is None:
         return False
     saw = Saw(reader, key, writer)
     following = chains.after.get((key, writer))
-    here = choices.graph.place
-    if following is not None and here[choices.events.commit[following]] < here[choices.events.start[reader]]:
-        return choices.overwritten(saw, following)
+    position = choices.graph.place
+    if following is not None and position[choices.events.commit[following]] < position[choices.events.start[reader]]:
+        return choices.add_overwritten(saw, following)
     if writer != START and following is not None:
-        choices.before(chains.of[key, writer], chains.of[key, found])
+        choices.order_literal(chains.of[key, writer], chains.of[key, found])
         return len(choices.all) > count
-    return choices.overwritten(saw, chains.of[key, found].head)
+    return choices.add_overwritten(saw, chains.of[key, found].head)

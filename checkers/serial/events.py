@@ -75,40 +75,40 @@ class Events:
         self.readers: dict[int, int] = {}
         if snapshots:
             for number in taken:
-                self._edge(self.start[number], self.commit[number], Why(INSIDE))
-        self._order(order)
-        self._reads()
+                self._add_edge(self.start[number], self.commit[number], Why(INSIDE))
+        self._add_required_order(order)
+        self._add_reads()
         for key, of_key in chains.by_key.items():
-            self._chains(key, of_key)
+            self._add_chains(key, of_key)
 
-    def helper(self) -> int:
+    def add_helper(self) -> int:
         """Add and return a node that belongs to no transaction."""
         self.txn.append(HELPER)
         return len(self.txn) - 1
 
-    def _edge(self, source: int, target: int, why: Why) -> None:
+    def _add_edge(self, source: int, target: int, why: Why) -> None:
         self.source.append(source)
         self.target.append(target)
         self.why.append(why)
 
-    def _order(self, order: Order) -> None:
+    def _add_required_order(self, order: Order) -> None:
         txns, taken = self.problem.txns, self.problem.taken
         if order.first is not None and order.first in self.start and txns[order.first].outcome == OK:
             for number in taken:
                 if number != order.first:
-                    self._edge(self.commit[order.first], self.start[number], Why(FIRST))
+                    self._add_edge(self.commit[order.first], self.start[number], Why(FIRST))
         if order.sessions:
             before: dict[int, int] = {}
             for number in taken:  # by invocation, as read_register_txns numbers them
                 process = txns[number].process
                 if process in before:
-                    self._edge(self.commit[before[process]], self.start[number], Why(PROCESS))
+                    self._add_edge(self.commit[before[process]], self.start[number], Why(PROCESS))
                 if txns[number].outcome == OK:
                     before[process] = number
         if order.real_time:
-            self._real_time(order.lag)
+            self._add_real_time(order.lag)
 
-    def _real_time(self, lag: int) -> None:
+    def _add_real_time(self, lag: int) -> None:
         """Add real-time order as a chain of helpers, one for each run of completions that no invocation interrupts."""
         txns = self.problem.txns
         moments = [(txns[n].call, n, True) for n in self.problem.taken]
@@ -120,59 +120,59 @@ class Events:
                 batch.append(number)
                 continue
             if batch:
-                node = self.helper()
+                node = self.add_helper()
                 if newest != HELPER:
-                    self._edge(newest, node, why)
+                    self._add_edge(newest, node, why)
                 for done in batch:
-                    self._edge(self.commit[done], node, why)
+                    self._add_edge(self.commit[done], node, why)
                 newest, batch = node, []
             if newest != HELPER:
-                self._edge(newest, self.start[number], why)
+                self._add_edge(newest, self.start[number], why)
 
-    def _reads(self) -> None:
+    def _add_reads(self) -> None:
         """Add the edges of certain reads: wr, and rw to the version that certainly comes next."""
         start, commit = self.start, self.commit
         for (key, source), readers in self.chains.seen_by.items():
             following = self.chains.after.get((key, source))
             if source != START:
-                self._edges([commit[source]] * len(readers), [start[reader] for reader in readers], Why(WR, key))
+                self._add_edges([commit[source]] * len(readers), [start[reader] for reader in readers], Why(WR, key))
             if following is not None:
-                self._edges([start[reader] for reader in readers], [commit[following]] * len(readers), Why(RW, key, source))
+                self._add_edges([start[reader] for reader in readers], [commit[following]] * len(readers), Why(RW, key, source))
         for (key, source), update in self.chains.after.items():
             if source != START:
-                self._edge(commit[source], start[update], Why(WR, key))
+                self._add_edge(commit[source], start[update], Why(WR, key))
 
-    def _edges(self, sources: list[int], targets: list[int], why: Why) -> None:
+    def _add_edges(self, sources: list[int], targets: list[int], why: Why) -> None:
         self.source += sources
         self.target += targets
         self.why += [why] * len(sources)
 
-    def _chains(self, key: Hashable, chains: Sequence[Chain]) -> None:
+    def _add_chains(self, key: Hashable, chains: Sequence[Chain]) -> None:
         """Add a node for the readers of each chain's last version, and put the initial version and its chain first."""
         if len(chains) > 1:
             for chain in chains:
                 if chain.readers:
-                    self.readers[chain.number] = self._gather(key, chain.last, chain.readers)
+                    self.readers[chain.number] = self._join_readers(key, chain.last, chain.readers)
             if chains[0].initial:
                 for chain in chains[1:]:
-                    for edge in self.between(chains[0], chain):
-                        self._edge(*edge)
-        blind = self.chains.seen_by.get((key, START), ())
-        if blind and not chains[0].initial:
-            node = self._gather(key, START, blind)
+                    for edge in self.edges_if_before(chains[0], chain):
+                        self._add_edge(*edge)
+        null_readers = self.chains.seen_by.get((key, START), ())
+        if null_readers and not chains[0].initial:
+            node = self._join_readers(key, START, null_readers)
             for chain in chains:
-                self._edge(node, self.commit[chain.head], Why(RW, key, START))
+                self._add_edge(node, self.commit[chain.head], Why(RW, key, START))
 
-    def _gather(self, key: Hashable, source: int, readers: Sequence[int]) -> int:
+    def _join_readers(self, key: Hashable, source: int, readers: Sequence[int]) -> int:
         """Return one node that follows the starts of all these readers."""
         if len(readers) == 1:
             return self.start[readers[0]]
-        node = self.helper()
+        node = self.add_helper()
         for reader in readers:
-            self._edge(self.start[reader], node, Why(RW, key, source))
+            self._add_edge(self.start[reader], node, Why(RW, key, source))
         return node
 
-    def between(self, first: Chain, second: Chain) -> list[tuple[int, int, Why]]:
+    def edges_if_before(self, first: Chain, second: Chain) -> list[tuple[int, int, Why]]:
         """Return the edges that hold if chain `first` precedes chain `second`."""
         edges = [(self.commit[first.last], self.start[second.head], Why(WW, first.key))]
         if first.number in self.readers:

@@ -20,15 +20,15 @@ from splitbrain.checkers.transactions.txns import NEVER
 def cycle_free_order(count: int, source: list[int], target: list[int]) -> list[int]:
     """Return the nodes in topological order, in O(nodes + edges). Some are missing if the edges have a cycle."""
     out: list[list[int]] = [[] for _ in range(count)]
-    missing = [0] * count
+    in_degree = [0] * count
     for a, b in zip(source, target):
         out[a].append(b)
-        missing[b] += 1
-    order = [node for node in range(count) if not missing[node]]
+        in_degree[b] += 1
+    order = [node for node in range(count) if not in_degree[node]]
     for node in order:
         for following in out[node]:
-            missing[following] -= 1
-            if not missing[following]:
+            in_degree[following] -= 1
+            if not in_degree[following]:
                 order.append(following)
     return order
 
@@ -38,11 +38,11 @@ def hints(events: Events, *, by_sessions: bool) -> list[float]:
     txns, taken = events.problem.txns, events.problem.taken
     hint = [float(NEVER)] * len(events.txn)
     length = Counter(txns[number].process for number in taken)
-    come: Counter[int] = Counter()
+    finished: Counter[int] = Counter()
     for number in taken:
         txn = txns[number]
-        come[txn.process] += 1
-        progress = come[txn.process] / length[txn.process]
+        finished[txn.process] += 1
+        progress = finished[txn.process] / length[txn.process]
         begin, end = (progress, progress) if by_sessions else (float(txn.call), float(txn.ret))
         hint[events.start[number]] = begin
         hint[events.commit[number]] = end
@@ -57,14 +57,14 @@ class Guess:
         self.events, self.chains = events, events.chains
         count = len(order)
         self._out: list[list[int]] = [[] for _ in range(count)]
-        self._missing = [0] * count
+        self._in_degree = [0] * count
         for a, b in edges:
             self._out[a].append(b)
-            self._missing[b] += 1
-        self._urgent = list(hint)
+            self._in_degree[b] += 1
+        self._deadline = list(hint)
         for node in reversed(order):  # a node is as urgent as those that wait for it
             for following in self._out[node]:
-                self._urgent[node] = min(self._urgent[node], self._urgent[following])
+                self._deadline[node] = min(self._deadline[node], self._deadline[following])
         self._hint = hint
         self._heads: dict[int, list[int]] = {}  # transaction -> the chains that it begins
         self._unread = [len(chain.readers) for chain in self.chains.all]  # per chain: readers of its last version that have not run
@@ -82,36 +82,36 @@ class Guess:
 
     def order(self) -> list[int]:
         """Return all nodes in an order that respects the certain edges."""
-        ready = [self._entry(node) for node in range(len(self._missing)) if not self._missing[node]]
+        ready = [self._heap_entry(node) for node in range(len(self._in_degree)) if not self._in_degree[node]]
         heapify(ready)
         waiting: list[tuple[float, float, int]] = []
-        placed = [False] * len(self._missing)
+        placed = [False] * len(self._in_degree)
         found: list[int] = []
         while ready or waiting:
             forced = not ready
             _, _, node = heappop(waiting if forced else ready)
             if placed[node]:
                 continue
-            key = None if forced else self._obstacle(node)
+            key = None if forced else self._blocking_key(node)
             if key is not None:
                 self._parked.setdefault(key[0], []).append(node)
-                heappush(waiting, self._entry(node))
+                heappush(waiting, self._heap_entry(node))
                 continue
             placed[node] = True
             found.append(node)
-            for changed in self._place(node):
+            for changed in self._run_node(node):
                 for parked in self._parked.pop(changed, ()):
-                    heappush(ready, self._entry(parked))
+                    heappush(ready, self._heap_entry(parked))
             for following in self._out[node]:
-                self._missing[following] -= 1
-                if not self._missing[following]:
-                    heappush(ready, self._entry(following))
+                self._in_degree[following] -= 1
+                if not self._in_degree[following]:
+                    heappush(ready, self._heap_entry(following))
         return found
 
-    def _entry(self, node: int) -> tuple[float, float, int]:
-        return (self._urgent[node], self._hint[node], node)
+    def _heap_entry(self, node: int) -> tuple[float, float, int]:
+        return (self._deadline[node], self._hint[node], node)
 
-    def _obstacle(self, node: int) -> tuple[Hashable] | None:
+    def _blocking_key(self, node: int) -> tuple[Hashable] | None:
         """Return, in a 1-tuple, a key for which another node should run first, or None."""
         number = self.events.txn[node]
         if number == HELPER:
@@ -136,7 +136,7 @@ class Guess:
                     return (chain.key,)
         return None
 
-    def _place(self, node: int) -> list[Hashable]:
+    def _run_node(self, node: int) -> list[Hashable]:
         """Run a node and return the keys whose state changed."""
         number = self.events.txn[node]
         changed: list[Hashable] = []

@@ -48,10 +48,10 @@ class Ordered:
     def add(self, source: int, target: int, literal: int) -> list[int] | None:
         """Add an edge and return None, or refuse it and return the path from `target` to `source` with which it would form a cycle."""
         if self.place[source] > self.place[target]:
-            ahead = self._ahead(target, self.place[source])
+            ahead = self._descendants(target, self.place[source])
             if source in ahead:
                 return self.path(target, source)
-            self._move(ahead, self._behind(source, self.place[target]))
+            self._reorder(ahead, self._ancestors(source, self.place[target]))
         number = len(self.source)
         self.source.append(source)
         self.target.append(target)
@@ -60,14 +60,14 @@ class Ordered:
         self.into[target].append(number)
         return None
 
-    def take_back(self, count: int) -> None:
+    def truncate_edges(self, count: int) -> None:
         """Remove all but the first `count` edges."""
         while len(self.source) > count:
             self.out[self.source.pop()].pop()
             self.into[self.target.pop()].pop()
             self.literal.pop()
 
-    def _ahead(self, start: int, limit: int) -> set[int]:
+    def _descendants(self, start: int, limit: int) -> set[int]:
         """Return the nodes that `start` reaches at positions up to `limit`."""
         place, target, out = self.place, self.target, self.out
         found, waiting = {start}, [start]
@@ -79,7 +79,7 @@ class Ordered:
                     waiting.append(node)
         return found
 
-    def _behind(self, start: int, limit: int) -> set[int]:
+    def _ancestors(self, start: int, limit: int) -> set[int]:
         """Return the nodes that reach `start` from positions down to `limit`."""
         place, source, into = self.place, self.source, self.into
         found, waiting = {start}, [start]
@@ -91,7 +91,7 @@ class Ordered:
                     waiting.append(node)
         return found
 
-    def _move(self, ahead: set[int], behind: set[int]) -> None:
+    def _reorder(self, ahead: set[int], behind: set[int]) -> None:
         """Reassign the positions of both sets so that `behind` precedes `ahead`, keeping the order within each."""
         place = self.place
         nodes = sorted(behind, key=place.__getitem__) + sorted(ahead, key=place.__getitem__)
@@ -103,7 +103,7 @@ class Ordered:
         """Return the edges of a path with the fewest choices, and among those the shortest. Only nodes between its ends are visited."""
         place, limit = self.place, self.place[end]
         best = {start: (0, 0)}
-        came: dict[int, int] = {}
+        via_edge: dict[int, int] = {}
         waiting = [(0, 0, start)]
         while waiting:
             choices, length, node = heappop(waiting)
@@ -116,10 +116,10 @@ class Ordered:
                 cost = (choices + (self.literal[edge] != SURE), length + 1)
                 if place[following] <= limit and (following not in best or cost < best[following]):
                     best[following] = cost
-                    came[following] = edge
+                    via_edge[following] = edge
                     heappush(waiting, (*cost, following))
         edges: list[int] = []
         while end != start:
-            edges.append(came[end])
+            edges.append(via_edge[end])
             end = self.source[edges[-1]]
         return edges[::-1]

@@ -51,7 +51,7 @@ def body_of(txn: Txn) -> Body:
     """Return the external effect of a transaction."""
     reads: dict[Hashable, Hashable] = {}
     writes: dict[Hashable, Hashable] = {}
-    trouble = None
+    contradiction = None
     for place, mop in enumerate(txn.mops):
         kind, key, value = mop
         if kind == WRITE:
@@ -59,10 +59,10 @@ def body_of(txn: Txn) -> Body:
         elif value is not UNSEEN:
             if key not in writes and key not in reads:
                 reads[key] = value
-            elif trouble is None and value != (writes[key] if key in writes else reads[key]):
+            elif contradiction is None and value != (writes[key] if key in writes else reads[key]):
                 later = any(m.kind == WRITE and m.key == key and m.value == value for m in txn.mops[place:])
-                trouble = ("future-read" if later else "internal", key, value)
-    return Body(reads, writes, trouble)
+                contradiction = ("future-read" if later else "internal", key, value)
+    return Body(reads, writes, contradiction)
 
 
 class Problem:
@@ -85,10 +85,10 @@ class Problem:
             if txn.outcome != FAIL and not (body.trouble and txn.outcome != OK):
                 for item in body.writes.items():
                     self._finals.setdefault(item, []).append(txn.number)
-        self._lacking: dict[int, tuple[Hashable, Hashable]] = {}
+        self._unexplained_read: dict[int, tuple[Hashable, Hashable]] = {}
         self._drop_impossible()
-        self._find()
-        self.taken, self.optional = self._choose()
+        self._find_unexplained_reads()
+        self.taken, self.optional = self._select_txns()
         chosen = frozenset(self.taken)
         left_out = {txn.number for txn in txns if txn.outcome not in (OK, FAIL)} - chosen
         self.reads: dict[int, list[Read]] = {}
@@ -125,28 +125,28 @@ class Problem:
         while dropped:
             dropped = False
             for number in waiting:
-                lacking = next((item for item in self.bodies[number].reads.items() if not self._sources(number, *item)), None)
-                if lacking is None:
+                unexplained = next((item for item in self.bodies[number].reads.items() if not self._sources(number, *item)), None)
+                if unexplained is None:
                     continue
-                self._lacking[number] = lacking
+                self._unexplained_read[number] = unexplained
                 for item in self.bodies[number].writes.items():
                     self._finals[item].remove(number)
                 waiting = [other for other in waiting if other != number]
                 dropped = True
 
-    def _choose(self) -> tuple[list[int], frozenset[int]]:
+    def _select_txns(self) -> tuple[list[int], frozenset[int]]:
         """Return the transactions to include, and the optional ones among them.
 
         Starting from the ok transactions, following all possible writers gives those to include, and following sole writers those that
         certainly committed.
         """
         unsure = {item for item, writers in self._finals.items() if any(self.txns[writer].outcome != OK for writer in writers)}
-        certain = self._follow(unsure, sole=True)
-        possible = self._follow(unsure, sole=False)
+        certain = self._follow_writers(unsure, sole=True)
+        possible = self._follow_writers(unsure, sole=False)
         optional = frozenset(number for number in possible - certain if self.bodies[number].reads)
         return sorted(possible), optional
 
-    def _follow(self, unsure: set[tuple[Hashable, Hashable]], *, sole: bool) -> set[int]:
+    def _follow_writers(self, unsure: set[tuple[Hashable, Hashable]], *, sole: bool) -> set[int]:
         """Return the ok transactions and, transitively, the writers of their reads; with `sole`, only a read's sole possible writer.
 
         `unsure` are the (key, value) pairs that a transaction with unknown outcome may have written.
@@ -163,7 +163,7 @@ class Problem:
                         waiting.append(writer)
         return found
 
-    def _find(self) -> None:
+    def _find_unexplained_reads(self) -> None:
         """Record the unexplained reads of ok transactions."""
         for txn, body in zip(self.txns, self.bodies):
             if txn.outcome != OK:
@@ -172,9 +172,9 @@ class Problem:
                 self.findings.append(Finding(body.trouble[0], (txn.number,), *body.trouble[1:]))
             for item in body.reads.items():
                 if (item not in self._finals or self._finals[item] in ([], [txn.number])) and not self._sources(txn.number, *item):
-                    self.findings.append(self._unexplained(txn.number, *item))
+                    self.findings.append(self._classify_unexplained(txn.number, *item))
 
-    def _unexplained(self, reader: int, key: Hashable, value: Hashable) -> Finding:
+    def _classify_unexplained(self, reader: int, key: Hashable, value: Hashable) -> Finding:
         wrote = [txn for txn in self.txns if any(m.kind == WRITE and m.key == key and m.value == value for m in txn.mops)]
         others = [txn for txn in wrote if txn.number != reader]
         for txn in others:
@@ -182,14 +182,14 @@ class Problem:
                 return Finding("G1b", (txn.number, reader), key, value)
         for txn in others:
             if txn.outcome != FAIL:
-                return self._why_impossible(txn.number)
+                return self._explain_dropped(txn.number)
         if others:
             return Finding("G1a", (others[0].number, reader), key, value)
         return Finding("future-read" if wrote else "garbage-read", (reader,), key, value)
 
-    def _why_impossible(self, number: int) -> Finding:
+    def _explain_dropped(self, number: int) -> Finding:
         """Return the unexplained read of a transaction with unknown outcome that must have committed, as its write was read."""
-        trouble = self.bodies[number].trouble
-        if trouble:
-            return Finding(trouble[0], (number,), *trouble[1:])
-        return self._unexplained(number, *self._lacking[number])
+        contradiction = self.bodies[number].trouble
+        if contradiction:
+            return Finding(contradiction[0], (number,), *contradiction[1:])
+        return self._classify_unexplained(number, *self._unexplained_read[number])

@@ -74,8 +74,8 @@ class _World:
                 self.wrote.setdefault(item, []).append(txn.call)
         self.possible = {t.call for t in self.txns.values() if t.outcome == "ok" or (t.outcome == "info" and t.sound)}
         infos = [t for t in self.txns.values() if t.outcome == "info"]
-        while gone := {t.call for t in infos if t.call in self.possible and not all(self.sources(t, key) for key in t.reads)}:
-            self.possible -= gone
+        while impossible := {t.call for t in infos if t.call in self.possible and not all(self.sources(t, key) for key in t.reads)}:
+            self.possible -= impossible
         self.certain = {t.call for t in self.txns.values() if t.outcome == "ok"}
         fresh = self.certain
         while fresh:
@@ -89,19 +89,19 @@ class _World:
         found: list[int | None] = [None] if value == NULL else []
         return found + [call for call in self.wrote.get((key, value), ()) if call in self.possible and call != reader.call]
 
-    def saw(self, reader: _Txn, key: str) -> tuple[bool, int | None]:
+    def certain_writer(self, reader: _Txn, key: str) -> tuple[bool, int | None]:
         """Return whether the writer that the reader saw in the key is certain, and that writer."""
         if reader.call not in self.certain or key not in reader.reads:
             return False, None
         sources = self.sources(reader, key)
         return len(sources) == 1, sources[0]
 
-    def before(self, writer: int, key: str) -> list[int | None]:
+    def chain_predecessors(self, writer: int, key: str) -> list[int | None]:
         """Return the writer and the writers that certainly led to it, newest first. Each read the next; None is the initial null."""
         found: list[int | None] = [writer]
         while True:
             last = found[-1]
-            sure, source = (False, None) if last is None else self.saw(self.txns[last], key)
+            sure, source = (False, None) if last is None else self.certain_writer(self.txns[last], key)
             if not sure or source in found:
                 return found
             found.append(source)
@@ -109,84 +109,93 @@ class _World:
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
     """Return whether the quoted ops are in the history and demonstrate the anomaly. The cost is O(history + witness)."""
-    world = _World(history)
-    named = {quoted["name"]: world.txns.get(quoted["ops"][0]) for quoted in anomaly.witness["txns"]}
-    cast = {name: txn for name, txn in named.items() if txn is not None}
+    index = _World(history)
+    named = {quoted["name"]: index.txns.get(quoted["ops"][0]) for quoted in anomaly.witness["txns"]}
+    quoted_txns = {name: txn for name, txn in named.items() if txn is not None}
     quotes = [quoted["value"] for quoted in anomaly.witness["txns"]]
-    if len(cast) < len(named) or [_name(txn.quote) for txn in cast.values()] != [_name(quote) for quote in quotes]:
+    if len(quoted_txns) < len(named) or [_name(txn.quote) for txn in quoted_txns.values()] != [_name(quote) for quote in quotes]:
         return False
     if "cycles" not in anomaly.witness:
-        return _finding(world, anomaly, list(cast.values()))
-    choices = [_atom(choice, cast) for choice in anomaly.witness["choices"]]
+        return _finding(index, anomaly, list(quoted_txns.values()))
+    choices = [_atom(choice, quoted_txns) for choice in anomaly.witness["choices"]]
     for cycle in anomaly.witness["cycles"]:
         edges = cycle["edges"]
-        told = [(*choices[number], holds) for number, holds in cycle["when"]]
+        assumptions = [(*choices[number], holds) for number, holds in cycle["when"]]
         joined = all(edge["to"] == after["from"] for edge, after in zip(edges, [*edges[1:], edges[0]], strict=True))
         visited = [edge["from"] for edge in edges]
-        if not joined or len(set(visited)) < len(visited) or not all(_edge(world, edge, cast, told) for edge in edges):
+        if not joined or len(set(visited)) < len(visited) or not all(_edge(index, edge, quoted_txns, assumptions) for edge in edges):
             return False
     kinds = {_type(cycle["edges"]) for cycle in anomaly.witness["cycles"]}
-    return _closed(world, anomaly.witness, choices, cast) and _named(anomaly.type, kinds)
+    return _closed(index, anomaly.witness, choices, quoted_txns) and _named(anomaly.type, kinds)
 
 
-def _atom(choice: dict[str, Any], cast: Mapping[str, _Txn]) -> tuple[Any, ...]:
+def _atom(choice: dict[str, Any], quoted_txns: Mapping[str, _Txn]) -> tuple[Any, ...]:
     if choice["kind"] == "order":
-        return ("order", _name(choice["key"]), cast[choice["first"]].call, cast[choice["second"]].call)
+        return ("order", _name(choice["key"]), quoted_txns[choice["first"]].call, quoted_txns[choice["second"]].call)
     if choice["kind"] == "saw":
-        return ("saw", _name(choice["key"]), cast[choice["reader"]].call, cast[choice["writer"]].call if choice["writer"] else None)
-    return ("committed", "", cast[choice["txn"]].call, None)
+        return (
+            "saw",
+            _name(choice["key"]),
+            quoted_txns[choice["reader"]].call,
+            quoted_txns[choice["writer"]].call if choice["writer"] else None,
+        )
+    return ("committed", "", quoted_txns[choice["txn"]].call, None)
 
 
-def _edge(world: _World, edge: dict[str, Any], cast: Mapping[str, _Txn], told: list[tuple[Any, ...]]) -> bool:
-    first, second, key = cast[edge["from"]], cast[edge["to"]], _name(edge["key"])
-    if first is second or not {first.call, second.call} <= world.possible:
+def _edge(index: _World, edge: dict[str, Any], quoted_txns: Mapping[str, _Txn], assumptions: list[tuple[Any, ...]]) -> bool:
+    first, second, key = quoted_txns[edge["from"]], quoted_txns[edge["to"]], _name(edge["key"])
+    if first is second or not {first.call, second.call} <= index.possible:
         return False
     if edge["kind"] == "first":
-        return bool(world.history.header.get("first_txn")) and first.call == min(world.txns)
+        return bool(index.history.header.get("first_txn")) and first.call == min(index.txns)
     if edge["kind"] in ("process", "realtime"):
         same = edge["kind"] == "process" and first.process == second.process
-        timed = edge["kind"] == "realtime" and not world.history.by_sessions
+        timed = edge["kind"] == "realtime" and not index.history.by_sessions
         return first.outcome == "ok" and first.ret is not None and first.ret < second.call and (same or timed)
     if edge["kind"] == "wr":
-        return _saw(world, second, key, first.call, told)
+        return _saw(index, second, key, first.call, assumptions)
     if key not in second.writes:
         return False
     if edge["kind"] == "ww":
-        return key in first.writes and _ordered(world, key, first.call, second.call, told)
-    source = cast[edge["saw"]].call if edge["saw"] else None
-    return _saw(world, first, key, source, told) and (source is None or _ordered(world, key, source, second.call, told))
+        return key in first.writes and _ordered(index, key, first.call, second.call, assumptions)
+    source = quoted_txns[edge["saw"]].call if edge["saw"] else None
+    return _saw(index, first, key, source, assumptions) and (source is None or _ordered(index, key, source, second.call, assumptions))
 
 
-def _saw(world: _World, reader: _Txn, key: str, writer: int | None, told: list[tuple[Any, ...]]) -> bool:
+def _saw(index: _World, reader: _Txn, key: str, writer: int | None, assumptions: list[tuple[Any, ...]]) -> bool:
     """Return whether the reader saw the writer's version, either certainly or by an assumed choice."""
-    return world.saw(reader, key) == (True, writer) or ("saw", key, reader.call, writer, True) in told
+    return index.certain_writer(reader, key) == (True, writer) or ("saw", key, reader.call, writer, True) in assumptions
 
 
-def _ordered(world: _World, key: str, first: int, second: int, told: list[tuple[Any, ...]]) -> bool:
+def _ordered(index: _World, key: str, first: int, second: int, assumptions: list[tuple[Any, ...]]) -> bool:
     """Return whether `first`'s version precedes `second`'s, either certainly or by an assumed choice."""
-    mine, other = world.before(first, key), world.before(second, key)
+    mine, other = index.chain_predecessors(first, key), index.chain_predecessors(second, key)
     if first in other[1:]:
         return True
     if mine[-1] is None and other[-1] is not None:
         return True  # first's chain begins at the initial null, so it precedes all others
-    for kind, of, a, b, holds in told:
+    for kind, of, a, b, holds in assumptions:
         if kind == "order" and of == key:
             begin, end = (a, b) if holds else (b, a)
-            if world.before(begin, key)[-1] == mine[-1] and world.before(end, key)[-1] == other[-1] and mine[-1] != other[-1]:
+            if (
+                index.chain_predecessors(begin, key)[-1] == mine[-1]
+                and index.chain_predecessors(end, key)[-1] == other[-1]
+                and mine[-1] != other[-1]
+            ):
                 return True
     return False
 
 
-def _closed(world: _World, witness: dict[str, Any], choices: list[tuple[Any, ...]], cast: Mapping[str, _Txn]) -> bool:
+def _closed(index: _World, witness: dict[str, Any], choices: list[tuple[Any, ...]], quoted_txns: Mapping[str, _Txn]) -> bool:
     """Return whether no combination of choices avoids all cycles, given that every read saw one of its possible writers."""
     clauses = [frozenset(((choices[number], not holds) for number, holds in cycle["when"])) for cycle in witness["cycles"]]
     for read in witness["reads"]:
-        reader, key = cast[read["reader"]], _name(read["key"])
-        sources = world.sources(reader, key)
-        fate = [] if reader.call in world.certain else [(("committed", "", reader.call, None), False)]
-        clauses.append(frozenset([*((("saw", key, reader.call, source), True) for source in sources), *fate]))
+        reader, key = quoted_txns[read["reader"]], _name(read["key"])
+        sources = index.sources(reader, key)
+        not_committed = [] if reader.call in index.certain else [(("committed", "", reader.call, None), False)]
+        clauses.append(frozenset([*((("saw", key, reader.call, source), True) for source in sources), *not_committed]))
         for source in sources:
-            if source is not None and source not in world.certain:
+            if source is not None and source not in index.certain:
                 clauses.append(frozenset([(("saw", key, reader.call, source), False), (("committed", "", source, None), True)]))
     return not _satisfiable(clauses)
 
@@ -206,9 +215,9 @@ def _satisfiable(clauses: list[frozenset[tuple[Any, bool]]]) -> bool:
 def _type(edges: list[dict[str, Any]]) -> tuple[str, str]:
     kinds = [edge["kind"] for edge in edges]
     rw = kinds.count("rw")
-    touching = any(a == b == "rw" for a, b in pairwise([*kinds, kinds[0]]))
-    calm = "G1c" if "wr" in kinds or "first" in kinds else "G0"
-    base = calm if rw == 0 else "G-single-item" if rw == 1 else "G2-item" if touching else "G-nonadjacent-item"
+    adjacent = any(a == b == "rw" for a, b in pairwise([*kinds, kinds[0]]))
+    without_rw = "G1c" if "wr" in kinds or "first" in kinds else "G0"
+    base = without_rw if rw == 0 else "G-single-item" if rw == 1 else "G2-item" if adjacent else "G-nonadjacent-item"
     return base, "-realtime" if "realtime" in kinds else "-process" if "process" in kinds else ""
 
 
@@ -221,20 +230,20 @@ def _named(type_: str, kinds: set[tuple[str, str]]) -> bool:
     return type_ == common + suffix
 
 
-def _finding(world: _World, anomaly: Anomaly, cast: list[_Txn]) -> bool:
+def _finding(index: _World, anomaly: Anomaly, quoted_txns: list[_Txn]) -> bool:
     """Verify an anomaly without a cycle."""
     key, value = _name(anomaly.witness["key"]), _name(anomaly.witness["value"])
-    first, reader = cast[0], cast[-1]
+    first, reader = quoted_txns[0], quoted_txns[-1]
     if anomaly.type == "lost-update":
-        seen = {world.saw(txn, key) for txn in cast}
-        return len(cast) > 1 and all(key in txn.writes for txn in cast) and len(seen) == 1 and seen.pop()[0]
-    if not _must_have_committed(world, reader):
+        seen = {index.certain_writer(txn, key) for txn in quoted_txns}
+        return len(quoted_txns) > 1 and all(key in txn.writes for txn in quoted_txns) and len(seen) == 1 and seen.pop()[0]
+    if not _must_have_committed(index, reader):
         return False
     if anomaly.type == "internal" or (anomaly.type == "future-read" and not reader.sound):
         return _contradicts_itself(reader, key, value, later=anomaly.type == "future-read")
-    if reader.reads.get(key) != value or world.sources(reader, key):
+    if reader.reads.get(key) != value or index.sources(reader, key):
         return False
-    others = [txn for txn in world.txns.values() if txn is not reader and ("w", key, value) in txn.everything]
+    others = [txn for txn in index.txns.values() if txn is not reader and ("w", key, value) in txn.everything]
     if anomaly.type in ("garbage-read", "future-read"):
         return not others and (("w", key, value) in reader.everything) == (anomaly.type == "future-read")
     if anomaly.type == "G1a":
@@ -242,19 +251,19 @@ def _finding(world: _World, anomaly: Anomaly, cast: list[_Txn]) -> bool:
     return anomaly.type == "G1b" and first.outcome != "fail" and first in others and first.writes[key] != value
 
 
-def _must_have_committed(world: _World, txn: _Txn) -> bool:
+def _must_have_committed(index: _World, txn: _Txn) -> bool:
     """Return whether the transaction is ok, or has an unknown outcome and one that must have committed read its write."""
-    certain, fresh = {t.call for t in world.txns.values() if t.outcome == "ok"}, True
+    certain, fresh = {t.call for t in index.txns.values() if t.outcome == "ok"}, True
     while fresh:
         fresh = False
         for call in sorted(certain):
-            reader = world.txns[call]
+            reader = index.txns[call]
             for key, value in reader.reads.items():
-                writers = [w for w in world.wrote.get((key, value), ()) if w != call and world.txns[w].outcome != "fail"]
+                writers = [w for w in index.wrote.get((key, value), ()) if w != call and index.txns[w].outcome != "fail"]
                 if value != NULL and len(writers) == 1 and writers[0] not in certain:
                     certain.add(writers[0])
                     fresh = True
-                if writers and txn.call in writers and not world.sources(reader, key):
+                if writers and txn.call in writers and not index.sources(reader, key):
                     return True  # one of the read's candidate writers, none of which can have committed
     return txn.call in certain
 

@@ -56,17 +56,17 @@ class Pruned:
         self.dead: tuple[Chain, Chain] | None = None
         self.order = cycle_free_order(len(events.txn), self.source, self.target)
         keys = [chains for chains in events.chains.by_key.values() if len(chains) > 1]
-        asked = [chain for chains in keys for chain in chains]
+        candidates = [chain for chains in keys for chain in chains]
         pairs = sum(len(chains) ** 2 // 2 for chains in keys)
-        if pairs and pairs <= MOST_PAIRS and len(self.order) == len(events.txn) and 4 * len(asked) * len(events.txn) <= MOST_BITS:
-            self._run(_few_pairs(keys) if pairs <= FEW else ManyPairs(events, asked), asked)
+        if pairs and pairs <= MOST_PAIRS and len(self.order) == len(events.txn) and 4 * len(candidates) * len(events.txn) <= MOST_BITS:
+            self._run(_few_pairs(keys) if pairs <= FEW else ManyPairs(events, candidates), candidates)
 
-    def _run(self, pairs: FewPairs | ManyPairs, asked: Sequence[Chain]) -> None:
+    def _run(self, pairs: FewPairs | ManyPairs, candidates: Sequence[Chain]) -> None:
         """Run rounds while they settle enough pairs."""
         count = 0
         while True:
             count += 1
-            found = pairs.judge(Closure(self, asked))
+            found = pairs.run_round(Closure(self, candidates))
             if found.dead is not None:
                 self.dead = found.dead
                 return
@@ -82,45 +82,45 @@ class Pruned:
             if len(self.order) < len(self.events.txn) or (found.left > FEW and len(found.news) * FRUITFUL < found.left):
                 return
 
-    def reasons(self, tags: Iterable[int]) -> list[Settled]:
+    def supporting_pairs(self, tags: Iterable[int]) -> list[Settled]:
         """Return the settled pairs behind these edge tags and all pairs that they depend on, in the order in which they were settled."""
         numbers = {-2 - tag for tag in tags if tag < -1}
         waiting = sorted(numbers)
         while waiting:
             one = self.settled[waiting.pop()]
-            for tag in self.forbids(one.second, one.first, one.round):
+            for tag in self.forbidding_path(one.second, one.first, one.round):
                 if tag < -1 and -2 - tag not in numbers:
                     numbers.add(-2 - tag)
                     waiting.append(-2 - tag)
         return [self.settled[number] for number in sorted(numbers)]
 
-    def forbids(self, first: Chain, second: Chain, before: int) -> list[int]:
+    def forbidding_path(self, first: Chain, second: Chain, before: int) -> list[int]:
         """Return the edge tags of a shortest path that rules out `first` preceding `second`, using only rounds before `before`."""
         out: dict[int, list[tuple[int, int]]] = {}
         for source, target, tag in zip(self.source, self.target, self.tag):
             if tag == -1 or self.settled[-2 - tag].round < before:
                 out.setdefault(source, []).append((target, tag))
-        paths = [_path(out, target, source) for source, target, _ in self.events.between(first, second)]
+        paths = [_path(out, target, source) for source, target, _ in self.events.edges_if_before(first, second)]
         return min((path for path in paths if path is not None), key=len)
 
 
 def _path(out: dict[int, list[tuple[int, int]]], start: int, end: int) -> list[int] | None:
     """Return the edge tags of a shortest path, [] from a node to itself, or None if there is no path."""
-    came: dict[int, tuple[int, int]] = {}
+    parent: dict[int, tuple[int, int]] = {}
     layer = [start]
-    while layer and end != start and end not in came:
+    while layer and end != start and end not in parent:
         following = []
         for node in layer:
             for other, tag in out.get(node, ()):
-                if other not in came:
-                    came[other] = (node, tag)
+                if other not in parent:
+                    parent[other] = (node, tag)
                     following.append(other)
         layer = following
-    if end != start and end not in came:
+    if end != start and end not in parent:
         return None
     tags = []
     while end != start:
-        end, tag = came[end]
+        end, tag = parent[end]
         tags.append(tag)
     return tags
 
@@ -150,7 +150,7 @@ class Closure:
                 bits |= self.reach[following]
             self.reach[node] = bits
 
-    def has(self, source: int, target: int) -> bool:
+    def reaches(self, source: int, target: int) -> bool:
         """Return whether `source` reaches `target`."""
         return bool(self.reach[source] >> self.column[target] & 1)
 
@@ -187,22 +187,26 @@ class FewPairs:
     def __init__(self, pairs: list[tuple[Chain, Chain]]) -> None:
         self._pairs = pairs
 
-    def judge(self, closure: Closure) -> Judged:
+    def run_round(self, closure: Closure) -> Judged:
         """Check all remaining pairs once."""
         left: list[tuple[Chain, Chain]] = []
-        news: list[tuple[tuple[Chain, Chain], list[tuple[int, int]]]] = []
+        newly_settled: list[tuple[tuple[Chain, Chain], list[tuple[int, int]]]] = []
         for pair in self._pairs:
-            ways = [way for way in (pair, pair[::-1]) if not any(closure.has(t, s) for s, t, _ in closure.events.between(*way))]
-            if not ways:
+            orders = [
+                order
+                for order in (pair, pair[::-1])
+                if not any(closure.reaches(t, s) for s, t, _ in closure.events.edges_if_before(*order))
+            ]
+            if not orders:
                 return Judged(pair, [], 0)
-            if len(ways) == 2:
+            if len(orders) == 2:
                 left.append(pair)
                 continue
-            edges = [(s, t) for s, t, _ in closure.events.between(*ways[0]) if not closure.has(s, t)]
+            edges = [(s, t) for s, t, _ in closure.events.edges_if_before(*orders[0]) if not closure.reaches(s, t)]
             if edges:
-                news.append((ways[0], edges))
+                newly_settled.append((orders[0], edges))
         self._pairs = left
-        return Judged(None, news, len(left))
+        return Judged(None, newly_settled, len(left))
 
 
 class ManyPairs:
@@ -234,7 +238,7 @@ class ManyPairs:
             at += count
         self._a, self._b = np.concatenate(firsts), np.concatenate(seconds)
 
-    def judge(self, closure: Closure) -> Judged:
+    def run_round(self, closure: Closure) -> Judged:
         """Check all remaining pairs once."""
         import numpy as np
 
@@ -258,17 +262,17 @@ class ManyPairs:
         first, second = np.where(not_ba, a, b)[one], np.where(not_ba, b, a)[one]
         lacks_last = ~reach(last[first], head_start[second])
         lacks_read = self._read[first] & ~reach(readers[first], head_commit[second])
-        fresh = self._direct(first, second, closure) & (lacks_last | lacks_read)
-        news = []
+        fresh = self._is_direct(first, second, closure) & (lacks_last | lacks_read)
+        newly_settled = []
         for at in np.flatnonzero(fresh):
             x, y = int(first[at]), int(second[at])
             edges = [(int(self._ends[2, x]), int(self._ends[0, y]))] if lacks_last[at] else []
             edges += [(int(self._ends[3, x]), int(self._ends[1, y]))] if lacks_read[at] else []
-            news.append(((self._chains[x], self._chains[y]), edges))
+            newly_settled.append(((self._chains[x], self._chains[y]), edges))
         self._a, self._b = a[~one], b[~one]
-        return Judged(None, news, len(self._a))
+        return Judged(None, newly_settled, len(self._a))
 
-    def _direct(self, first: np.ndarray, second: np.ndarray, closure: Closure) -> np.ndarray:
+    def _is_direct(self, first: np.ndarray, second: np.ndarray, closure: Closure) -> np.ndarray:
         """Return a mask of the settled pairs that do not follow from two others through a chain between them in the current order."""
         import numpy as np
 
@@ -276,13 +280,13 @@ class ManyPairs:
         key = np.searchsorted(starts, first, side="right") - 1
         direct = np.ones(len(first), np.bool_)
         for number in np.unique(key):
-            mine = np.flatnonzero(key == number)
+            of_key = np.flatnonzero(key == number)
             known, start = self._known[number], self._starts[number]
-            known[first[mine] - start, second[mine] - start] = True
+            known[first[of_key] - start, second[of_key] - start] = True
             places = np.array([closure.place[int(node)] for node in self._ends[0, start : start + len(known)]])
             by_place = np.argsort(places)
             rank = np.argsort(by_place)
             # The square of this matrix counts the two-step paths, and a pair with such a path needs no edges of its own.
             upward = np.triu(known[np.ix_(by_place, by_place)], 1).astype(np.float32)
-            direct[mine] = (upward @ upward)[rank[first[mine] - start], rank[second[mine] - start]] == 0
+            direct[of_key] = (upward @ upward)[rank[first[of_key] - start], rank[second[of_key] - start]] == 0
         return direct

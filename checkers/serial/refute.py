@@ -67,9 +67,9 @@ def _shortest(source: Sequence[int], target: Sequence[int], tag: Sequence[int], 
             tags[a, b] = max(mark, tags.get((a, b), mark))
     best: list[int] | None = None
     for start in _core(out)[:NEAR]:
-        ring = _ring_through(out, start, None if best is None else len(best))
-        if ring is not None:
-            best = ring
+        cycle = _ring_through(out, start, None if best is None else len(best))
+        if cycle is not None:
+            best = cycle
     assert best is not None, "what is left after all that can be ordered has a cycle"
     return [(a, b, tags[a, b]) for a, b in zip(best, [*best[1:], best[0]])]
 
@@ -92,19 +92,19 @@ def _core(out: dict[int, list[int]]) -> list[int]:
 
 def _ring_through(out: dict[int, list[int]], start: int, shorter_than: int | None) -> list[int] | None:
     """Return a shortest cycle through `start` if it has fewer than `shorter_than` nodes, else None."""
-    came: dict[int, int] = {}
+    parent: dict[int, int] = {}
     layer, length = [start], 1
     while layer and (shorter_than is None or length < shorter_than):
         following: list[int] = []
         for node in layer:
             for other in out.get(node, ()):
                 if other == start:
-                    ring = [node]
-                    while ring[-1] != start:
-                        ring.append(came[ring[-1]])
-                    return ring[::-1]
-                if other not in came:
-                    came[other] = node
+                    cycle = [node]
+                    while cycle[-1] != start:
+                        cycle.append(parent[cycle[-1]])
+                    return cycle[::-1]
+                if other not in parent:
+                    parent[other] = node
                     following.append(other)
         layer, length = following, length + 1
     return None
@@ -116,7 +116,7 @@ def refute_settled(pruned: Pruned) -> Refutation:
     if pruned.dead is not None:
         a, b = pruned.dead
         last = pruned.settled[-1].round + 1 if pruned.settled else 1
-        tags = [tag for pair in ((a, b), (b, a)) for tag in pruned.forbids(*pair, last)]
+        tags = [tag for pair in ((a, b), (b, a)) for tag in pruned.forbidding_path(*pair, last)]
         return _minimal(events, [_before(a, b), *_settled(pruned, tags)])
     edges = _shortest(pruned.source, pruned.target, pruned.tag, frozenset(pruned.order))
     tags = [tag for _, _, tag in edges]
@@ -134,7 +134,7 @@ def refute(choices: Choices, pruned: Pruned) -> Refutation:
 
 
 def _settled(pruned: Pruned, tags: Iterable[int]) -> list[Item]:
-    return [_before(one.first, one.second) for one in pruned.reasons(tags)]
+    return [_before(one.first, one.second) for one in pruned.supporting_pairs(tags)]
 
 
 def _before(a: Chain, b: Chain) -> Before:
@@ -181,23 +181,23 @@ def _read(choices: Choices, saw: Saw) -> Read:
 
 def _again(events: Events, graph: Ordered, items: Sequence[Item], budget: int | None) -> Choices | None:
     """Solve with only these choices. Return them if they are contradictory, or None if they are not or the budget runs out."""
-    graph.take_back(graph.sure)
+    graph.truncate_edges(graph.sure)
     fresh, chains = Choices(events, graph), events.chains.all
     for item in items:
         if isinstance(item, Read):
-            fresh.read(item)
+            fresh.add_read_choice(item)
     for item in items:
         if isinstance(item, Before):
-            fresh.before(chains[item.first], chains[item.second])
+            fresh.order_literal(chains[item.first], chains[item.second])
     for item in items:
         if isinstance(item, Overwritten) and item.saw in fresh.number and _caused(fresh, item):
-            fresh.overwritten(item.saw, item.writer)
+            fresh.add_overwritten(item.saw, item.writer)
     return fresh if fresh.search.run(budget) is False else None
 
 
 def _caused(choices: Choices, item: Overwritten) -> bool:
     """Return whether the order of chains that this edge depends on, if any, is among the choices."""
-    before = choices.needs(item)
+    before = choices.required_order(item)
     return before is None or before in choices.number
 
 
@@ -207,7 +207,7 @@ def _told(choices: Choices) -> Refutation:
     for clause in _needed(choices):
         when: dict[tuple[Before | Saw | Committed, bool], None] = {}
         for literal in sorted({literal for _, _, literal in clause.edges if literal != SURE}):
-            for cause in choices.grounds(literal):
+            for cause in choices.underlying_literals(literal):
                 choice = choices.all[cause >> 1]
                 assert not isinstance(choice, Overwritten)
                 when[choice, not cause & 1] = None
@@ -222,18 +222,18 @@ def _needed(choices: Choices) -> list[Cycle]:
     """Return the cycles of the contradiction, without those that it does not need."""
     search = choices.search
     assert search.failed is not None
-    given = [clause for clause, learned in zip(search.clauses, search.from_) if not learned and not isinstance(clause, Cycle)]
+    given = [clause for clause, learned in zip(search.clauses, search.derived_from) if not learned and not isinstance(clause, Cycle)]
     cycles = [clause for clause in map(search.clauses.__getitem__, search.failed) if isinstance(clause, Cycle)]
     for cycle in list(cycles):
-        less = [other for other in cycles if other is not cycle]
+        remaining = [other for other in cycles if other is not cycle]
         # A solver without a graph tests whether the remaining clauses are contradictory on their own.
-        words = Search(Ordered([], [], [], []), lambda _: False)
+        solver = Search(Ordered([], [], [], []), lambda _: False)
         for _ in search.value:
-            words.variable()
-        for clause in [*given, *less]:
-            words.give(list(clause))
-        if words.run(TRY_BUDGET) is False:
-            cycles = less
+            solver.add_variable()
+        for clause in [*given, *remaining]:
+            solver.add_clause(list(clause))
+        if solver.run(TRY_BUDGET) is False:
+            cycles = remaining
     return cycles
 
 
@@ -267,7 +267,7 @@ def _why(choices: Choices | None, source: int, target: int, literal: int) -> Why
     if isinstance(choice, Before):
         a, b = (choices.events.chains.all[chain] for chain in choice)
         pair = (b, a) if literal & 1 else (a, b)
-        return next(why for s, t, why in choices.events.between(*pair) if (s, t) == (source, target))
+        return next(why for s, t, why in choices.events.edges_if_before(*pair) if (s, t) == (source, target))
     if isinstance(choice, Saw):
         return Why(WR, choice.key, choice.writer)
     assert isinstance(choice, Overwritten)

@@ -52,16 +52,16 @@ class Search:
         self._weight = 1.0
         self._open: list[tuple[float, int]] = []  # a heap of (-activity, variable); may contain assigned variables
         self.clauses: list[list[int]] = []
-        self.from_: list[tuple[int, ...]] = []  # per clause: those it was learned from; () if given or a cycle
+        self.derived_from: list[tuple[int, ...]] = []  # per clause: those it was learned from; () if given or a cycle
         self._watches: list[list[int]] = []  # per literal: the clauses that watch it
         self._trail: list[int] = []  # the true literals in order of assignment
-        self._marks: list[tuple[int, int]] = []  # per level: the lengths of trail and graph before its decision
+        self._level_starts: list[tuple[int, int]] = []  # per level: the lengths of trail and graph before its decision
         self._next = 0  # the first entry of the trail that has not been propagated
         self._base = len(graph.source)
         self.conflicts = 0
         self.failed: list[int] | None = None  # clauses that together contradict each other
 
-    def variable(self, when_true: Sequence[tuple[int, int]] = (), when_false: Sequence[tuple[int, int]] = ()) -> int:
+    def add_variable(self, when_true: Sequence[tuple[int, int]] = (), when_false: Sequence[tuple[int, int]] = ()) -> int:
         """Add a variable with the edges that each of its values adds, and return its number."""
         number = len(self.value)
         self.edges += [list(when_true), list(when_false)]
@@ -74,37 +74,37 @@ class Search:
         heappush(self._open, (0.0, number))
         return number
 
-    def give(self, literals: Sequence[int]) -> None:
+    def add_clause(self, literals: Sequence[int]) -> None:
         """Add a clause. All decisions are undone first."""
-        self._back_to(0)
+        self._backtrack(0)
         self._add(list(literals), ())
 
     def _add(self, literals: list[int], learned_from: tuple[int, ...]) -> int:
         number = len(self.clauses)
         self.clauses.append(literals)
-        self.from_.append(learned_from)
+        self.derived_from.append(learned_from)
         if len(literals) > 1:
             # Watch two literals that are not false or, failing that, those that became false last.
             literals.sort(key=self._watch_order)
             self._watches[literals[0]].append(number)
             self._watches[literals[1]].append(number)
-        if all(self._is(literal, 0) for literal in literals):
-            self._contradiction(number)
-        elif self.value[literals[0] >> 1] < 0 and all(self._is(literal, 0) for literal in literals[1:]):
+        if all(self._has_value(literal, 0) for literal in literals):
+            self._collect_unsat_core(number)
+        elif self.value[literals[0] >> 1] < 0 and all(self._has_value(literal, 0) for literal in literals[1:]):
             self._assign(literals[0], number)
         return number
 
     def _watch_order(self, literal: int) -> tuple[int, int]:
         variable = literal >> 1
-        return (-self._level[variable] if self._is(literal, 0) else -len(self._marks) - 1, literal)
+        return (-self._level[variable] if self._has_value(literal, 0) else -len(self._level_starts) - 1, literal)
 
-    def _is(self, literal: int, value: int) -> bool:
+    def _has_value(self, literal: int, value: int) -> bool:
         return self.value[literal >> 1] == value ^ (literal & 1) if self.value[literal >> 1] >= 0 else False
 
     def _assign(self, literal: int, reason: int) -> None:
         variable = literal >> 1
         self.value[variable] = 1 - (literal & 1)
-        self._level[variable] = len(self._marks)
+        self._level[variable] = len(self._level_starts)
         self._reason[variable] = reason
         self._trail.append(literal)
 
@@ -118,8 +118,8 @@ class Search:
             conflict = self._propagate()
             if conflict is not None:
                 self.conflicts += 1
-                if not self._marks:
-                    self._contradiction(conflict)
+                if not self._level_starts:
+                    self._collect_unsat_core(conflict)
                     break
                 self._learn(conflict)
                 if budget is not None and self.conflicts > budget:
@@ -134,7 +134,7 @@ class Search:
             if self.value[variable] < 0:
                 saved = self._saved[variable]
                 positive = self._prefers(variable) if saved < 0 else bool(saved)
-                self._marks.append((len(self._trail), len(self.graph.source)))
+                self._level_starts.append((len(self._trail), len(self.graph.source)))
                 self._assign(2 * variable + (not positive), -1)
                 return True
         return False
@@ -147,22 +147,22 @@ class Search:
             for source, target in self.edges[literal]:
                 path = self.graph.add(source, target, literal)
                 if path is not None:
-                    return self._cycle(path, (source, target, literal))
-            broken = self._follow(negated(literal))
-            if broken is not None:
-                return broken
+                    return self._add_cycle_clause(path, (source, target, literal))
+            violated = self._update_watches(negated(literal))
+            if violated is not None:
+                return violated
         return None
 
-    def _cycle(self, path: Sequence[int], closing: tuple[int, int, int]) -> int:
+    def _add_cycle_clause(self, path: Sequence[int], closing: tuple[int, int, int]) -> int:
         graph = self.graph
         edges = (closing, *((graph.source[edge], graph.target[edge], graph.literal[edge]) for edge in path))
         clause = Cycle(sorted({negated(literal) for _, _, literal in edges if literal >= 0}))
         clause.edges = edges
         self.clauses.append(clause)
-        self.from_.append(())
+        self.derived_from.append(())
         return len(self.clauses) - 1
 
-    def _follow(self, false: int) -> int | None:
+    def _update_watches(self, false: int) -> int | None:
         """Update the clauses that watch a literal that just became false. Return a violated clause, or None."""
         watching, kept = self._watches[false], []
         for at, number in enumerate(watching):
@@ -170,17 +170,17 @@ class Search:
             # The watched literals are the first two. Move the false one to position 1.
             if clause[0] == false:
                 clause[0], clause[1] = clause[1], clause[0]
-            if self._is(clause[0], 1):
+            if self._has_value(clause[0], 1):
                 kept.append(number)
                 continue
-            other = next((i for i in range(2, len(clause)) if not self._is(clause[i], 0)), None)
+            other = next((i for i in range(2, len(clause)) if not self._has_value(clause[i], 0)), None)
             if other is not None:
                 clause[1], clause[other] = clause[other], clause[1]
                 self._watches[clause[1]].append(number)
                 continue
             kept.append(number)
             # There is no other literal to watch, so the first is either implied or false too.
-            if self._is(clause[0], 0):
+            if self._has_value(clause[0], 0):
                 self._watches[false] = kept + watching[at + 1 :]
                 return number
             self._assign(clause[0], number)
@@ -189,7 +189,7 @@ class Search:
 
     def _learn(self, conflict: int) -> None:
         """Learn the clause of the first unique implication point, and jump back to the level where it implies a literal."""
-        level, here = len(self._marks), 0
+        level, pending = len(self._level_starts), 0
         seen: set[int] = set()
         learned: list[int] = []
         used: list[int] = []
@@ -203,28 +203,28 @@ class Search:
                     continue
                 seen.add(variable)
                 if self._level[variable] == level:
-                    here += 1
-                    self._bump(variable)
+                    pending += 1
+                    self._bump_activity(variable)
                 elif self._level[variable]:
                     learned.append(literal)
-                    self._bump(variable)
+                    self._bump_activity(variable)
                 else:
                     used.append(~variable)  # assigned at level 0: not in the clause, but part of its derivation
             while True:
                 at -= 1
                 if self._trail[at] >> 1 in seen and self._level[self._trail[at] >> 1] == level:
                     break
-            here -= 1
-            if not here:
+            pending -= 1
+            if not pending:
                 break
             clause = self._reason[self._trail[at] >> 1]
         self._weight *= DECAY
         point = negated(self._trail[at])
         back = max((self._level[literal >> 1] for literal in learned), default=0)
-        self._back_to(back)
+        self._backtrack(back)
         self._add([point, *sorted(learned)], tuple(used))
 
-    def _bump(self, variable: int) -> None:
+    def _bump_activity(self, variable: int) -> None:
         self._activity[variable] += self._weight
         if self._activity[variable] > HUGE:
             self._activity = [activity / HUGE for activity in self._activity]
@@ -234,20 +234,20 @@ class Search:
                 if value < 0:
                     heappush(self._open, (-self._activity[other], other))
 
-    def _back_to(self, level: int) -> None:
-        if len(self._marks) <= level:
+    def _backtrack(self, level: int) -> None:
+        if len(self._level_starts) <= level:
             return
-        trail, edges = self._marks[level]
+        trail, edges = self._level_starts[level]
         for literal in self._trail[trail:]:
             variable = literal >> 1
             self._saved[variable] = self.value[variable]
             self.value[variable] = -1
             heappush(self._open, (-self._activity[variable], variable))
-        del self._trail[trail:], self._marks[level:]
-        self.graph.take_back(edges)
+        del self._trail[trail:], self._level_starts[level:]
+        self.graph.truncate_edges(edges)
         self._next = trail
 
-    def _contradiction(self, clause: int) -> None:
+    def _collect_unsat_core(self, clause: int) -> None:
         """Set `failed` to the given clauses and cycles from which a conflict at level 0 was derived."""
         seen: set[int] = set()
         # An item is a clause number, or ~variable for the reason of an assignment.
@@ -263,8 +263,8 @@ class Search:
                 reason = self._reason[~item]
                 waiting.append(reason)
                 waiting += [~(literal >> 1) for literal in self.clauses[reason] if literal >> 1 != ~item]
-            elif self.from_[item]:
-                waiting += self.from_[item]
+            elif self.derived_from[item]:
+                waiting += self.derived_from[item]
             else:
                 leaves.append(item)
         self.failed = sorted(leaves)

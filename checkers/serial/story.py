@@ -33,8 +33,8 @@ def ring_type(steps: Sequence[Step]) -> str:
     elif rw == 1:
         base = "G-single-item"
     else:
-        touching = any(a == b == RW for a, b in pairwise([*kinds, kinds[0]]))
-        base = "G2-item" if touching else "G-nonadjacent-item"
+        adjacent = any(a == b == RW for a, b in pairwise([*kinds, kinds[0]]))
+        base = "G2-item" if adjacent else "G-nonadjacent-item"
     return base + ("-realtime" if REALTIME in kinds else "-process" if PROCESS in kinds else "")
 
 
@@ -58,8 +58,8 @@ def _rests_on_chains(refutation: Refutation) -> bool:
     """
     if any(len(chain.members) > 1 or chain.initial for chain in refutation.chains.values()):
         return True
-    sure = [ring for ring in refutation.rings if not any(isinstance(choice, Before) for choice, _ in ring.when)]
-    return any(step.kind == WW for ring in sure for step in ring.steps)
+    unconditional = [ring for ring in refutation.rings if not any(isinstance(choice, Before) for choice, _ in ring.when)]
+    return any(step.kind == WW for ring in unconditional for step in ring.steps)
 
 
 class Cast:
@@ -73,26 +73,26 @@ class Cast:
         """Return the transaction's name, assigning the next of T1, T2, ... on first use."""
         return self.names.setdefault(number, f"T{len(self.names) + 1}")
 
-    def wrote(self, number: int, key: Hashable) -> Hashable:
+    def last_write(self, number: int, key: Hashable) -> Hashable:
         """Return the last value that a transaction wrote to a key."""
         writes = [mop.value for mop in self._txns[number].mops if mop.kind == WRITE and mop.key == key]
         value: Hashable = writes[-1]
         return value
 
-    def version(self, number: int, key: Hashable) -> str:
+    def format_version(self, number: int, key: Hashable) -> str:
         """Format the version of a key that this transaction wrote."""
-        return "the initial null" if number == START else f"{self.name(number)}'s {_shown(self.wrote(number, key))}"
+        return "the initial null" if number == START else f"{self.name(number)}'s {_shown(self.last_write(number, key))}"
 
-    def quoted(self) -> str:
+    def format_txns(self) -> str:
         """Format the named transactions with their micro-ops, processes and op indices."""
-        told = []
+        quotes = []
         for number, name in list(self.names.items())[:QUOTED]:
             txn = self._txns[number]
             mops = "; ".join(f"{mop.kind} {show(mop.key)} {_shown(mop.value)}" for mop in txn.mops)
-            unsure = "" if txn.outcome == "ok" else f", {txn.outcome}"
-            told.append(f"{name} = ({mops}) by process {txn.process}, {'–'.join(f'#{index}' for index in txn.ops)}{unsure}")
-        more = len(self.names) - len(told)
-        return ". ".join(told) + (f". {more} more in the witness" if more else "")
+            outcome_note = "" if txn.outcome == "ok" else f", {txn.outcome}"
+            quotes.append(f"{name} = ({mops}) by process {txn.process}, {'–'.join(f'#{index}' for index in txn.ops)}{outcome_note}")
+        more = len(self.names) - len(quotes)
+        return ". ".join(quotes) + (f". {more} more in the witness" if more else "")
 
     def witness(self) -> list[dict[str, Any]]:
         """Return the named transactions as the verifier reads them."""
@@ -130,92 +130,92 @@ class Explanation(NamedTuple):
 
 def tell_refutation(refutation: Refutation, txns: Sequence[Txn]) -> Explanation:
     """Return the explanation of a refutation."""
-    cast = Cast(txns)
+    txn_names = Cast(txns)
     for ring in refutation.rings:
         for step in ring.steps:
-            cast.name(step.first)
+            txn_names.name(step.first)
     choices: dict[Choice, int] = {}
-    cycles = [_cycle(ring, refutation, cast, choices) for ring in refutation.rings]
+    cycles = [_cycle(ring, refutation, txn_names, choices) for ring in refutation.rings]
     witness = {
-        "choices": [_choice(choice, refutation.chains, cast) for choice in choices],
+        "choices": [_choice(choice, refutation.chains, txn_names) for choice in choices],
         "reads": [
             {
-                "reader": cast.name(read.txn),
+                "reader": txn_names.name(read.txn),
                 "key": plain(read.key),
                 "value": _json(read.value),
-                "writers": [None if writer == START else cast.name(writer) for writer in read.sources],
+                "writers": [None if writer == START else txn_names.name(writer) for writer in read.sources],
             }
             for read in refutation.reads
         ],
         "cycles": cycles,
     }
     type_, models = refutation_type(refutation)
-    said = "; ".join(_said(ring, cycle, refutation, cast) for ring, cycle in list(zip(refutation.rings, cycles))[:QUOTED])
+    text = "; ".join(_said(ring, cycle, refutation, txn_names) for ring, cycle in list(zip(refutation.rings, cycles))[:QUOTED])
     more = len(cycles) - QUOTED
     if more > 0:
-        said += f"; and {more} more cycles in the witness"
-    itself = cast.name(refutation.rings[0].steps[0].first)
+        text += f"; and {more} more cycles in the witness"
+    itself = txn_names.name(refutation.rings[0].steps[0].first)
     end = " Every way to choose leads to one of these" if len(cycles) > 1 else f" So {itself} comes before itself"
-    message = f"{cast.quoted()}. {said}.{end}, a contradiction."
-    return Explanation(type_, models, message, cast.ops(), {"txns": cast.witness(), **witness})
+    message = f"{txn_names.format_txns()}. {text}.{end}, a contradiction."
+    return Explanation(type_, models, message, txn_names.ops(), {"txns": txn_names.witness(), **witness})
 
 
-def _cycle(ring: Ring, refutation: Refutation, cast: Cast, choices: dict[Choice, int]) -> dict[str, Any]:
+def _cycle(ring: Ring, refutation: Refutation, txn_names: Cast, choices: dict[Choice, int]) -> dict[str, Any]:
     when = [[choices.setdefault(choice, len(choices)), holds] for choice, holds in ring.when]
     edges = [
         {
-            "from": cast.name(step.first),
-            "to": cast.name(step.second),
+            "from": txn_names.name(step.first),
+            "to": txn_names.name(step.second),
             "kind": NAMES[step.kind],
             "key": _json(step.key) if step.kind in (WW, WR, RW) else None,
-            "saw": cast.name(step.source) if step.kind == RW and step.source != START else None,
-            "why": _why(step, cast),
+            "saw": txn_names.name(step.source) if step.kind == RW and step.source != START else None,
+            "why": _why(step, txn_names),
         }
         for step in ring.steps
     ]
     return {"when": when, "edges": edges}
 
 
-def _choice(choice: Choice, chains: dict[int, Chain], cast: Cast) -> dict[str, Any]:
+def _choice(choice: Choice, chains: dict[int, Chain], txn_names: Cast) -> dict[str, Any]:
     if isinstance(choice, Before):
         first, second = chains[choice.first], chains[choice.second]
-        return {"kind": "order", "key": plain(first.key), "first": cast.name(first.head), "second": cast.name(second.head)}
+        return {"kind": "order", "key": plain(first.key), "first": txn_names.name(first.head), "second": txn_names.name(second.head)}
     if isinstance(choice, Saw):
-        writer = None if choice.writer == START else cast.name(choice.writer)
-        return {"kind": "saw", "reader": cast.name(choice.reader), "key": plain(choice.key), "writer": writer}
-    return {"kind": "committed", "txn": cast.name(choice.txn)}
+        writer = None if choice.writer == START else txn_names.name(choice.writer)
+        return {"kind": "saw", "reader": txn_names.name(choice.reader), "key": plain(choice.key), "writer": writer}
+    return {"kind": "committed", "txn": txn_names.name(choice.txn)}
 
 
-def _why(step: Step, cast: Cast) -> str:
-    first, second, key = cast.name(step.first), cast.name(step.second), show(step.key) if step.key is not None else "null"
+def _why(step: Step, txn_names: Cast) -> str:
+    first, second, key = txn_names.name(step.first), txn_names.name(step.second), show(step.key) if step.key is not None else "null"
     if step.kind == WR:
-        return f"{second} read {_shown(cast.wrote(step.first, step.key))} from {key}, which {first} wrote"
+        return f"{second} read {_shown(txn_names.last_write(step.first, step.key))} from {key}, which {first} wrote"
     if step.kind == RW:
-        return f"{first} read {cast.version(step.source, step.key)} from {key}, which {cast.version(step.second, step.key)} came after"
+        return f"{first} read {txn_names.format_version(step.source, step.key)} from {key}, which {txn_names.format_version(step.second, step.key)} came after"
     if step.kind == WW:
-        return f"{cast.version(step.second, step.key)} came after {cast.version(step.first, step.key)} in {key}"
+        return f"{txn_names.format_version(step.second, step.key)} came after {txn_names.format_version(step.first, step.key)} in {key}"
     if step.kind == FIRST:
         return f"{first} is the file's first transaction, before all others"
     return f"{first} was over before {second} began" + (" in the same process" if step.kind == PROCESS else "")
 
 
-def _said(ring: Ring, cycle: dict[str, Any], refutation: Refutation, cast: Cast) -> str:
+def _said(ring: Ring, cycle: dict[str, Any], refutation: Refutation, txn_names: Cast) -> str:
     edges = ", ".join(edge["why"] for edge in cycle["edges"])
     if not ring.when:
         return edges
-    return f"if {' and '.join(_if(choice, holds, refutation, cast) for choice, holds in ring.when)}: {edges}"
+    return f"if {' and '.join(_if(choice, holds, refutation, txn_names) for choice, holds in ring.when)}: {edges}"
 
 
-def _if(choice: Choice, holds: bool, refutation: Refutation, cast: Cast) -> str:
+def _if(choice: Choice, holds: bool, refutation: Refutation, txn_names: Cast) -> str:
     if isinstance(choice, Before):
         first, second = refutation.chains[choice.first], refutation.chains[choice.second]
         if not holds:
             first, second = second, first
-        return f"{cast.version(first.head, first.key)} came before {cast.version(second.head, first.key)} in {show(first.key)}"
+        return f"{txn_names.format_version(first.head, first.key)} came before {txn_names.format_version(second.head, first.key)} in {show(first.key)}"
     if isinstance(choice, Saw):
         saw = "saw" if holds else "did not see"
-        return f"{cast.name(choice.reader)} {saw} {cast.version(choice.writer, choice.key)} in {show(choice.key)}"
-    return f"{cast.name(choice.txn)} {'committed' if holds else 'did not commit'}"
+        return f"{txn_names.name(choice.reader)} {saw} {txn_names.format_version(choice.writer, choice.key)} in {show(choice.key)}"
+    return f"{txn_names.name(choice.txn)} {'committed' if holds else 'did not commit'}"
 
 
 def rules_out(models: Iterable[str]) -> list[str]:
@@ -227,10 +227,10 @@ def rules_out(models: Iterable[str]) -> list[str]:
 
 def tell_finding(finding: Finding, txns: Sequence[Txn]) -> Explanation:
     """Return the explanation of an unexplained read or a lost update."""
-    cast = Cast(txns)
-    names = [cast.name(number) for number in finding.txns]
+    txn_names = Cast(txns)
+    names = [txn_names.name(number) for number in finding.txns]
     key, value, reader = show(finding.key), _shown(finding.value), names[-1]
-    said = {
+    text = {
         "internal": f"{reader} read {value} from {key}, which contradicts its own earlier micro-ops",
         "future-read": f"{reader} read {value} from {key} before it wrote it",
         "garbage-read": f"{reader} read {value} from {key}, though it was never written",
@@ -238,5 +238,7 @@ def tell_finding(finding: Finding, txns: Sequence[Txn]) -> Explanation:
         "G1b": f"{reader} read {value} from {key}, which {names[0]} wrote and then replaced itself: {reader} saw {names[0]} half done",
         "lost-update": f"{', '.join(names)} all read {value} from {key} and wrote {key}: only one of them can have come directly after it",
     }[finding.type]
-    witness = {"txns": cast.witness(), "key": plain(finding.key), "value": _json(finding.value)}
-    return Explanation(finding.type, ruled_out([finding.type]), f"{cast.quoted()}. {said}, a contradiction.", cast.ops(), witness)
+    witness = {"txns": txn_names.witness(), "key": plain(finding.key), "value": _json(finding.value)}
+    return Explanation(
+        finding.type, ruled_out([finding.type]), f"{txn_names.format_txns()}. {text}, a contradiction.", txn_names.ops(), witness
+    )

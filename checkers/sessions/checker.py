@@ -49,7 +49,7 @@ class _Sessions:
     """Base class of the checkers. `guarantees` names those to check; the options are described in `options`."""
 
     name: ClassVar[str] = ""
-    asked: tuple[str, ...] = ()
+    guarantees: tuple[str, ...] = ()
     options: ClassVar[dict[str, str]] = {
         "versions": "what orders versions besides the guarantees: session (each process's own writes) | realtime | ext",
         "one_order": "true: all processes must agree on one order of the versions",
@@ -89,14 +89,14 @@ class _Sessions:
         history = noted(history, self.nil)
         program = read_program(history, self.keyed, "nothing", self.register, self.initial)
         sources = Sources(program)
-        revisions = self._revisions(history, program) if self.versions == "ext" else None
+        revisions = self._read_revisions(history, program) if self.versions == "ext" else None
         seen = versions_seen(program, sources, revisions)
         if self.versions != "ext" and sources.unwritten:
-            return self._garbage(program, sources)
+            return self._report_garbage_reads(program, sources)
         keys = by_key(program, seen, self.versions)
-        pairs = {name: sum(map(GUARANTEES[name].pairs, keys)) for name in self.asked}
-        broken = {name: [found for one in keys for found in GUARANTEES[name].violations(one, self.one_order)] for name in self.asked}
-        verdict = self._verdict(program, broken, pairs, self._unsure(program, seen))
+        pairs = {name: sum(map(GUARANTEES[name].pairs, keys)) for name in self.guarantees}
+        broken = {name: [found for one in keys for found in GUARANTEES[name].violations(one, self.one_order)] for name in self.guarantees}
+        verdict = self._verdict(program, broken, pairs, self._find_ambiguous_reads(program, seen))
         verdict.facts = {"pairs": pairs, "keys": len(keys)}
         return verdict
 
@@ -104,44 +104,46 @@ class _Sessions:
         """Yield other assumptions, about the initial value or reads of null, that might explain the anomalies."""
         return of_registers(history, verdict, thaw(self.initial), self.nil)
 
-    def _unsure(self, program: Program, seen: Any) -> list[int]:
+    def _find_ambiguous_reads(self, program: Program, seen: Any) -> list[int]:
         return [place for place, node in enumerate(program.nodes) if node.reads and place not in seen.read]
 
-    def _revisions(self, history: History, program: Program) -> dict[int, int]:
+    def _read_revisions(self, history: History, program: Program) -> dict[int, int]:
         """Map each node to the revision in its completion's `ext`, if there is one."""
-        given = {}
+        revisions = {}
         for call in history.calls():
             ext = call.completion.ext if call.completion is not None and call.completion.type == "ok" else None
             revision = ext.get("revision") if isinstance(ext, dict) else None
             if isinstance(revision, int) and not isinstance(revision, bool):
-                given[call.invoke.index] = revision
-        return {place: given[node.op.index] for place, node in enumerate(program.nodes) if node.op.index in given}
+                revisions[call.invoke.index] = revision
+        return {place: revisions[node.op.index] for place, node in enumerate(program.nodes) if node.op.index in revisions}
 
-    def _verdict(self, program: Program, broken: dict[str, list[Broken]], pairs: dict[str, int], unsure: list[int]) -> Verdict:
-        bad = [name for name in self.asked if broken[name]]
+    def _verdict(self, program: Program, broken: dict[str, list[Broken]], pairs: dict[str, int], ambiguous: list[int]) -> Verdict:
+        bad = [name for name in self.guarantees if broken[name]]
         if bad:
-            shown = [self._tell(program, one) for name in bad for one in sorted(broken[name], key=lambda one: len(one.circle))[:SHOWN]]
+            shown = [
+                self._build_anomaly(program, one) for name in bad for one in sorted(broken[name], key=lambda one: len(one.circle))[:SHOWN]
+            ]
             counts = {name: len(broken[name]) for name in bad}
-            holds = [name for name in self.asked if not broken[name] and pairs[name]] if not unsure else []
+            holds = [name for name in self.guarantees if not broken[name] and pairs[name]] if not ambiguous else []
             names = {model for model, implied in table().implies.items() if implied & set(bad)}
             return Verdict(False, anomalies=shown, counts=counts, not_models=weakest(names), holds=holds)
-        if unsure:
-            node = program.nodes[unsure[0]]
-            saw = f"{counted(len(unsure), 'operation')} saw a value whose version is not certain"
+        if ambiguous:
+            node = program.nodes[ambiguous[0]]
+            saw = f"{counted(len(ambiguous), 'operation')} saw a value whose version is not certain"
             reason = f"{saw} (first: {node.text()}); nothing certain is wrong"
             return Verdict("unknown", reason=reason)
-        idle = [name for name in self.asked if not pairs[name]]
-        if idle:
-            reason = f"no process did the ops that {', '.join(idle)} is about (twice on one key), so nothing was observed"
-            return Verdict("unknown", reason=reason, holds=[name for name in self.asked if pairs[name]])
-        return Verdict(True, holds=list(self.asked))
+        untested = [name for name in self.guarantees if not pairs[name]]
+        if untested:
+            reason = f"no process did the ops that {', '.join(untested)} is about (twice on one key), so nothing was observed"
+            return Verdict("unknown", reason=reason, holds=[name for name in self.guarantees if pairs[name]])
+        return Verdict(True, holds=list(self.guarantees))
 
-    def _tell(self, program: Program, broken: Broken) -> Anomaly:
+    def _build_anomaly(self, program: Program, broken: Broken) -> Anomaly:
         anomaly = tell(program, broken)
         anomaly.witness |= {"register": self.register, "keyed": self.keyed, "initial": thaw(self.initial), "one_order": self.one_order}
         return anomaly
 
-    def _garbage(self, program: Program, sources: Sources) -> Verdict:
+    def _report_garbage_reads(self, program: Program, sources: Sources) -> Verdict:
         """Return the verdict for reads of values that were never written, which violate every model of a register."""
         names = sorted(model for model, implied in table().implies.items() if implied & set(GUARANTEES))
         anomalies = []
@@ -159,55 +161,57 @@ class MonotonicReads(_Sessions):
     """Checks monotonic reads only."""
 
     name = "monotonic-reads"
-    asked = (monotonic_reads.NAME,)
+    guarantees = (monotonic_reads.NAME,)
 
 
 class MonotonicWrites(_Sessions):
     """Checks monotonic writes only."""
 
     name = "monotonic-writes"
-    asked = (monotonic_writes.NAME,)
+    guarantees = (monotonic_writes.NAME,)
 
 
 class ReadYourWrites(_Sessions):
     """Checks read your writes only."""
 
     name = "read-your-writes"
-    asked = (read_your_writes.NAME,)
+    guarantees = (read_your_writes.NAME,)
 
 
 class WritesFollowReads(_Sessions):
     """Checks writes follow reads only."""
 
     name = "writes-follow-reads"
-    asked = (writes_follow_reads.NAME,)
+    guarantees = (writes_follow_reads.NAME,)
 
 
 class Sessions(_Sessions):
     """Checks all four guarantees, and also PRAM and causal consistency, which demand more than the four together."""
 
     name = "sessions"
-    asked = tuple(GUARANTEES)
+    guarantees = tuple(GUARANTEES)
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, whose models include PRAM and causal. If --consistency names a model, only that one decides validity."""
         wanted = model_named(context.expected, transactions=False) if context.expected else ""
         implied = table().implies.get(wanted, frozenset())
-        self.asked = tuple(name for name in GUARANTEES if not wanted or name in implied)
+        self.guarantees = tuple(name for name in GUARANTEES if not wanted or name in implied)
         verdict = super().check(history, context)
         if verdict.valid == "unknown" and self._is_linearizable(history):
             return Verdict(True, reason="it is linearizable, which implies all of these", holds=["linearizable"], facts=verdict.facts)
-        holds, against = list(verdict.holds), list(verdict.not_models)
+        holds, ruled_out = list(verdict.holds), list(verdict.not_models)
         for checker in (PramRegister, CausalRegister):
-            more = checker(register=self.register, keyed=self.keyed, initial=thaw(self.initial), nil=self.nil).check(history, context)
-            verdict.facts[checker.model] = more.valid
-            if more.valid is True:
+            model_verdict = checker(register=self.register, keyed=self.keyed, initial=thaw(self.initial), nil=self.nil).check(
+                history, context
+            )
+            verdict.facts[checker.model] = model_verdict.valid
+            if model_verdict.valid is True:
                 holds.append(checker.model)
-            against += more.not_models
+            ruled_out += model_verdict.not_models
             if checker.model == wanted:  # it decides; the guarantees add details
-                verdict.valid, verdict.reason = more.valid, more.reason
-                verdict.anomalies, verdict.counts = verdict.anomalies + more.anomalies, {**verdict.counts, **more.counts}
-        verdict.holds, verdict.not_models = strongest(set(holds)), weakest(set(against))
+                verdict.valid, verdict.reason = model_verdict.valid, model_verdict.reason
+                verdict.anomalies, verdict.counts = verdict.anomalies + model_verdict.anomalies, {**verdict.counts, **model_verdict.counts}
+        verdict.holds, verdict.not_models = strongest(set(holds)), weakest(set(ruled_out))
         if wanted not in ("", PramRegister.model, CausalRegister.model, *GUARANTEES) and verdict.valid is True:
             verdict.valid, verdict.reason = "unknown", f"this checker cannot decide whether it is {wanted}; --as register does"
         return verdict
@@ -215,4 +219,4 @@ class Sessions(_Sessions):
     def _is_linearizable(self, history: History) -> bool:
         """Return whether the history is linearizable, which implies all the guarantees."""
         strict = Strict(self.register, self.keyed, thaw(self.initial), self.failed_cas, nil=self.nil)
-        return strict.strictly(history).valid is True
+        return strict.check_linearizable(history).valid is True

@@ -14,19 +14,19 @@ from splitbrain.checkers.sessions.versions import Edge, Version
 def circle(edges: Iterable[Edge]) -> list[Edge] | None:
     """Return a shortest cycle of edges, each ending where the next begins. Return None, in linear time, if the versions can be ordered."""
     out: dict[Version, dict[Version, Edge]] = {}
-    into: dict[Version, int] = {}
+    in_degree: dict[Version, int] = {}
     for edge in edges:
         if edge.older != edge.newer and edge.newer not in out.setdefault(edge.older, {}):
             out[edge.older][edge.newer] = edge
-            into[edge.newer] = into.get(edge.newer, 0) + 1
+            in_degree[edge.newer] = in_degree.get(edge.newer, 0) + 1
     # A topological sort leaves exactly the versions that are on a cycle or come after one.
-    ready = [version for version in out if not into.get(version)]
+    ready = [version for version in out if not in_degree.get(version)]
     while ready:
         for newer in out.get(ready.pop(), ()):
-            into[newer] -= 1
-            if not into[newer]:
+            in_degree[newer] -= 1
+            if not in_degree[newer]:
                 ready.append(newer)
-    left = [version for version, count in into.items() if count]
+    left = [version for version, count in in_degree.items() if count]
     return _shortest(left, out) if left else None
 
 
@@ -35,21 +35,21 @@ def _shortest(left: list[Version], out: dict[Version, dict[Version, Edge]]) -> l
     best: list[Edge] = []
     inside = set(left)
     for start in left:
-        came: dict[Version, Edge] = {}
+        reached_by: dict[Version, Edge] = {}
         waiting = [start]
-        while waiting and start not in came:
+        while waiting and start not in reached_by:
             following = []
             for version in waiting:
                 for newer, edge in out.get(version, {}).items():
-                    if newer in inside and newer not in came:
-                        came[newer] = edge
+                    if newer in inside and newer not in reached_by:
+                        reached_by[newer] = edge
                         following.append(newer)
             waiting = following
-        if start not in came:
+        if start not in reached_by:
             continue  # it comes after a cycle, and is not on one
-        path = [came[start]]
+        path = [reached_by[start]]
         while path[-1].older != start:
-            path.append(came[path[-1].older])
+            path.append(reached_by[path[-1].older])
         if not best or len(path) < len(best):
             best = path[::-1]
         if len(best) == 2:

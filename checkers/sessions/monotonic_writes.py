@@ -22,16 +22,16 @@ NAME = "monotonic-writes"
 def violations(one: KeyVersions, one_order: bool) -> Iterator[Broken]:
     """Yield the violations on one key: a cycle for each reader, or a single one if all must agree on the order (`one_order`)."""
     groups = {None: [edge for edges in one.reads.values() for edge in edges]}
-    made = [*one.order, *one.session]
-    if circle([*made, *groups[None]]) is None:
+    write_order = [*one.order, *one.session]
+    if circle([*write_order, *groups[None]]) is None:
         return
-    if (found := circle(made)) is not None:  # the target's revisions contradict a process's order of writes
+    if (found := circle(write_order)) is not None:  # the target's revisions contradict a process's order of writes
         yield Broken(NAME, None, one.key, found)
         return
     for process, edges in (groups if one_order else one.reads).items():
         if one.unsure if process is None else process in one.unsure:
             continue  # its reads may contradict each other, which does not concern this guarantee
-        if circle([*one.order, *edges]) is None and (found := circle([*made, *edges])) is not None:
+        if circle([*one.order, *edges]) is None and (found := circle([*write_order, *edges])) is not None:
             yield Broken(NAME, process, one.key, found)
 
 

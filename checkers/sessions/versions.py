@@ -67,7 +67,7 @@ class Seen(NamedTuple):
 
 def versions_seen(program: Program, sources: Sources, revisions: Mapping[int, int] | None) -> Seen:
     """Identify the versions by each read's writer or, if `revisions` (node -> revision) is given, by the target's revisions."""
-    happened = set(sources.happened(program))
+    happened = set(sources.list_certain_writes(program))
     if revisions is None:
         return Seen(dict(sources.source.items()), {place: place for place in happened})
     read: dict[int, Version] = {}
@@ -97,37 +97,39 @@ def by_key(program: Program, seen: Seen, versions: str) -> list[KeyVersions]:
     last_read: dict[tuple[Any, Any], int] = {}
     last_write: dict[tuple[Any, Any], int] = {}
     own: dict[tuple[Any, Any], int] = {}
-    since: dict[tuple[Any, Any], list[int]] = {}
+    reads_since_write: dict[tuple[Any, Any], list[int]] = {}
     for place, node in enumerate(program.nodes):
-        one = keys.setdefault(node.key, KeyVersions(node.key, [], [], [], {}, {}, [], set()))
+        key_versions = keys.setdefault(node.key, KeyVersions(node.key, [], [], [], {}, {}, [], set()))
         at = (node.key, node.process)
         if place in seen.read:
             version = seen.read[place]
             if (before := last_read.get(at)) is not None:
-                one.reads.setdefault(node.process, []).append(Edge(seen.read[before], version, READS, (before, place)))
+                key_versions.reads.setdefault(node.process, []).append(Edge(seen.read[before], version, READS, (before, place)))
             if (wrote := own.get(at)) is not None:
-                one.own.setdefault(node.process, []).append(Edge(seen.wrote[wrote], version, OWN, (wrote, place)))
+                key_versions.own.setdefault(node.process, []).append(Edge(seen.wrote[wrote], version, OWN, (wrote, place)))
             last_read[at] = place
-            since[at] = _newest([*since.get(at, []), place], seen.read, versions)
+            reads_since_write[at] = _newest([*reads_since_write.get(at, []), place], seen.read, versions)
         elif node.reads:
-            one.unsure.add(node.process)
+            key_versions.unsure.add(node.process)
         if place in seen.wrote:
             version = seen.wrote[place]
-            one.order.append(Edge(INITIAL, version, FIRST, (place,)))
+            key_versions.order.append(Edge(INITIAL, version, FIRST, (place,)))
             if (wrote := last_write.get(at)) is not None:
-                one.session.append(Edge(seen.wrote[wrote], version, SESSION, (wrote, place)))
-            one.follows.extend(Edge(seen.read[before], version, FOLLOWS, (before, place)) for before in since.get(at, ()))
+                key_versions.session.append(Edge(seen.wrote[wrote], version, SESSION, (wrote, place)))
+            key_versions.follows.extend(
+                Edge(seen.read[before], version, FOLLOWS, (before, place)) for before in reads_since_write.get(at, ())
+            )
             if not node.op.crashed:
                 last_write[at] = place
                 own[at] = _newest([own.get(at, place), place], seen.wrote, versions)[-1]
                 if versions != "ext":
-                    since[at] = []
-    for one in keys.values():
+                    reads_since_write[at] = []
+    for key_versions in keys.values():
         if versions == "ext":
-            one.order.extend(_by_revision(one, seen))
+            key_versions.order.extend(_by_revision(key_versions, seen))
         elif versions == "realtime":
-            one.order.extend(_by_time(program, sorted({edge.newer for edge in one.order})))
-        one.given.extend([*one.order, *(one.session if versions != "ext" else ())])
+            key_versions.order.extend(_by_time(program, sorted({edge.newer for edge in key_versions.order})))
+        key_versions.given.extend([*key_versions.order, *(key_versions.session if versions != "ext" else ())])
     return list(keys.values())
 
 
@@ -138,9 +140,9 @@ def _newest(places: list[int], table: Mapping[int, Version], versions: str) -> l
     return [max(places, key=lambda place: -1 if table[place] == INITIAL else table[place][1])]
 
 
-def _by_revision(one: KeyVersions, seen: Seen) -> list[Edge]:
+def _by_revision(key_versions: KeyVersions, seen: Seen) -> list[Edge]:
     """Return edges that chain the revisions written or read on the key, in order."""
-    groups = [one.order, one.follows, *one.reads.values(), *one.own.values()]
+    groups = [key_versions.order, key_versions.follows, *key_versions.reads.values(), *key_versions.own.values()]
     of_key = {op for edges in groups for edge in edges for op in edge.ops}
     example: dict[int, int] = {}
     for table in (seen.wrote, seen.read):

@@ -28,18 +28,18 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     process, revision = _read_calls(history)
     keys = by_key(history, witness["keyed"], "nothing", witness["register"])
     ops = {op.index: op for op in keys.get(freeze(anomaly.key), [])}
-    circle = witness["circle"]
-    if not circle or not any(edge["rule"] in DEMANDS[anomaly.type] for edge in circle):
+    cycle = witness["circle"]
+    if not cycle or not any(edge["rule"] in DEMANDS[anomaly.type] for edge in cycle):
         return False
-    if any(edge["rule"] not in DEMANDS[anomaly.type] | CERTAIN for edge in circle):
+    if any(edge["rule"] not in DEMANDS[anomaly.type] | CERTAIN for edge in cycle):
         return False
-    if any(freeze(one["newer"]) != freeze(two["older"]) for one, two in zip(circle, circle[1:] + circle[:1], strict=True)):
+    if any(freeze(one["newer"]) != freeze(two["older"]) for one, two in zip(cycle, cycle[1:] + cycle[:1], strict=True)):
         return False
-    who = {process.get(edge["ops"][-1]) for edge in circle if edge["rule"] in ("reads", "own-write")}
-    if len(who) > 1 and not witness["one_order"]:
+    readers = {process.get(edge["ops"][-1]) for edge in cycle if edge["rule"] in ("reads", "own-write")}
+    if len(readers) > 1 and not witness["one_order"]:
         return False
-    looking = _Looking(ops, process, revision, freeze(witness["initial"]))
-    return all(looking.holds(edge) for edge in circle)
+    verifier = _Looking(ops, process, revision, freeze(witness["initial"]))
+    return all(verifier.holds(edge) for edge in cycle)
 
 
 @remembered
@@ -66,7 +66,7 @@ class _Looking:
         first, last = self.ops[edge["ops"][0]], self.ops[edge["ops"][-1]]
         older, newer, rule = edge["older"], edge["newer"], edge["rule"]
         if rule == "first":
-            return older == {"value": thaw(self.initial)} and (self._wrote(last, newer) or self._revised(last, newer))
+            return older == {"value": thaw(self.initial)} and (self._wrote(last, newer) or self._has_revision(last, newer))
         if rule == "revision":
             return bool(older["revision"] < newer["revision"])
         if rule == "follows" and first is last:
@@ -82,7 +82,7 @@ class _Looking:
     def _writers(self, value: Any) -> list[Operation]:
         return [op for op in self.ops.values() if op.f in (WRITE, CAS) and op.written == value]
 
-    def _revised(self, op: Operation, version: Mapping[str, Any]) -> bool:
+    def _has_revision(self, op: Operation, version: Mapping[str, Any]) -> bool:
         return "revision" in version and self.revision.get(op.index) == version["revision"]
 
     def _wrote(self, op: Operation, version: Mapping[str, Any]) -> bool:
@@ -90,7 +90,7 @@ class _Looking:
         if op.f not in (WRITE, CAS):
             return False
         if "revision" in version:
-            return self._revised(op, version)
+            return self._has_revision(op, version)
         value = freeze(version["value"])
         seen = any(other.f in (READ, CAS) and other.a == value and not other.crashed for other in self.ops.values())
         return op.written == value and (not op.crashed or (seen and len(self._writers(value)) == 1))
@@ -100,9 +100,9 @@ class _Looking:
         if op.crashed or op.f not in (READ, CAS):
             return False
         if "revision" in version:
-            mine = [other for other in self._writers(op.a) if other is not op]
-            by_write = op.f == CAS and len(mine) == 1 and self._revised(mine[0], version)
-            return by_write or (op.f == READ and self._revised(op, version))
+            sources = [other for other in self._writers(op.a) if other is not op]
+            by_write = op.f == CAS and len(sources) == 1 and self._has_revision(sources[0], version)
+            return by_write or (op.f == READ and self._has_revision(op, version))
         value = freeze(version["value"])
         writers = [other for other in self._writers(value) if other is not op]
         return op.a == value and len(writers) == (0 if value == self.initial else 1)

@@ -64,7 +64,7 @@ class Calls:
         self.failed: dict[Hashable, int] = {}
         self.reads: list[Read] = []
         self.outcomes = {"ok": 0, "fail": 0, "info": 0}
-        self.sound = 0
+        self.prefiltered = 0
 
 
 def by_key(history: History) -> dict[Any, Calls]:
@@ -85,8 +85,8 @@ def by_key(history: History) -> dict[Any, Calls]:
             if done is not None and done.type == OK:
                 calls.reads.append(Read(invoke.index, done.index, done.node or invoke.node, _elements(call, tuples), invoke.process))
         elif call.outcome != FAIL:
-            seen = f"op {invoke.index} is {invoke.f!r}, whose effect on a set is not known"
-            raise HistoryError(seen, way_out="a set's ops are add, remove and read")
+            problem = f"op {invoke.index} is {invoke.f!r}, whose effect on a set is not known"
+            raise HistoryError(problem, way_out="a set's ops are add, remove and read")
     if not tuples:
         refuse_missing_keys(history, sets)
     for calls in sets.values():
@@ -123,8 +123,8 @@ def _elements(call: Call, tuples: bool) -> Sequence[Any]:
     if value is None:
         return ()
     if not isinstance(value, list | tuple):
-        seen = f"op {call.completion.index}: a read of a set gave {show(key_of(value))[:60]}"
-        raise HistoryError(seen, way_out="a read gives the list of all elements")
+        problem = f"op {call.completion.index}: a read of a set gave {show(key_of(value))[:60]}"
+        raise HistoryError(problem, way_out="a read gives the list of all elements")
     return keys_of(value)
 
 

@@ -75,7 +75,7 @@ class SetFull:
         if (verdict := unordered(history)) is not None:
             return verdict
         found: list[_Found] = []
-        at_end, gone = AtEnd("adds"), list[Gap]()
+        at_end, loss_gaps = AtEnd("adds"), list[Gap]()
         sets: list[tuple[Hashable, Calls, Sweep]] = []
         facts: Counter[str] = Counter()
         outcomes: Counter[str] = Counter()
@@ -90,14 +90,14 @@ class SetFull:
             if context.unfinished and not strict(context.expected):
                 # In an unfinished run, a missing element may only be late.
                 of_set = [one._replace(type=STALE, lasts=False) if one.type == LOST else one for one in of_set]
-            gone += count_at_end(at_end, history, sweep, final, of_set, context.nodes)
+            loss_gaps += count_at_end(at_end, history, sweep, final, of_set, context.nodes)
             found += [_Found(key, calls, final, finding) for finding in of_set]
             outcomes.update(calls.outcomes)
             facts.update({"reads": len(calls.reads), "elements": len(calls.adds.keys() | calls.failed.keys()), "known": len(sweep.known)})
             facts.update({"seen": len(sweep.seen), "proved": len(sweep.seen | sweep.gone)})
-            facts.update(dict.fromkeys(("elements", "known", "seen", "proved"), calls.sound))
-        verdict = self._compose(history, found, outcomes, facts, strict(context.expected), context.expected)
-        at_end.lost = moments(gone, history)
+            facts.update(dict.fromkeys(("elements", "known", "seen", "proved"), calls.prefiltered))
+        verdict = self._build_verdict(history, found, outcomes, facts, strict(context.expected), context.expected)
+        at_end.lost = moments(loss_gaps, history)
         verdict.at_end = [at_end] if at_end.acknowledged else []
         if self.mode == "set-full" and verdict.valid is not False and strict(context.expected):
             _look_at_pairs(verdict, sets)
@@ -105,13 +105,13 @@ class SetFull:
             verdict.reason = "; ".join(filter(None, (verdict.reason, "each element was checked by itself, not reads as snapshots")))
         return verdict
 
-    def _compose(
-        self, history: History, found: list[_Found], outcomes: Counter[str], figures: Counter[str], is_strict: bool, expected: str
+    def _build_verdict(
+        self, history: History, found: list[_Found], outcomes: Counter[str], totals: Counter[str], is_strict: bool, expected: str
     ) -> Verdict:
         counts = Counter(one.finding.type for one in found)
         broken = {one.finding.type for one in found if _breaks(one.finding, is_strict, promised(expected))}
         facts: dict[str, Any] = {"adds": {kind: outcomes[kind] for kind in ("ok", "fail", "info")}}
-        facts.update({name: figures[name] for name in ("reads", "elements", "known", "seen")})
+        facts.update({name: totals[name] for name in ("reads", "elements", "known", "seen")})
         facts.update({"lost": counts[LOST], "stale": counts[STALE], "never_read": counts[NEVER], **_stale_facts(history, found)})
         order = [type_ for type_ in SEVERITY if type_ in broken] + [type_ for type_ in SEVERITY if type_ in counts and type_ not in broken]
         shown = [one for type_ in order for one in _shown(_worst_first(history, [one for one in found if one.finding.type == type_]))]
@@ -122,11 +122,11 @@ class SetFull:
             named = [type_ for type_ in order if type_ in broken]
             return Verdict(False, anomalies=anomalies, counts=counted, not_models=violated, facts=facts, broken=named)
         reason = _tolerated(counts, expected)
-        if not figures["reads"]:
+        if not totals["reads"]:
             reason = "no read succeeded, so it is unknown whether the elements were kept"
-        elif not figures["proved"]:
+        elif not totals["proved"]:
             reason = "no read says anything about an added element, so nothing was observed"
-        valid = bool(figures["reads"] and figures["proved"])
+        valid = bool(totals["reads"] and totals["proved"])
         return Verdict(valid or "unknown", reason, anomalies, counted, violated, facts=facts)
 
 
@@ -165,12 +165,12 @@ def _breaks(finding: Finding, is_strict: bool, promises: frozenset[str]) -> bool
 
 
 def _tolerated(counts: Counter[str], expected: str) -> str:
-    said = []
+    notes = []
     if allowed := [f"{type_} ×{counts[type_]}" for type_ in (STALE, RESURRECTED) if counts[type_]]:
-        said.append(f"it is not linearizable ({', '.join(allowed)}), which {expected} does not promise")
+        notes.append(f"it is not linearizable ({', '.join(allowed)}), which {expected} does not promise")
     if counts[NEVER]:
-        said.append(f"it says nothing about {counted(counts[NEVER], 'acknowledged element')} that no later read could show")
-    return "; ".join(said)
+        notes.append(f"it says nothing about {counted(counts[NEVER], 'acknowledged element')} that no later read could show")
+    return "; ".join(notes)
 
 
 def _final_reads(history: History, calls: Calls, context: CheckContext) -> list[Read]:

@@ -32,21 +32,21 @@ def count_at_end(
     acked.difference_update(calls.removes)
     lost = {one.element for one in found if one.type == LOST and one.element not in calls.removes}
     before = min(read.call for read in final) if final else max(read.call for read in calls.reads)
-    must = {element for element in acked if sweep.known[element] < before}
+    required = {element for element in acked if sweep.known[element] < before}
     if final:
-        gone = at_end.add(must, {read.node or "": read.elements for read in final}, nodes)
+        gone = at_end.add(required, {read.node or "": read.elements for read in final}, nodes)
     else:
-        gone = frozenset(lost & must)
-        at_end.acknowledged += len(must)
+        gone = frozenset(lost & required)
+        at_end.acknowledged += len(required)
         at_end.on_no_node += len(gone)
         at_end.unread = sorted({*at_end.unread, *nodes})
-    at_end.acknowledged += calls.sound
+    at_end.acknowledged += calls.prefiltered
     at_end.unacknowledged += len(lost - acked)
     stale = [one for one in found if one.type == STALE]
     at_end.reads += len(calls.reads)
     if stale:
         at_end.late += len(stale)
-        at_end.late_reads += sweep.reads_missing({one.element for one in stale})
+        at_end.late_reads += sweep.count_reads_missing({one.element for one in stale})
         if any(history.ops[one.known].time for one in stale):
             at_end.late_s = max(at_end.late_s or 0, *(round(staleness(history, one) / 1e9, 6) for one in stale))
     return gaps(_written(sweep, gone), (Shown(read.call, read.ret, read.elements) for read in calls.reads)) if gone else []

@@ -67,16 +67,18 @@ def findings(calls: Calls, sweep: Sweep, final: Collection[Read]) -> list[Findin
 
 
 def _lost_or_stale(sweep: Sweep, final: Collection[Read]) -> list[Finding]:
-    last_seen = sweep.last_seen(frozenset(sweep.missing))
-    lacking = _lacking(sweep, final)
-    there = frozenset(lacking).intersection(chain.from_iterable(read.elements for read in final)) if lacking else lacking
+    last_seen = sweep.find_last_seen(frozenset(sweep.missing))
+    missing_at_end = _lacking(sweep, final)
+    on_some_node = (
+        frozenset(missing_at_end).intersection(chain.from_iterable(read.elements for read in final)) if missing_at_end else missing_at_end
+    )
     named = all(read.node for read in final)
     found = []
     for element, miss in sweep.missing.items():
         known = sweep.known[element]
-        if element in lacking:
-            kind = None if not named else PARTLY if element in there else NOWHERE
-            found.append(Finding(LOST, element, known, tuple(lacking[element]), miss.times, first=miss.first, kind=kind))
+        if element in missing_at_end:
+            kind = None if not named else PARTLY if element in on_some_node else NOWHERE
+            found.append(Finding(LOST, element, known, tuple(missing_at_end[element]), miss.times, first=miss.first, kind=kind))
             continue
         lost = last_seen.get(element, -1) < miss.last.call
         reads = (miss.last,) if lost or miss.times == 1 else (miss.first, miss.last)

@@ -52,13 +52,13 @@ def _order(calls: Calls, sweep: Sweep) -> Contradiction | None:
         during = begun[bisect_right(calls_of, read.call) : bisect_left(calls_of, read.ret)]
         if not during:
             continue
-        there = frozenset(read.elements)
-        newest = next(((call, element) for call, _, element in reversed(during) if element in there), None)
+        present = frozenset(read.elements)
+        newest = next(((call, element) for call, _, element in reversed(during) if element in present), None)
         if newest is None:
             continue
         call, shown = newest
         for moment, element in known[bisect_right(moments, read.call) : bisect_left(moments, call)]:
-            if element not in there:
+            if element not in present:
                 return Contradiction("order", (read,), (element, shown), moment)
     return None
 
@@ -66,9 +66,9 @@ def _order(calls: Calls, sweep: Sweep) -> Contradiction | None:
 def _fork(calls: Calls, sweep: Sweep) -> Contradiction | None:
     """Apply the rule `fork`: sorted by size, each read must include the one before it."""
     removable = calls.removes.keys()
-    stays = [(read, [e for e in read.elements if e not in removable] if removable else read.elements) for read in calls.reads]
-    stays.sort(key=lambda pair: len(pair[1]))
-    for (smaller, fewer), (larger, more) in pairwise(stays):
+    contents = [(read, [e for e in read.elements if e not in removable] if removable else read.elements) for read in calls.reads]
+    contents.sort(key=lambda pair: len(pair[1]))
+    for (smaller, fewer), (larger, more) in pairwise(contents):
         if not frozenset(more).issuperset(fewer):
             first = _earliest(frozenset(fewer).difference(more), sweep)
             second = _earliest(frozenset(more).difference(fewer), sweep)

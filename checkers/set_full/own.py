@@ -47,13 +47,13 @@ def contradicted(calls: Calls, elements: Collection[Hashable]) -> dict[Hashable,
             while at < len(own) and own[at][0] < read.call:
                 added.setdefault(own[at][2], own[at][1])
                 at += 1
-            there = wanted.intersection(read.elements)
+            present = wanted.intersection(read.elements)
             for guarantee, known in ((READ_YOUR_WRITES, added), (MONOTONIC_READS, seen)):
-                for element in known.keys() - there:
+                for element in known.keys() - present:
                     of_element = found.setdefault(element, {})
                     if guarantee not in of_element or read.call < of_element[guarantee].read.call:
                         of_element[guarantee] = Contradicted(guarantee, read, known[element])
-            for element in there:
+            for element in present:
                 if calls.adds[element][0].call < read.ret:
                     seen.setdefault(element, read.call)
     return {element: [of_element[name] for name in sorted(of_element)] for element, of_element in found.items()}

@@ -35,15 +35,15 @@ def sifted(lines: RunLines) -> Calls | None:
         if not (adds | reads).all():
             return None
         reads &= outcome == KINDS[OK]
-        shown = [np.array(msgspec.json.decode(lines.text(at), type=_Answer).value, np.int64) for at in done[reads].tolist()]
+        read_contents = [np.array(msgspec.json.decode(lines.text(at), type=_Answer).value, np.int64) for at in done[reads].tolist()]
     except (HistoryError, msgspec.ValidationError, OverflowError):
         return None
     element = lines.value[call]
-    sound = adds & (outcome == KINDS[OK]) & (done < (call[reads][0] if shown else 0))
-    for elements in (element[adds], *shown):
+    sound = adds & (outcome == KINDS[OK]) & (done < (call[reads][0] if read_contents else 0))
+    for elements in (element[adds], *read_contents):
         sound[sound] = _once(element[sound], elements)
     calls = Calls()
-    calls.sound = int(sound.sum())
+    calls.prefiltered = int(sound.sum())
     calls.outcomes = {type_: int((adds & (outcome == KINDS[type_])).sum()) for type_ in calls.outcomes}
     rest = (column[adds & ~sound].tolist() for column in (element, call, done, outcome, outline.process[call]))
     for one, begun, ended, kind, process in zip(*rest, strict=True):
@@ -51,7 +51,7 @@ def sifted(lines: RunLines) -> Calls | None:
             calls.failed.setdefault(one, begun)
         else:
             calls.adds.setdefault(one, []).append(Change(begun, ended if kind == KINDS[OK] else INFINITY, process))
-    for begun, ended, elements in zip(call[reads].tolist(), done[reads].tolist(), shown, strict=True):
+    for begun, ended, elements in zip(call[reads].tolist(), done[reads].tolist(), read_contents, strict=True):
         node = outline.names[outline.node[ended]] or outline.names[outline.node[begun]] or None
         calls.reads.append(Read(begun, ended, node, elements[~np.isin(elements, element[sound])].tolist(), int(outline.process[begun])))
     calls.reads.sort(key=lambda read: read.ret)

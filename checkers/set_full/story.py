@@ -93,11 +93,11 @@ def _message(history: History, calls: Calls, finding: Finding, reads: tuple[Read
     known = _known(history, adds, finding, name)
     if finding.type == NEVER:
         return f"{known}, and no read began after that"
-    lacking = ", ".join(_read(read) for read in reads)
+    missing_reads = ", ".join(_read(read) for read in reads)
     if finding.type != LOST:
         misses = f"{finding.times} reads that began later miss it" if finding.times > 1 else "a read that began later misses it"
         late = f"{staleness(history, finding) / 1e9:.3f} s after it was known"
-        return f"{known}, but {misses} ({lacking}, {late}); a later read has it" + "".join(map(_own, finding.own))
+        return f"{known}, but {misses} ({missing_reads}, {late}); a later read has it" + "".join(map(_own, finding.own))
     if is_final:
         named = [f"#{read.call}{read.place}" for read in reads]
         listed = " and ".join([", ".join(named[:-1]), named[-1]] if len(named) > 1 else named)
@@ -105,7 +105,7 @@ def _message(history: History, calls: Calls, finding: Finding, reads: tuple[Read
         since = f"; read #{first.call}{first.place} was the first to miss it" if (first := finding.first) and first not in reads else ""
         nowhere = "; no final read has it" if finding.kind == NOWHERE and len(reads) > 1 else ""
         return f"{known}, but {final_reads}{nowhere}{since}"
-    return f"{known}, but {lacking}, which began later, misses it, and so does every read that could have come after"
+    return f"{known}, but {missing_reads}, which began later, misses it, and so does every read that could have come after"
 
 
 def _own(one: Contradicted) -> str:

@@ -65,13 +65,13 @@ class Sweep:
         self.gone: set[Hashable] = set()
         self._unseen: set[Hashable] = set()  # acknowledged, but in no read so far
         self._missed: list[tuple[Read, list[Hashable]]] = []
-        self._order: list[Hashable] = []  # known elements, in the order in which they were known
+        self._known_order: list[Hashable] = []  # known elements, in the order in which they were known
         self._first_call = {element: adds[0].call for element, adds in calls.adds.items()}
         self.first_remove = {element: removes[0].call for element, removes in calls.removes.items()}
         self._removed = {element: done for element, changes in calls.removes.items() if (done := _done(changes))}
-        self._walk()
+        self._sweep()
 
-    def _walk(self) -> None:
+    def _sweep(self) -> None:
         acks = [(change.ret, element) for element, changes in self.calls.adds.items() for change in changes if change.ret < INFINITY]
         acks.sort(key=itemgetter(0))
         reads = self.calls.reads
@@ -85,51 +85,51 @@ class Sweep:
             self._acknowledge(acks[at:until])
             at = until
             if begin:
-                known_before[number] = len(self._order)
+                known_before[number] = len(self._known_order)
             else:
-                self._look(reads[number], known_before.pop(number))
+                self._check_read(reads[number], known_before.pop(number))
         self._acknowledge(acks[at:])
-        self._gather()
+        self._group_misses()
 
     def _acknowledge(self, acks: Sequence[tuple[float, Hashable]]) -> None:
         """Mark the elements of these acknowledged adds as known."""
-        known, newly = self.known, len(self._order)
+        known, newly = self.known, len(self._known_order)
         for ret, element in acks:
             if element not in known:
                 known[element] = int(ret)
-                self._order.append(element)
-        self._unseen.update(self._order[newly:])
+                self._known_order.append(element)
+        self._unseen.update(self._known_order[newly:])
 
-    def _look(self, read: Read, known_before: int) -> None:
+    def _check_read(self, read: Read, known_before: int) -> None:
         """Check a read at its completion. It must have the first `known_before` known elements."""
-        there = frozenset(read.elements)
-        must = self._order[:known_before]
-        whole = there.issuperset(must)
-        if not whole:
-            missed = [element for element in must if element not in there]
+        present = frozenset(read.elements)
+        required = self._known_order[:known_before]
+        has_all = present.issuperset(required)
+        if not has_all:
+            missed = [element for element in required if element not in present]
             if self.first_remove:
                 missed = [element for element in missed if self.first_remove.get(element, INFINITY) > read.ret]
             self._missed.append((read, missed))
         # Elements that are not yet known become known now, or are phantoms. There are none if the read equals the prefix.
-        for element in _in_order(there.difference(self.known)) if len(there) > len(must) or not whole else ():
+        for element in _in_order(present.difference(self.known)) if len(present) > len(required) or not has_all else ():
             if self._first_call.get(element, INFINITY) < read.ret:
                 self.known[element] = read.ret
-                self._order.append(element)
+                self._known_order.append(element)
                 self.seen.add(element)
             else:
                 self.phantoms.setdefault(element, read)
         if self._unseen:
-            newly = self._unseen & there
+            newly = self._unseen & present
             self._unseen -= newly
             self.seen |= newly
-        if len(there) < len(read.elements):
+        if len(present) < len(read.elements):
             for element, count in Counter(read.elements).items():
                 if count > 1:
                     self.duplicates.setdefault(element, read)
         if self._removed:
-            self._look_for_removed(there, read)
+            self._check_removed(present, read)
 
-    def _gather(self) -> None:
+    def _group_misses(self) -> None:
         """Convert the misses per read to misses per element, in bulk: a database that lost everything misses each element in every read."""
         self._missed.sort(key=lambda pair: pair[0].call)
         first: dict[Hashable, Read] = {}
@@ -140,29 +140,29 @@ class Sweep:
             times.update(elements)
         for read, elements in reversed(self._missed):
             first.update(dict.fromkeys(elements, read))
-        self.missing = {element: Miss(first[element], last[element], times[element]) for element in self._order if element in times}
+        self.missing = {element: Miss(first[element], last[element], times[element]) for element in self._known_order if element in times}
 
-    def reads_missing(self, elements: Set[Hashable]) -> int:
+    def count_reads_missing(self, elements: Set[Hashable]) -> int:
         """Count the reads that miss one of these elements although they must have it."""
         return sum(not elements.isdisjoint(missed) for _, missed in self._missed)
 
-    def _look_for_removed(self, there: frozenset[Hashable], read: Read) -> None:
+    def _check_removed(self, present: frozenset[Hashable], read: Read) -> None:
         """Check a read for elements whose removal had completed before it began."""
         for element, removes in self._removed.items():
             before = [remove for remove in removes if remove.ret < read.call]
             if not before:
                 continue
-            if element not in there:
+            if element not in present:
                 self.gone.add(element)
                 continue
             newest = max(remove.call for remove in before)
             adds = [add for add in self.calls.adds.get(element, ()) if add.call < read.ret]
-            shown = self.resurrected.get(element)
+            recorded = self.resurrected.get(element)
             # An add that had not completed before that remove began may have put the element back.
-            if adds and all(add.ret < newest for add in adds) and (shown is None or read.call > shown.call):
+            if adds and all(add.ret < newest for add in adds) and (recorded is None or read.call > recorded.call):
                 self.resurrected[element] = read
 
-    def last_seen(self, elements: frozenset[Hashable]) -> dict[Hashable, int]:
+    def find_last_seen(self, elements: frozenset[Hashable]) -> dict[Hashable, int]:
         """Map each of these elements that some read has to the latest completion of such a read."""
         found: dict[Hashable, int] = {}
         for read in self.calls.reads:

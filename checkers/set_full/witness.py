@@ -29,8 +29,8 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     if anomaly.type == "nonlinearizable":
         return _no_order(witness, ops, [op for op in reads if op.call in witness["reads"]])
     element = witness["element"]
-    mine = [op for op in ops if op.f != "read" and _same(op.value, element)]
-    adds, removes = [op for op in mine if op.f == "add"], [op for op in mine if op.f == "remove"]
+    changes = [op for op in ops if op.f != "read" and _same(op.value, element)]
+    adds, removes = [op for op in changes if op.f == "add"], [op for op in changes if op.f == "remove"]
     quoted = [op for op in reads if op.call in witness["reads"]]
     if len(quoted) != len(witness["reads"]):
         return False
@@ -46,12 +46,12 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         return False
     if anomaly.type == "never-read":
         return not removes and not having and all(r.call < known for r in reads)
-    lacking = all(not _count(r, element) and known < r.call and not any(m.call < _ret(r) for m in removes) for r in quoted)
+    all_miss = all(not _count(r, element) and known < r.call and not any(m.call < _ret(r) for m in removes) for r in quoted)
     later = [r for r in having if _ret(r) > max((q.call for q in quoted), default=0)]
     if anomaly.type == "stale-read":
         own = all(_contradicts(one, element, ops, removes) for one in witness.get("own", ()))
-        return bool(quoted) and lacking and bool(later) and own
-    return bool(quoted) and lacking and (bool(witness["final"]) or not later)
+        return bool(quoted) and all_miss and bool(later) and own
+    return bool(quoted) and all_miss and (bool(witness["final"]) or not later)
 
 
 def _contradicts(one: dict[str, Any], element: Any, ops: list[_Op], removes: list[_Op]) -> bool:

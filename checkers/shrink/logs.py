@@ -54,20 +54,20 @@ class _Log(Parts):
         super().__init__(history, members, {part: [len(values)] for part in range(len(values))})
         self.values = values
 
-    def _op(self, number: int, op: Op, kept: Collection[int]) -> Op:
-        stay = {self.values[part] for part in kept if part < len(self.values)}
+    def _rewrite_op(self, number: int, op: Op, kept: Collection[int]) -> Op:
+        kept_values = {self.values[part] for part in kept if part < len(self.values)}
         if not isinstance(op.value, list):
             return op
-        return msgspec.structs.replace(op, value=[shown for mop in op.value if (shown := _stripped(mop, stay)) is not None])
+        return msgspec.structs.replace(op, value=[shown for mop in op.value if (shown := _stripped(mop, kept_values)) is not None])
 
 
-def _stripped(mop: Any, stay: set[Value]) -> Any:
+def _stripped(mop: Any, kept_values: set[Value]) -> Any:
     """Return the micro-op without the removed values; None for a removed send."""
     if not isinstance(mop, list) or not mop:
         return mop
     if mop[0] == "send" and len(mop) == 3:
-        return mop if (name_of(mop[1]), ident(_sent(mop[2]))) in stay else None
+        return mop if (name_of(mop[1]), ident(_sent(mop[2]))) in kept_values else None
     if mop[0] == "poll" and len(mop) == 2 and isinstance(mop[1], dict):
-        shown = {key: [pair for pair in pairs or () if (name_of(key), ident(pair[1])) in stay] for key, pairs in mop[1].items()}
+        shown = {key: [pair for pair in pairs or () if (name_of(key), ident(pair[1])) in kept_values] for key, pairs in mop[1].items()}
         return [mop[0], {key: pairs for key, pairs in shown.items() if pairs}]
     return mop

@@ -102,11 +102,11 @@ class _Elements(Parts):
 
     def of(self, kept: Collection[int]) -> History:
         """Return the history of the kept parts, renumbered."""
-        there = set(kept)
-        self._gone = frozenset(element for part, element in self.elements.items() if part not in there)
+        kept_parts = set(kept)
+        self._gone = frozenset(element for part, element in self.elements.items() if part not in kept_parts)
         return super().of(kept)
 
-    def _op(self, number: int, op: Op, kept: Collection[int]) -> Op:
+    def _rewrite_op(self, number: int, op: Op, kept: Collection[int]) -> Op:
         key, value = _split(op, self.tuples)
         if not isinstance(value, list) or not self._gone or op.f not in MANY:
             return op
@@ -138,9 +138,9 @@ def _element(call: Call, tuples: bool) -> Atom | None:
     """Return the (key, value) that a call concerns; None if it found nothing or reads many; UNKNOWN if it took an unknown value."""
     if call.invoke.f == "drain":
         return UNKNOWN
-    key, asked = _split(call.invoke, tuples)
-    if call.invoke.f not in ASK or (asked is not None and not isinstance(asked, list)):
-        return (key, ident(asked))
+    key, argument = _split(call.invoke, tuples)
+    if call.invoke.f not in ASK or (argument is not None and not isinstance(argument, list)):
+        return (key, ident(argument))
     if call.completion is not None and call.outcome == OK:
         found = _answer(call, call.completion, tuples)[1]
         return None if found is None or isinstance(found, list) else (key, ident(found))

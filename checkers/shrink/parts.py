@@ -52,7 +52,7 @@ class Parts:
         numbers = {number for part in kept for number in self._call_numbers(self.members[part])}
         ops: list[Op] = []
         for number in sorted(numbers):
-            ops += [self._op(number, op, kept) for op in self.calls[number] if op is not None]
+            ops += [self._rewrite_op(number, op, kept) for op in self.calls[number] if op is not None]
         ops.sort(key=lambda op: op.index)
         ops = [msgspec.structs.replace(op, index=index) for index, op in enumerate(ops)]
         header = {name: value for name, value in self.history.header.items() if name != "first_txn" or 0 in numbers}
@@ -61,7 +61,7 @@ class Parts:
     def _call_numbers(self, members: Collection[int]) -> Collection[int]:
         return members
 
-    def _op(self, number: int, op: Op, kept: Collection[int]) -> Op:
+    def _rewrite_op(self, number: int, op: Op, kept: Collection[int]) -> Op:
         """Return the operation as it appears in the shrunk history."""
         return op
 

@@ -49,8 +49,8 @@ def _places(calls: list[Call], fine: bool) -> list[list[tuple[int, int]]]:
     places = []
     for number, call in enumerate(calls):
         own = [(number, at) for at in range(len(_value(call)))]
-        alike = call.completion is None or not isinstance(call.completion.value, list) or len(call.completion.value) == len(own)
-        places += [[place] for place in own] if fine and alike else [own]
+        same_length = call.completion is None or not isinstance(call.completion.value, list) or len(call.completion.value) == len(own)
+        places += [[place] for place in own] if fine and same_length else [own]
     return [place for place in places if place]
 
 
@@ -77,24 +77,24 @@ class _MicroOps(Parts):
         super().__init__(history, [sorted({number for number, _ in place}) for place in places], needs)
         self.places, self.elements = places, elements
         self._kept: Collection[int] = ()
-        self._stay: dict[int, set[int]] = {}
+        self._kept_positions: dict[int, set[int]] = {}
         self._gone: frozenset[Atom] = frozenset()
 
     def of(self, kept: Collection[int]) -> History:
         """Return the history of the kept parts, renumbered."""
-        self._stay = {}
+        self._kept_positions = {}
         for part in kept:
             for number, at in self.places[part]:
-                self._stay.setdefault(number, set()).add(at)
+                self._kept_positions.setdefault(number, set()).add(at)
         appended = {_atom(mop) for part in kept for mop in _mops(self.calls, self.places[part]) if mop[0] == APPEND}
         self._gone = self.elements - appended
         return super().of(kept)
 
-    def _op(self, number: int, op: Op, kept: Collection[int]) -> Op:
+    def _rewrite_op(self, number: int, op: Op, kept: Collection[int]) -> Op:
         if not isinstance(op.value, list):
             return op
-        stay = self._stay[number]
-        return msgspec.structs.replace(op, value=[self._mop(mop) for at, mop in enumerate(op.value) if at in stay])
+        kept_positions = self._kept_positions[number]
+        return msgspec.structs.replace(op, value=[self._mop(mop) for at, mop in enumerate(op.value) if at in kept_positions])
 
     def _mop(self, mop: Any) -> Any:
         if not self._gone or mop[0] != READ or not isinstance(mop[2], list):

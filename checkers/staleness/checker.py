@@ -72,11 +72,11 @@ def measure(key: Hashable, read: Operation, seen: Operation | None, writes: Writ
         oldest = age(writes.returns[0]) if count else 0
         return Behind(key, read, None, (count, count), (oldest, oldest))
     least, most = writes.certainly_newer(seen, read.call), writes.possibly_newer(seen, read.call)
-    surely = age(writes.earliest[bisect_right(writes.calls, seen.ret)]) if least else 0
+    least_ns = age(writes.earliest[bisect_right(writes.calls, seen.ret)]) if least else 0
     at = bisect_right(writes.returns, seen.call)
     at += at < len(writes.returns) and writes.returns[at] == seen.ret
-    perhaps = age(writes.returns[at]) if most else 0
-    return Behind(key, read, seen, (least, most), (surely, perhaps))
+    most_ns = age(writes.returns[at]) if most else 0
+    return Behind(key, read, seen, (least, most), (least_ns, most_ns))
 
 
 class _Found(NamedTuple):
@@ -97,13 +97,13 @@ def measured(keys: dict[Any, list[Operation]], initial: Any, times: Sequence[int
         for op in operations:
             if op.f != READ:
                 continue
-            mine = [write for write in writers.get(op.a, []) if write.call < op.ret]  # a read cannot return a later write
-            if (op.a == initial and mine) or len(mine) > 1:
+            sources = [write for write in writers.get(op.a, []) if write.call < op.ret]  # a read cannot return a later write
+            if (op.a == initial and sources) or len(sources) > 1:
                 found.unsure.append(op)
-            elif op.a != initial and not mine:
+            elif op.a != initial and not sources:
                 found.garbage.append((key, op))
             else:
-                found.behind.append(measure(key, op, mine[0] if mine else None, writes, times))
+                found.behind.append(measure(key, op, sources[0] if sources else None, writes, times))
     return found
 
 
@@ -169,7 +169,7 @@ class Staleness:
         facts["histogram"] = {"versions": histogram((one.versions[0] for one in found.behind), VERSIONS)}
         if timed:
             facts["histogram"]["ms"] = histogram((one.nanoseconds[0] / 1e6 for one in found.behind), MILLISECONDS)
-        facts["worst"] = [self._figures(one) for one in sorted(found.behind, key=badness)[:SHOWN]]
+        facts["worst"] = [self._describe_read(one) for one in sorted(found.behind, key=badness)[:SHOWN]]
         if found.garbage:
             settings = {"register": self.register, "keyed": self.keyed, "initial": thaw(self.initial)}
             anomalies = [_garbage(key, op, settings) for key, op in found.garbage[:SHOWN]]
@@ -189,13 +189,13 @@ class Staleness:
             return Verdict("unknown", reason=reason, facts=facts)
         if self.max_seconds is not None and not timed:
             return Verdict("unknown", reason="the ops have no times, so it is unknown how many seconds a read was behind", facts=facts)
-        broken = [one for one in found.behind if self._beyond(one, 0)]
+        broken = [one for one in found.behind if self._exceeds_bound(one, 0)]
         if broken:
-            shown = [self._tell(one) for one in sorted(broken, key=badness)[:SHOWN]]
+            shown = [self._build_anomaly(one) for one in sorted(broken, key=badness)[:SHOWN]]
             return Verdict(False, anomalies=shown, counts={"too-stale": len(broken)}, facts=facts)
         if self.max_versions is None and self.max_seconds is None:
             return Verdict(True, reason="staleness was only measured: no bound was given (max_versions, max_seconds)", facts=facts)
-        doubtful = [one for one in found.behind if self._beyond(one, 1)]
+        doubtful = [one for one in found.behind if self._exceeds_bound(one, 1)]
         if doubtful:
             worst = min(doubtful, key=badness)
             may = f"{counted(len(doubtful), 'read')} may be beyond the bound"
@@ -206,13 +206,13 @@ class Staleness:
             return Verdict("unknown", reason=reason, facts=facts)
         return Verdict(True, facts=facts)
 
-    def _beyond(self, one: Behind, which: int) -> bool:
+    def _exceeds_bound(self, one: Behind, which: int) -> bool:
         """Return whether a read's least (`which` = 0) or greatest (1) staleness exceeds a bound."""
         if self.max_versions is not None and one.versions[which] > self.max_versions:
             return True
         return self.max_seconds is not None and one.nanoseconds[which] > self.max_seconds * 1e9
 
-    def _figures(self, one: Behind) -> dict[str, Any]:
+    def _describe_read(self, one: Behind) -> dict[str, Any]:
         return {
             "op": one.read.index,
             "key": thaw(one.key),
@@ -221,7 +221,7 @@ class Staleness:
             "seconds": [ns / 1e9 for ns in one.nanoseconds],
         }
 
-    def _tell(self, one: Behind) -> Anomaly:
+    def _build_anomaly(self, one: Behind) -> Anomaly:
         missed, since = one.versions[0], one.nanoseconds[0] / 1e9
         versions = "1 newer version" if missed == 1 else f"{missed} newer versions"
         behind = f"at least {versions} had been acknowledged, the first {since:.3f} s before it began"
@@ -230,7 +230,7 @@ class Staleness:
         written = f" (its write: {one.seen.text()})" if one.seen is not None else " (what was there at the start)"
         message = f"{one.read.text()}{written}, but {behind}; allowed: {' and '.join(bounds)}."
         ops = [index for op in (one.read, one.seen) if op is not None for index in (op.index, op.done) if index >= 0]
-        witness = {**self._figures(one), "max_versions": self.max_versions, "max_seconds": self.max_seconds}
+        witness = {**self._describe_read(one), "max_versions": self.max_versions, "max_seconds": self.max_seconds}
         witness |= {"register": self.register, "keyed": self.keyed, "initial": thaw(self.initial)}
         return Anomaly("too-stale", message, sorted(ops), key=None if one.key is None else thaw(one.key), witness=witness)
 
@@ -243,11 +243,11 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         return _was_never_written(operations, witness["op"], freeze(witness["initial"]))
     reads = [op for op in operations if op.f == READ and op.index == witness["op"]]
     writes = [op for op in operations if op.f in (WRITE, CAS)]
-    made = [op for op in writes if reads and op.written == reads[0].a and op.call < reads[0].ret]
-    if not reads or reads[0].a != freeze(witness["value"]) or len(made) != (0 if reads[0].a == freeze(witness["initial"]) else 1):
+    sources = [op for op in writes if reads and op.written == reads[0].a and op.call < reads[0].ret]
+    if not reads or reads[0].a != freeze(witness["value"]) or len(sources) != (0 if reads[0].a == freeze(witness["initial"]) else 1):
         return False
     call = reads[0].call
-    newer = [op for op in writes if op.ret < call and (not made or op.call > made[0].ret)]
+    newer = [op for op in writes if op.ret < call and (not sources or op.call > sources[0].ret)]
     late_ns = max((history.ops[call].time - history.ops[op.ret].time for op in newer), default=0)
     most, seconds = witness["max_versions"], witness["max_seconds"]
     if len(newer) != witness["versions"][0]:

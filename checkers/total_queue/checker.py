@@ -42,13 +42,13 @@ class Queue:
         self.taken: dict[Hashable, list[Act]] = {}
         self.emptied: Act | None = None
         self.crashed: dict[str, list[Act]] = {"dequeue": [], "drain": []}
-        self.settled: dict[Hashable, list[int]] | None = {} if any(act.f == "ack" for act in acts) else None
+        self.delivery_acks: dict[Hashable, list[int]] | None = {} if any(act.f == "ack" for act in acts) else None
         for act in acts:
             if act.f == "enqueue":
                 self._enqueue(act)
             elif act.f == "ack":
-                if act.ok and self.settled is not None:
-                    insort(self.settled.setdefault(ident(act.asked), []), act.ret)
+                if act.ok and self.delivery_acks is not None:
+                    insort(self.delivery_acks.setdefault(ident(act.asked), []), act.ret)
             elif act.f not in ("dequeue", "drain"):
                 raise strange(act, f"{act.f!r} is not enqueue, dequeue or drain")
             elif act.outcome == INFO:
@@ -76,21 +76,21 @@ class Queue:
         if (act.f == "drain" or not given) and (self.emptied is None or act.call > self.emptied.call):
             self.emptied = act
 
-    def explained(self, element: Hashable) -> int:
+    def count_taken(self, element: Hashable) -> int:
         """Return how often the element came out after an enqueue of it had begun."""
         tries = self.attempts.get(element)
         return sum(taker.ret > tries[0].call for taker in self.taken.get(element, ())) if tries else 0
 
-    def missing(self) -> Counter[Hashable]:
+    def count_missing(self) -> Counter[Hashable]:
         """Count, for each element, the copies that were acknowledged before the queue was last found empty and never came out."""
         moment = self.emptied.call if self.emptied is not None else -1
-        return +Counter({e: self._inside(e, moment) for e in self.acked})
+        return +Counter({e: self._count_untaken(e, moment) for e in self.acked})
 
-    def unaccounted(self) -> int:
+    def count_remaining(self) -> int:
         """Return how many acknowledged elements never came out, whenever they were enqueued."""
-        return sum(self._inside(e, NEVER) for e in self.acked)
+        return sum(self._count_untaken(e, NEVER) for e in self.acked)
 
-    def _inside(self, element: Hashable, moment: int) -> int:
+    def _count_untaken(self, element: Hashable, moment: int) -> int:
         """Return how many enqueues of the element that were acknowledged before `moment` were certainly not taken.
 
         Each needs its own op that returned the element and completed after the enqueue began. The enqueue that began last has the fewest
@@ -103,20 +103,20 @@ class Queue:
             given += len(ends) - bisect_right(ends, call) > given
         return len(put) - given
 
-    def repeats(self, element: Hashable) -> Iterator[tuple[int, int]]:
+    def find_duplicates(self, element: Hashable) -> Iterator[tuple[int, int]]:
         """Yield (index in `taken`, number of enqueues it may have taken) for each op that returned the element once too often.
 
         Each op needs its own enqueue that began before the op completed, and ops are matched in order of completion. With acknowledged
         deliveries, an element may come out again until an ack of it has succeeded.
         """
-        tries, had = [act.call for act in self.attempts.get(element, ())], 0
+        tries, matched = [act.call for act in self.attempts.get(element, ())], 0
         for number, taker in enumerate(self.taken.get(element, ())):
             begun = bisect_left(tries, taker.ret)
-            gone = had if self.settled is None else min(had, bisect_left(self.settled.get(element, []), taker.call))
-            if 0 < begun <= gone:
+            consumed = matched if self.delivery_acks is None else min(matched, bisect_left(self.delivery_acks.get(element, []), taker.call))
+            if 0 < begun <= consumed:
                 yield number, begun
             else:
-                had += begun > 0
+                matched += begun > 0
 
 
 class TotalQueue:
@@ -149,7 +149,7 @@ class TotalQueue:
         for key, acts in acts_by_key(history).items():
             queue = Queue(acts)
             facts.update(_figures(queue, acts))
-            self._look_at_taken(key, queue, findings)
+            self._check_taken(key, queue, findings)
             if (why := _look_at_missing(key, queue, findings)) is not None:
                 unknown.append(in_key(key) + why)
         names = ("attempted", "acknowledged", "dequeued", "lost", "unexpected", "duplicated", "recovered")
@@ -161,7 +161,7 @@ class TotalQueue:
         verdict.at_end = [AtEnd(OUT, facts["acknowledged"], facts["lost"])] if facts["acknowledged"] else []
         return verdict
 
-    def _look_at_taken(self, key: Hashable, queue: Queue, findings: Findings) -> None:
+    def _check_taken(self, key: Hashable, queue: Queue, findings: Findings) -> None:
         """Add the findings for phantom and duplicate elements."""
         for element, takers in queue.taken.items():
             tries = queue.attempts.get(element, [])
@@ -169,7 +169,7 @@ class TotalQueue:
             for taker in early:
                 findings.add(PHANTOM, LINEARIZABLE, partial(_tell_phantom, key, element, taker, tries), always=True)
             models = LINEARIZABLE if self.delivery == "exactly-once" else ()
-            for number, begun in queue.repeats(element):
+            for number, begun in queue.find_duplicates(element):
                 given = takers[len(early) : number + 1]  # the phantoms come first, since `takers` is sorted
                 findings.add(DUPLICATE, models, partial(_tell_duplicate, key, element, given, tries[:begun]), always=True)
 
@@ -183,25 +183,25 @@ def _describe_duplicates(count: int, context: CheckContext) -> str:
 
 def _look_at_missing(key: Hashable, queue: Queue, findings: Findings) -> str | None:
     """Add the findings for lost elements. Return the reason if it cannot be decided whether any were lost."""
-    missing = queue.missing()
-    number, excuses = sum(missing.values()), len(queue.crashed["dequeue"])
+    missing = queue.count_missing()
+    number, crashed_dequeues = sum(missing.values()), len(queue.crashed["dequeue"])
     if queue.crashed["drain"] and number:
         drain = queue.crashed["drain"][0]
         unknown = f"drain #{drain.call}, whose outcome is unknown, may have taken them"
         return f"{counted(number, 'acknowledged element')} never came out, and {unknown}"
-    if number > excuses:
-        if not excuses:
-            for element, many in missing.items():
-                for _ in range(many):
-                    findings.add(LOST, LINEARIZABLE, partial(_tell_lost, key, {element: many}, queue), always=True)
+    if number > crashed_dequeues:
+        if not crashed_dequeues:
+            for element, copies in missing.items():
+                for _ in range(copies):
+                    findings.add(LOST, LINEARIZABLE, partial(_tell_lost, key, {element: copies}, queue), always=True)
         else:
-            for _ in range(number - excuses):
+            for _ in range(number - crashed_dequeues):
                 findings.add(LOST, LINEARIZABLE, partial(_tell_lost, key, missing, queue), always=True)
         return None
     if number:
-        without = f"{counted(excuses, 'dequeue')} with unknown outcome (the first is #{queue.crashed['dequeue'][0].call})"
+        without = f"{counted(crashed_dequeues, 'dequeue')} with unknown outcome (the first is #{queue.crashed['dequeue'][0].call})"
         return f"{counted(number, 'acknowledged element')} never came out, and {without} may have taken them"
-    if left := queue.unaccounted():
+    if left := queue.count_remaining():
         inside = f"{counted(left, 'acknowledged element')} did not come out"
         return f"{inside}, and the queue was not found empty after that: a final drain is missing"
     return None
@@ -210,7 +210,7 @@ def _look_at_missing(key: Hashable, queue: Queue, findings: Findings) -> str | N
 def _figures(queue: Queue, acts: list[Act]) -> dict[str, int]:
     recovered = 0
     for element, tries in queue.attempts.items():
-        recovered += max(0, min(queue.explained(element), len(tries)) - len(queue.acked.get(element, ())))
+        recovered += max(0, min(queue.count_taken(element), len(tries)) - len(queue.acked.get(element, ())))
     return {
         "attempted": sum(act.f == "enqueue" for act in acts),
         "acknowledged": sum(map(len, queue.acked.values())),
@@ -228,8 +228,8 @@ def _tell_lost(key: Hashable, missing: dict[Hashable, int], queue: Queue) -> Ano
     acks = ", ".join(f"{show(element)} ({_acks(element, queue)})" for element in listed)
     more = f" and {len(missing) - 8} more elements" if len(missing) > 8 else ""
     each = "it" if sum(missing.values()) == 1 else "them"
-    excuse = f", and the {counted(len(crashed), 'dequeue')} with unknown outcome can have taken one each" if crashed else ""
-    message = f"{in_key(key)}{acks}{more} went in, but neither {found}, nor any other op gave {each}{excuse}"
+    crash_note = f", and the {counted(len(crashed), 'dequeue')} with unknown outcome can have taken one each" if crashed else ""
+    message = f"{in_key(key)}{acks}{more} went in, but neither {found}, nor any other op gave {each}{crash_note}"
     witness = {"elements": [[plain(e), n] for e, n in missing.items()], "emptied": emptied.call, "crashed": crashed}
     ops = sorted({*(index for act in enqueues for index in act.ops), *emptied.ops})
     return Anomaly(LOST, message, ops, key=plain(key), witness=witness)
@@ -237,7 +237,7 @@ def _tell_lost(key: Hashable, missing: dict[Hashable, int], queue: Queue) -> Ano
 
 def _acks(element: Hashable, queue: Queue) -> str:
     shown = [f"#{act.call}, acknowledged at #{act.ret}{act.place}" for act in queue.attempts[element] if act.ret != NEVER]
-    out = queue.explained(element)
+    out = queue.count_taken(element)
     return "; ".join(shown[:3]) + (f"; came out {times(out)}" if out else "")
 
 
@@ -259,18 +259,18 @@ def _tell_duplicate(key: Hashable, element: Hashable, given: list[Act], tries: l
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
     """Return whether the quoted ops are in the history and demonstrate the anomaly, recounting every op."""
     acts, witness = of_key(history, anomaly.key), anomaly.witness
-    puts, takes, unclear = _by_element(history, anomaly.key)
+    puts, takes, crashed_takes = _by_element(history, anomaly.key)
     if anomaly.type == LOST:
         emptied = next(act for act in reversed(acts) if act.call == witness["emptied"])
         if not emptied.ok or not (emptied.f == "drain" or (emptied.f == "dequeue" and emptied.given is None)):
             return False
-        lacking = 0
+        untaken = 0
         for value, _ in witness["elements"]:
             before = sorted(act.call for act in puts.get(ident(value), ()) if act.ret < emptied.call)
             ends = [act.ret for act in takes.get(ident(value), ())]
             # The enqueues from the n-th on need as many ops that completed after it began; the largest deficit was not taken.
-            lacking += max([0, *(len(before) - n - sum(end > call for end in ends) for n, call in enumerate(before))])
-        return lacking > len(unclear) and not any(act.f == "drain" for act in unclear)
+            untaken += max([0, *(len(before) - n - sum(end > call for end in ends) for n, call in enumerate(before))])
+        return untaken > len(crashed_takes) and not any(act.f == "drain" for act in crashed_takes)
     element = ident(witness["element"])
     calls = [act.call for act in puts.get(element, ())]
     quoted = [act for act in takes.get(element, ()) if act.call in witness["taken"]]
@@ -284,18 +284,18 @@ def _by_element(history: History, key: Any) -> tuple[dict[Hashable, list[Act]], 
     """Return, for the verifier, each element's enqueues that did not fail, the ops that returned it, and the crashed takes."""
     puts: dict[Hashable, list[Act]] = {}
     takes: dict[Hashable, list[Act]] = {}
-    unclear = []
+    crashed_takes = []
     for act in of_key(history, key):
         if act.outcome == FAIL or act.f == "ack":
             continue
         if act.f == "enqueue":
             puts.setdefault(ident(act.asked), []).append(act)
         elif act.outcome == INFO:
-            unclear.append(act)
+            crashed_takes.append(act)
         else:
             for value in _values(act):
                 takes.setdefault(ident(value), []).append(act)
-    return puts, takes, unclear
+    return puts, takes, crashed_takes
 
 
 def _values(act: Act) -> list[Any]:

@@ -30,7 +30,7 @@ def strong_components(following: Sequence[Sequence[int]]) -> list[int]:
     # reach.
     order, low, component = [0] * count, [0] * count, [-1] * count
     stack: list[int] = []
-    clock = found = 0
+    clock = next_component = 0
     for root in range(count):
         if order[root]:
             continue
@@ -59,10 +59,10 @@ def strong_components(following: Sequence[Sequence[int]]) -> list[int]:
                 if low[vertex] == order[vertex]:
                     while True:
                         member = stack.pop()
-                        component[member] = found
+                        component[member] = next_component
                         if member == vertex:
                             break
-                    found += 1
+                    next_component += 1
     return component
 
 

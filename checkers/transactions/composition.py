@@ -98,8 +98,8 @@ def first_of_each(findings: Sequence[F], limit: int) -> list[F]:
     for finding in findings:
         by_type.setdefault(finding.type, []).append(finding)
     chosen: list[F] = []
-    for same in by_type.values():
-        chosen += sorted(same, key=lambda finding: (len(finding.txns), [txn.call for txn in finding.txns]))[:limit]
+    for group in by_type.values():
+        chosen += sorted(group, key=lambda finding: (len(finding.txns), [txn.call for txn in finding.txns]))[:limit]
     return chosen
 
 
@@ -108,4 +108,4 @@ def shown(found: Sequence[Cycle]) -> list[Cycle]:
     by_type: dict[str, list[Cycle]] = {}
     for cycle in found:
         by_type.setdefault(cycle.type, []).append(cycle)
-    return [cycle for same in by_type.values() for cycle in sorted(same, key=lambda cycle: (len(cycle.steps), cycle.steps))[:SHOWN]]
+    return [cycle for group in by_type.values() for cycle in sorted(group, key=lambda cycle: (len(cycle.steps), cycle.steps))[:SHOWN]]

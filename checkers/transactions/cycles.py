@@ -64,13 +64,13 @@ def cycles(plain: Region, process: Region | None = None, realtime: Region | None
     found: set[str] = set()
     for suffix, region in (("", plain), ("-process", process), ("-realtime", realtime)):
         for base in BASES:
-            if any(other + hidden in found for other in FAMILY[base] for hidden in ("", suffix)):
+            if any(other + other_suffix in found for other in FAMILY[base] for other_suffix in ("", suffix)):
                 continue
             path = _FINDERS[suffix][base](region)
             # Real time may have contributed only inferred dependencies, so also look for a cycle without a real-time step.
             if suffix == "-realtime" and realtime is not process and not any(other + "-process" in found for other in FAMILY[base]):
-                known = _FINDERS["-process"][base](region)
-                path = known if path is None or (known is not None and len(known) < len(path)) else path
+                inferred_path = _FINDERS["-process"][base](region)
+                path = inferred_path if path is None or (inferred_path is not None and len(inferred_path) < len(path)) else path
             if path is not None:
                 found.add(base + suffix)
                 first = path.index(min(path))
@@ -95,7 +95,7 @@ def _loop(table: Table) -> Callable[[Region], Path | None]:
                 limit = FAR if best is None else len(best) - 1
                 # Each cycle is found from its smallest vertex (floor). Components with a lower number cannot lead back to
                 # start.
-                path = region.shortest(automaton, start, start.__eq__, limit, floor=start, rank=component, low=component[start])
+                path = region.find_shortest_path(automaton, start, start.__eq__, limit, floor=start, rank=component, low=component[start])
                 best = path or best
                 if best is not None and len(best) == 2:
                     break
@@ -109,14 +109,16 @@ def shortest_loop(region: Region) -> Path | None:
     return _loop(READS)(region)
 
 
-def _through_rw(automaton: Automaton, windowed: bool, where: Callable[[Region], Iterable[int] | None]) -> Callable[[Region], Path | None]:
+def _through_rw(
+    automaton: Automaton, prune_by_rank: bool, candidates: Callable[[Region], Iterable[int] | None]
+) -> Callable[[Region], Path | None]:
     """Return a function that finds the shortest cycle made of an rw edge u -> v and an accepted path from v to u.
 
     `candidates` gives the vertices that can be on such a cycle, or None for all. `prune_by_rank` is valid only for paths without rw edges.
     """
 
     def find(region: Region) -> Path | None:
-        allowed = where(region)
+        allowed = candidates(region)
         if allowed is not None:
             inside = [0] * len(region)
             for vertex in allowed:
@@ -124,16 +126,16 @@ def _through_rw(automaton: Automaton, windowed: bool, where: Callable[[Region], 
             if not any(inside):
                 return None
         best: Path | None = None
-        for target, sources in region.rw_into().items():
+        for target, sources in region.rw_sources_by_target().items():
             if allowed is not None and not inside[target]:
                 continue
             # Rank never increases along a path without rw, so a vertex ranked below every source cannot reach one.
-            rank, low = (region.rank, min(region.rank[source] for source in sources)) if windowed else (None, 0)
+            rank, low = (region.rank, min(region.rank[source] for source in sources)) if prune_by_rank else (None, 0)
             if allowed is not None:
                 # Reuse the rank filter to stay among the candidates.
                 rank, low = inside, 1
             limit = FAR if best is None else len(best) - 2  # with the closing edge, it must be shorter than the best
-            path = region.shortest(automaton, target, frozenset(sources).__contains__, limit, rank=rank, low=low)
+            path = region.find_shortest_path(automaton, target, frozenset(sources).__contains__, limit, rank=rank, low=low)
             if path is not None:
                 best = [*path, (path[-1][2], RW, target)]
                 if len(best) == 2:
@@ -147,12 +149,12 @@ def _apart(process: bool) -> Callable[[Region], Iterable[int]]:
     """Return a function that lists the vertices on closed walks that have an rw edge but no two adjacent ones."""
     kinds = frozenset({WW, WR, PROCESS} if process else {WW, WR})
 
-    def where(region: Region) -> Iterable[int]:
+    def candidates(region: Region) -> Iterable[int]:
         # Split each vertex v in two: 2v + 1 is entered by rw and may not be left by rw; 2v is entered by any other edge.
         product: list[list[int]] = []
-        calm = region.adjacency(kinds)
+        without_rw = region.adjacency(kinds)
         for vertex, edges in enumerate(region.following):
-            plain = [target * 2 for target in calm[vertex]]
+            plain = [target * 2 for target in without_rw[vertex]]
             product.append(plain + [target * 2 + 1 for target, kind in edges if kind == RW])
             product.append(plain)
         component = strong_components(product)
@@ -164,21 +166,21 @@ def _apart(process: bool) -> Callable[[Region], Iterable[int]]:
         }
         return [vertex for vertex in range(len(region)) if component[vertex * 2] in cyclic or component[vertex * 2 + 1] in cyclic]
 
-    return where
+    return candidates
 
 
 def _cyclic(process: bool) -> Callable[[Region], Iterable[int]]:
     """Return a function that lists the vertices on cycles of dependencies, including process edges if `process` is set."""
     kinds = frozenset({WW, WR, RW, PROCESS} if process else {WW, WR, RW})
 
-    def where(region: Region) -> Iterable[int]:
+    def candidates(region: Region) -> Iterable[int]:
         component = strong_components(region.adjacency(kinds))
         sizes: dict[int, int] = {}
         for number in component:
             sizes[number] = sizes.get(number, 0) + 1
         return [vertex for vertex in range(len(region)) if sizes[component[vertex]] > 1]
 
-    return where
+    return candidates
 
 
 def _closed_by_time(automaton: Automaton) -> Callable[[Region], Path | None]:
@@ -192,7 +194,7 @@ def _closed_by_time(automaton: Automaton) -> Callable[[Region], Path | None]:
         best: Path | None = None
         for start in (seed, *range(len(region))):
             limit = FAR if best is None else len(best) - 2
-            path = region.shortest(automaton, start, partial(region.closes, start), limit)
+            path = region.find_shortest_path(automaton, start, partial(region.has_realtime_edge_back, start), limit)
             if path is not None:
                 best = [*path, (path[-1][2], REALTIME, start)]
                 if len(best) == 2:
@@ -210,21 +212,21 @@ def _latest_start(region: Region, automaton: Automaton) -> int | None:
     """
     table, states = automaton.table, len(automaton.table)
     # Per (vertex, state): the first start that reached it, and whether a start of another process has reached it too.
-    met: list[int] = [-1] * (len(region) * states)
-    full = bytearray(len(region) * states)
+    first_start: list[int] = [-1] * (len(region) * states)
+    visited_twice = bytearray(len(region) * states)
     for start in sorted(range(len(region)), key=region.call.__getitem__, reverse=True):
         process = region.process[start]
         waiting = [start * states + automaton.start]
         while waiting:
             node = waiting.pop()
-            if full[node] or (met[node] >= 0 and region.process[met[node]] == process):
+            if visited_twice[node] or (first_start[node] >= 0 and region.process[first_start[node]] == process):
                 continue
-            if met[node] < 0:
-                met[node] = start
+            if first_start[node] < 0:
+                first_start[node] = start
             else:
-                full[node] = 1
+                visited_twice[node] = 1
             vertex, state = divmod(node, states)
-            if state in automaton.good and region.closes(start, vertex):
+            if state in automaton.good and region.has_realtime_edge_back(start, vertex):
                 return start
             row = table[state]
             waiting += [target * states + row[kind] for target, kind in region.following[vertex] if row[kind] >= 0]

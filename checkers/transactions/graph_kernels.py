@@ -43,13 +43,13 @@ def forward(count, offset, following, call, ret):  # type: ignore[no-untyped-def
     latest = np.full(count, -1, np.int64)
     for t in range(len(call)):
         latest[t] = call[t]
-    before = np.zeros(count, np.int32)
+    in_degree = np.zeros(count, np.int32)
     for e in range(len(following)):
-        before[following[e]] += 1
+        in_degree[following[e]] += 1
     ready = np.empty(count, np.int32)
     end = 0
     for v in range(count):
-        if before[v] == 0:
+        if in_degree[v] == 0:
             ready[end] = v
             end += 1
     at = 0
@@ -61,8 +61,8 @@ def forward(count, offset, following, call, ret):  # type: ignore[no-untyped-def
         for e in range(offset[v], offset[v + 1]):
             w = following[e]
             latest[w] = max(latest[w], latest[v])
-            before[w] -= 1
-            if before[w] == 0:
+            in_degree[w] -= 1
+            if in_degree[w] == 0:
                 ready[end] = w
                 end += 1
     return end == count  # vertices on a cycle never become ready
@@ -114,35 +114,35 @@ def components(count, offset, following, component):  # type: ignore[no-untyped-
     at = offset[:-1].copy()  # the next edge to follow from each vertex
     stack, path = np.empty(count, np.int32), np.empty(count, np.int32)  # visited vertices without a component; the depth-first path
     component[:] = -1
-    clock = found = stacked = deep = 0
+    clock = found = stack_size = depth = 0
     for root in range(count):
         if order[root]:
             continue
         clock += 1
         order[root] = low[root] = clock
-        stack[stacked] = path[deep] = root
-        stacked, deep = stacked + 1, deep + 1
-        while deep:
-            v = path[deep - 1]
+        stack[stack_size] = path[depth] = root
+        stack_size, depth = stack_size + 1, depth + 1
+        while depth:
+            v = path[depth - 1]
             if at[v] < offset[v + 1]:
                 w = following[at[v]]
                 at[v] += 1
                 if not order[w]:
                     clock += 1
                     order[w] = low[w] = clock
-                    stack[stacked] = path[deep] = w
-                    stacked, deep = stacked + 1, deep + 1
+                    stack[stack_size] = path[depth] = w
+                    stack_size, depth = stack_size + 1, depth + 1
                 elif component[w] < 0 and order[w] < low[v]:
                     low[v] = order[w]
                 continue
-            deep -= 1
-            if deep and low[v] < low[path[deep - 1]]:
-                low[path[deep - 1]] = low[v]
+            depth -= 1
+            if depth and low[v] < low[path[depth - 1]]:
+                low[path[depth - 1]] = low[v]
             # v reaches nothing older on the stack, so it and everything above it form a component.
             if low[v] == order[v]:
                 while True:
-                    stacked -= 1
-                    w = stack[stacked]
+                    stack_size -= 1
+                    w = stack[stack_size]
                     component[w] = found
                     if w == v:
                         break

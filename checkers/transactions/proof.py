@@ -42,7 +42,7 @@ def cycle_type(edges: Sequence[dict[str, Any]]) -> str:
     elif rw == 1:
         base = "G-single-item"
     else:
-        touching = any(a == b == "rw" for a, b in pairwise([*kinds, kinds[0]]))
-        base = "G2-item" if touching else "G-nonadjacent-item"
+        adjacent = any(a == b == "rw" for a, b in pairwise([*kinds, kinds[0]]))
+        base = "G2-item" if adjacent else "G-nonadjacent-item"
     orders = {*kinds, *(edge.get("by") for edge in edges)}
     return base + ("-realtime" if "realtime" in orders else "-process" if "process" in orders else "")

@@ -17,8 +17,8 @@ from splitbrain.harness.verdict import Anomaly
 def quoted(name: str, txn: Txn, say: Callable[[Mop], str]) -> str:
     """Format a transaction with its name, micro-ops, process and op indices. `say` formats one micro-op."""
     ops = "–".join(f"#{index}" for index in txn.ops)
-    unsure = "" if txn.outcome == "ok" else f", {txn.outcome}"
-    return f"{name} = ({'; '.join(map(say, txn.mops))}) by process {txn.process}, {ops}{unsure}"
+    outcome_note = "" if txn.outcome == "ok" else f", {txn.outcome}"
+    return f"{name} = ({'; '.join(map(say, txn.mops))}) by process {txn.process}, {ops}{outcome_note}"
 
 
 def ordered(kind: int, first: Txn, second: Txn, name: str, other: str) -> str:
@@ -41,7 +41,7 @@ def anomaly(
 ) -> Anomaly:
     """Build an anomaly whose witness quotes these transactions by name. `value` returns what a micro-op wrote or read, as JSON."""
     ops = sorted({index for txn in txns.values() for index in txn.ops})
-    cast = [
+    quoted_txns = [
         {
             "name": name,
             "process": txn.process,
@@ -51,4 +51,4 @@ def anomaly(
         }
         for name, txn in txns.items()
     ]
-    return Anomaly(type_, message, ops, key=key, rules_out=rules_out(type_), witness={"txns": cast, **witness})
+    return Anomaly(type_, message, ops, key=key, rules_out=rules_out(type_), witness={"txns": quoted_txns, **witness})

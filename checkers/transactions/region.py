@@ -62,14 +62,14 @@ class Region:
         self.process = [txns[number].process for number in members]
         self.call = [txns[number].call for number in members]
         self.ret = [txns[number].ret for number in members]
-        self.certain = [txns[number].outcome == OK for number in members]
+        self.acknowledged = [txns[number].outcome == OK for number in members]
         self.rank = [rank[number] for number in members]
-        self.lines: dict[int, list[int]] = {}
-        self.place = [0] * len(members)
+        self.sessions: dict[int, list[int]] = {}
+        self.session_index = [0] * len(members)
         for vertex in sorted(range(len(members)), key=self.call.__getitem__):
-            line = self.lines.setdefault(self.process[vertex], [])
-            self.place[vertex] = len(line)
-            line.append(vertex)
+            session = self.sessions.setdefault(self.process[vertex], [])
+            self.session_index[vertex] = len(session)
+            session.append(vertex)
 
     def __len__(self) -> int:
         return len(self.members)
@@ -82,16 +82,16 @@ class Region:
         """
         lists = [[target for target, kind in edges if kind in kinds] for edges in self.following]
         if PROCESS in kinds:
-            for line in self.lines.values():
+            for session in self.sessions.values():
                 last = -1
-                for vertex in line:
+                for vertex in session:
                     if last >= 0:
                         lists[last].append(vertex)
-                    if self.certain[vertex]:
+                    if self.acknowledged[vertex]:
                         last = vertex
         return lists
 
-    def rw_into(self) -> dict[int, list[int]]:
+    def rw_sources_by_target(self) -> dict[int, list[int]]:
         """Return the sources of the rw edges into each vertex. Keys and lists are sorted."""
         into: dict[int, list[int]] = {}
         for vertex, edges in enumerate(self.following):
@@ -100,11 +100,11 @@ class Region:
                     into.setdefault(target, []).append(vertex)
         return dict(sorted(into.items()))
 
-    def closes(self, first: int, last: int) -> bool:
+    def has_realtime_edge_back(self, first: int, last: int) -> bool:
         """Return whether `last` completed before `first` was invoked, in a different process."""
         return self.ret[last] < self.call[first] and self.process[last] != self.process[first]
 
-    def shortest(
+    def find_shortest_path(
         self,
         automaton: Automaton,
         start: int,
@@ -120,7 +120,7 @@ class Region:
         is at least `low`. A path that visits a vertex twice is skipped, and the search continues with longer ones.
         """
         table, states = automaton.table, len(automaton.table)
-        good, lines, place, process = automaton.good, self.lines, self.place, self.process
+        accepting, sessions, place, process = automaton.good, self.sessions, self.session_index, self.process
         # A product node is vertex * states + state. `parent` maps each node reached to (previous node, edge kind).
         parent: dict[int, tuple[int, int]] = {start * states + automaton.start: (-1, 0)}
         walked: set[tuple[int, int]] = set()
@@ -133,16 +133,16 @@ class Region:
                 vertex, state = divmod(node, states)
                 row = table[state]
                 edges = self.following[vertex]
-                if row[PROCESS] >= 0 and self.certain[vertex]:
-                    edges = edges + self._later(lines[process[vertex]], place[vertex], row[PROCESS], walked)
+                if row[PROCESS] >= 0 and self.acknowledged[vertex]:
+                    edges = edges + self._process_edges(sessions[process[vertex]], place[vertex], row[PROCESS], walked)
                 for target, kind in edges:
-                    to = row[kind]
-                    if to < 0 or target < floor or (rank is not None and rank[target] < low):
+                    next_state = row[kind]
+                    if next_state < 0 or target < floor or (rank is not None and rank[target] < low):
                         continue
-                    following = target * states + to
+                    following = target * states + next_state
                     # Test this before the visited check: a cycle ends at the start, which is already visited.
-                    if to in good and accept(target):
-                        path = self._path(parent, node, states)
+                    if next_state in accepting and accept(target):
+                        path = self._trace_path(parent, node, states)
                         path.append((vertex, kind, target))
                         if _simple(path):
                             return path
@@ -152,20 +152,20 @@ class Region:
             frontier = reached
         return None
 
-    def _later(self, line: list[int], at: int, state: int, walked: set[tuple[int, int]]) -> list[tuple[int, int]]:
+    def _process_edges(self, session: list[int], at: int, state: int, walked: set[tuple[int, int]]) -> list[tuple[int, int]]:
         """Return the process edges from session[at], stopping at the first successor already reached by a process edge in this state.
 
         Everything after that successor was reached together with it.
         """
         later = []
-        for vertex in line[at + 1 :]:
+        for vertex in session[at + 1 :]:
             if (vertex, state) in walked:
                 break
             walked.add((vertex, state))
             later.append((vertex, PROCESS))
         return later
 
-    def _path(self, parent: dict[int, tuple[int, int]], node: int, states: int) -> Path:
+    def _trace_path(self, parent: dict[int, tuple[int, int]], node: int, states: int) -> Path:
         path: Path = []
         while True:
             before, kind = parent[node]

@@ -34,14 +34,14 @@ class StartsAs:
         """Yield alternative values of the option `initial` to try on this history."""
         return of_registers(history, verdict, self.initial, "unknown", "every key")
 
-    def from_null(self, txns: Sequence[Txn]) -> list[Txn]:
+    def replace_initial(self, txns: Sequence[Txn]) -> list[Txn]:
         """Return the transactions with the initial value replaced by null."""
         if self.initial is None:
             return list(txns)
         start = ident(self.initial)
         return [txn._replace(mops=tuple(m._replace(value=None) if m.value == start else m for m in txn.mops)) for txn in txns]
 
-    def explained(self, verdict: Verdict) -> Verdict:
+    def add_initial_note(self, verdict: Verdict) -> Verdict:
         """Add a note to each anomaly's message that null also stands for the initial value, and return the verdict."""
         if self.initial is not None:
             for anomaly in verdict.anomalies:

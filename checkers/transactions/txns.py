@@ -127,9 +127,9 @@ def left_out(asked: Any, done: list[Any]) -> list[Any] | None:
     return None
 
 
-def _txn(number: int, call: Call, micro: Micro) -> Txn:
+def _txn(number: int, call: Call, parse_mops: Micro) -> Txn:
     outcome, done = call.outcome, call.completion
-    op, seen = told(call)
+    op, has_results = told(call)
     if not isinstance(op.value, list):
         raise HistoryError(
             f"op {op.index}: a transaction's value is a list of micro-ops, not {str(op.value)[:60]!r}",
@@ -141,7 +141,7 @@ def _txn(number: int, call: Call, micro: Micro) -> Txn:
             way_out="a completion's value has all micro-ops of its invocation",
         )
     assert isinstance(call.invoke.process, int)
-    mops = tuple(micro(op.index, op.value, outcome if seen else FAIL))  # reads of an invocation have no results
+    mops = tuple(parse_mops(op.index, op.value, outcome if has_results else FAIL))  # reads of an invocation have no results
     ret = done.index if done is not None and outcome != INFO else NEVER
     return Txn(number, call.invoke.process, call.invoke.index, ret, None if done is None else done.index, outcome, mops)
 
@@ -153,16 +153,16 @@ def _mops(index: int, value: list[Any], outcome: str) -> Iterable[Mop]:
                 f"op {index}: {str(mop)[:60]!r} is not a micro-op of a list",
                 way_out='each is ["append", key, element] or ["r", key, [elements]]; registers are another model (--as)',
             )
-        kind, key, held = mop
+        kind, key, argument = mop
         if kind == APPEND:
-            yield Mop(kind, ident(key), ident(held))
-        elif held is None or outcome == FAIL:
+            yield Mop(kind, ident(key), ident(argument))
+        elif argument is None or outcome == FAIL:
             yield Mop(kind, ident(key), () if outcome == OK else None)
-        elif isinstance(held, list):
-            yield Mop(kind, ident(key), tuple(map(ident, held)))
+        elif isinstance(argument, list):
+            yield Mop(kind, ident(key), tuple(map(ident, argument)))
         else:
             raise HistoryError(
-                f"op {index}: a read of {str(key)[:30]!r} returned {str(held)[:60]!r}, not a list",
+                f"op {index}: a read of {str(key)[:30]!r} returned {str(argument)[:60]!r}, not a list",
                 way_out="a list-append read holds the elements in order, or null",
             )
 
@@ -175,8 +175,8 @@ def _register_mops(index: int, value: list[Any], outcome: str) -> Iterable[Mop]:
                 f"op {index}: {str(mop)[:60]!r} is not a micro-op of a register",
                 way_out='each is ["w", key, value] or ["r", key, value]; lists are another model (--as list-append)',
             )
-        kind, key, held = mop
-        if kind == READ and (outcome == FAIL or (outcome == INFO and held is None)):
+        kind, key, argument = mop
+        if kind == READ and (outcome == FAIL or (outcome == INFO and argument is None)):
             yield Mop(kind, ident(key), UNSEEN)
         else:
-            yield Mop(kind, ident(key), None if held is None else ident(held))
+            yield Mop(kind, ident(key), None if argument is None else ident(argument))

@@ -59,10 +59,10 @@ class SetExcerpts:
         history = self.history
         if is_decoded(history) or history.lines is None:
             return (op for op in reversed(history.ops) if op.f == "read" and op.type == OK and op.is_client)
-        return (self.excerpts.call(int(at))[-1] for at in self._long_runs_reads[::-1])
+        return (self.excerpts.call(int(at))[-1] for at in self._read_positions[::-1])
 
     @cached_property
-    def _long_runs_reads(self) -> Any:
+    def _read_positions(self) -> Any:
         return (self.history.outline.of_clients(OK) & self.history.outline.named("read")).nonzero()[0]
 
     def _reduce(self, op: Op) -> Op:

@@ -46,14 +46,14 @@ class Witnesses:
         family = _family_of(anomaly) if self.family in OF_REGISTERS else self.family
         verify = getattr(import_module(PACKAGE + family), "verify_witness", None)
         if verify is not None:
-            for part in self._parts(family):
+            for part in self._excerpt_builders(family):
                 yield partial(self._attempt, verify, part, anomaly)
             yield lambda: bool(verify(self._whole, anomaly))
 
     def _attempt(self, verify: Callable[[History, Anomaly], bool], part: Callable[[Anomaly], History], anomaly: Anomaly) -> bool:
         return verify(self._as_checked(part(anomaly)), anomaly)
 
-    def _parts(self, family: str) -> list[Callable[[Anomaly], History]]:
+    def _excerpt_builders(self, family: str) -> list[Callable[[Anomaly], History]]:
         if family in OF_TRANSACTIONS:
             return [self._transactions.of_values, self._transactions.of_keys]
         if family == "set_full":

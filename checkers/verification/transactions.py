@@ -44,11 +44,11 @@ class TxnExcerpts:
         """Return the small excerpt, selected by the values of the quoted transactions."""
         found, positions = self._found, [*self.first, *self._quoted(anomaly)]
         for at in self._quoted(anomaly):
-            unsure = self.excerpts.call(at)[-1].type != OK
+            not_ok = self.excerpts.call(at)[-1].type != OK
             for pair in self.table.pairs(at, anomaly.type == "garbage-read"):
                 positions += found.writers.get(pair, ())
-                positions += [found.reader[pair]] if unsure and pair in found.reader else []
-                positions += [found.longest[pair[0]]] if pair[0] in found.longest and self._needs_order(anomaly, unsure) else []
+                positions += [found.reader[pair]] if not_ok and pair in found.reader else []
+                positions += [found.longest[pair[0]]] if pair[0] in found.longest and self._needs_order(anomaly, not_ok) else []
         return self.excerpts.of_calls(positions)
 
     def of_keys(self, anomaly: Anomaly) -> History:
@@ -57,8 +57,8 @@ class TxnExcerpts:
         return self.excerpts.of_calls([*self.first, *self._quoted(anomaly), *self.table.using(keys)])
 
     @staticmethod
-    def _needs_order(anomaly: Anomaly, unsure: bool) -> bool:
-        return unsure or bool(anomaly.witness.get("edges") or anomaly.witness.get("lines"))
+    def _needs_order(anomaly: Anomaly, not_ok: bool) -> bool:
+        return not_ok or bool(anomaly.witness.get("edges") or anomaly.witness.get("lines"))
 
     @cached_property
     def _found(self) -> Found:

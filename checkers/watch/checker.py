@@ -52,13 +52,13 @@ class Watch:
         writes, streams = read(history)
         model = Model(writes, streams)
         findings = Findings(context.expected, SEVERITY)
-        for stream, event in model.strangers:
+        for stream, event in model.phantom_events:
             findings.add(PHANTOM, (), partial(_tell, Broken(PHANTOM, stream, event), model))
-        for stream, event in model.different:
+        for stream, event in model.wrong_events:
             findings.add(WRONG, (), partial(_tell, Broken(WRONG, stream, event), model))
         for stream in streams:
-            for one in broken(stream, model):
-                findings.add(one.type, (), partial(_tell, one, model))
+            for violation in broken(stream, model):
+                findings.add(violation.type, (), partial(_tell, violation, model))
         for type_, first, second in misnumbered(writes):
             models = ("linearizable",) if type_ == ORDER else ()
             findings.add(type_, models, partial(_tell_writes, type_, first, second))
@@ -67,7 +67,7 @@ class Watch:
             "events": sum(len(stream.events) for stream in streams),
             "marks": sum(len(stream.items) - len(stream.events) for stream in streams),
             "writes": len(writes),
-            "unplaced": len(model.loose),
+            "unplaced": len(model.unplaced_writes),
             "revisions": len(model.revisions),
         }
         return findings.verdict(facts, "" if facts["events"] else "no watch delivered an event, so nothing was observed")
@@ -104,65 +104,68 @@ def _name(event: Event) -> str:
     return f"{event.kind} {show(event.key)}{value} at revision {event.revision}"
 
 
-def _tell(one: Broken, model: Model) -> Anomaly:
-    stream, event = one.stream, one.event
+def _tell(violation: Broken, model: Model) -> Anomaly:
+    stream, event = violation.stream, violation.event
     watch = f"watch #{stream.call}"
     witness: dict[str, object] = {"stream": stream.call}
     ops = [stream.call, stream.ret]
     if event is not None:
         witness |= {"revision": event.revision, "key": plain(event.key), "delivery": event.at}
-        if one.type in (PREV, CREATE):
-            _, made = model.before(event.key, event.revision)
-            witness |= {"made": made, "known_by": model.at[made][event.key].by if made in model.at else None}
-        message = f"{watch} delivered {_name(event)}{_against(one, model)}"
+        if violation.type in (PREV, CREATE):
+            _, previous_revision = model.value_before(event.key, event.revision)
+            witness |= {
+                "made": previous_revision,
+                "known_by": model.at[previous_revision][event.key].by if previous_revision in model.at else None,
+            }
+        message = f"{watch} delivered {_name(event)}{_against(violation, model)}"
     else:
-        assert one.missing is not None, "an event came or is missing"
-        revision, key = one.missing
-        by = one.reference
+        assert violation.missing is not None, "an event came or is missing"
+        revision, key = violation.missing
+        by = violation.reference
         assert isinstance(by, int), "of what is missing somebody knows"
         change = model.at[revision][key]
         witness |= {"revision": revision, "key": plain(key), "missing": True, "known_by": by}
         ops.append(by)
         value = f" {show(change.value)}" if change.kind == "put" else ""
         message = f"{watch} (from revision {stream.start}) never delivered {change.kind} {show(key)}{value} at revision {revision} (#{by})"
-        message += _although(one)
-    return Anomaly(one.type, message, sorted(set(ops)), witness=witness)
+        message += _although(violation)
+    return Anomaly(violation.type, message, sorted(set(ops)), witness=witness)
 
 
-def _although(one: Broken) -> str:
-    assert one.missing is not None, "it is missing"
-    revision = one.missing[0]
-    if one.type == BOOKMARK:
+def _although(violation: Broken) -> str:
+    assert violation.missing is not None, "it is missing"
+    revision = violation.missing[0]
+    if violation.type == BOOKMARK:
         return ", though a progress mark said that all up to there had come"
-    if one.type == SPLIT:
+    if violation.type == SPLIT:
         return ", though it delivered others of that revision: a revision comes whole"
-    later = min(event.revision for event in one.stream.events if event.revision > revision)
+    later = min(event.revision for event in violation.stream.events if event.revision > revision)
     return f", though it delivered revision {later}"
 
 
-def _against(one: Broken, model: Model) -> str:
-    event, reference = one.event, one.reference
+def _against(violation: Broken, model: Model) -> str:
+    event, reference = violation.event, violation.reference
     assert event is not None, "it came"
-    if one.type == PHANTOM:
+    if violation.type == PHANTOM:
         return ", but no write that can have happened explains it"
-    if one.type == WRONG:
+    if violation.type == WRONG:
         change = model.at[event.revision][event.key]
         value = f" {show(change.value)}" if change.kind == "put" else ""
         return f", but #{change.by} shows that it was {change.kind}{value}"
-    if one.type == RESUME:
-        return f", but it was asked for revisions after {one.stream.start}"
-    if one.type == FILTER:
+    if violation.type == RESUME:
+        return f", but it was asked for revisions after {violation.stream.start}"
+    if violation.type == FILTER:
         return ", which it was not asked for"
-    if one.type == PREV:
+    if violation.type == PREV:
         return f" with the previous value {show(event.prev)}, but it was {show(reference)}"
-    if one.type == CREATE:
+    if violation.type == CREATE:
         return f" as {'a' if event.create else 'no'} creation, but before it the key held {show(reference)}"
     if isinstance(reference, Mark):
         return f" after a progress mark at {reference.revision}"
     assert isinstance(reference, Event), "all others contradict an event"
-    if one.type == DUPLICATE:
+    if violation.type == DUPLICATE:
         return " twice"
-    if one.type == UNORDERED:
+    if violation.type == UNORDERED:
         return f" after revision {reference.revision}"
     return f" apart from {_name(reference)}: a revision comes whole"
 

@@ -41,20 +41,20 @@ class Model:
 
     def __init__(self, writes: Sequence[Write], streams: Sequence[Stream]) -> None:
         self.at: dict[int, dict[Hashable, Change]] = {}
-        self.strangers: list[tuple[Stream, Event]] = []
-        self.different: list[tuple[Stream, Event]] = []
+        self.phantom_events: list[tuple[Stream, Event]] = []
+        self.wrong_events: list[tuple[Stream, Event]] = []
         for write in writes:
             if write.revision is not None:
                 for key, (kind, value) in write.changes.items():
                     sure = kind == PUT or write.f == DELETE
                     self.at.setdefault(write.revision, {}).setdefault(key, Change(kind, value, sure, write.call))
         waiting = [write for write in writes if write.revision is None]
-        self.unsure: set[int] = set()
+        self.ambiguous_revisions: set[int] = set()
         placed: set[tuple[int, Hashable]] = set()  # changes of waiting writes whose revision an event shows
         for stream in sorted(streams, key=lambda stream: stream.ret):  # so that the set of candidate writes only grows
             for event in stream.events:
-                self._place(stream, event, waiting, placed)
-        self.loose = [write for write in waiting if any((write.call, key) not in placed for key in write.changes)]
+                self._place_event(stream, event, waiting, placed)
+        self.unplaced_writes = [write for write in waiting if any((write.call, key) not in placed for key in write.changes)]
         self._placed = placed
         self.revisions = sorted(self.at)
         self.of_key: dict[Hashable, list[int]] = {}
@@ -62,34 +62,34 @@ class Model:
             for key in self.at[revision]:
                 self.of_key.setdefault(key, []).append(revision)
 
-    def _place(self, stream: Stream, event: Event, waiting: Sequence[Write], placed: set[tuple[int, Hashable]]) -> None:
+    def _place_event(self, stream: Stream, event: Event, waiting: Sequence[Write], placed: set[tuple[int, Hashable]]) -> None:
         """Compare an event with what is known of its revision, and add it there if a write with unknown revision explains it."""
         change = self.at.get(event.revision, {}).get(event.key)
         if change is not None:
             if change.by > stream.ret:  # the write began after the stream had ended
-                self.strangers.append((stream, event))
+                self.phantom_events.append((stream, event))
             elif (change.kind, change.value) != (event.kind, event.value):
-                self.different.append((stream, event))
+                self.wrong_events.append((stream, event))
             elif not change.sure:
                 self.at[event.revision][event.key] = change._replace(sure=True)
             return
-        fits = [w for w in waiting if w.changes.get(event.key) == (event.kind, event.value) and w.call < stream.ret]
-        write = next((write for write in fits if (write.call, event.key) not in placed), None)
+        candidates = [w for w in waiting if w.changes.get(event.key) == (event.kind, event.value) and w.call < stream.ret]
+        write = next((write for write in candidates if (write.call, event.key) not in placed), None)
         if write is None:
-            self.strangers.append((stream, event))
+            self.phantom_events.append((stream, event))
             return
-        there = self.at.setdefault(event.revision, {})
-        there[event.key] = Change(event.kind, event.value, True, stream.call)
+        changes = self.at.setdefault(event.revision, {})
+        changes[event.key] = Change(event.kind, event.value, True, stream.call)
         placed.add((write.call, event.key))
-        if len(fits) > 1:
-            self.unsure.add(event.revision)
+        if len(candidates) > 1:
+            self.ambiguous_revisions.add(event.revision)
             return
         for key, (kind, value) in write.changes.items():
-            if key not in there:
-                there[key] = Change(kind, value, kind == PUT, write.call)
+            if key not in changes:
+                changes[key] = Change(kind, value, kind == PUT, write.call)
                 placed.add((write.call, key))
 
-    def before(self, key: Hashable, revision: int) -> tuple[Hashable, int]:
+    def value_before(self, key: Hashable, revision: int) -> tuple[Hashable, int]:
         """Return the key's last known value before this revision, and the revision that wrote it, or 0."""
         revisions = self.of_key.get(key, [])
         at = bisect_left(revisions, revision)
@@ -98,13 +98,13 @@ class Model:
         made = revisions[at - 1]
         return self.at[made][key].value, made
 
-    def unsettled(self, key: Hashable, made: int, revision: int) -> list[tuple[str, Hashable]]:
+    def possible_changes(self, key: Hashable, made: int, revision: int) -> list[tuple[str, Hashable]]:
         """Return the changes that writes with unknown revision may have made to the key between two revisions.
 
         There are none if no revision between the two is free.
         """
         taken = bisect_left(self.revisions, revision) - bisect_right(self.revisions, made)
-        taken -= sum(made < unsure < revision for unsure in self.unsure)
+        taken -= sum(made < unsure < revision for unsure in self.ambiguous_revisions)
         if revision - made - 1 <= taken:
             return []
-        return [write.changes[key] for write in self.loose if key in write.changes and (write.call, key) not in self._placed]
+        return [write.changes[key] for write in self.unplaced_writes if key in write.changes and (write.call, key) not in self._placed]

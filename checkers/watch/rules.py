@@ -50,7 +50,7 @@ def _came(stream: Stream, model: Model) -> Iterator[Broken]:
         if isinstance(item, Mark):
             mark = item if mark is None or item.revision > mark.revision else mark
             continue
-        if not stream.wants(item.key, item.kind):
+        if not stream.matches_filter(item.key, item.kind):
             yield Broken(FILTER, stream, item)
         if item.revision <= stream.start:
             yield Broken(RESUME, stream, item)
@@ -71,8 +71,8 @@ def _came(stream: Stream, model: Model) -> Iterator[Broken]:
 
 def _previous(stream: Stream, event: Event, model: Model) -> Iterator[Broken]:
     """Yield violations of the previous value and is-create, unless a write with unknown revision may explain them."""
-    before, made = model.before(event.key, event.revision)
-    others = model.unsettled(event.key, made, event.revision)
+    before, previous_revision = model.value_before(event.key, event.revision)
+    others = model.possible_changes(event.key, previous_revision, event.revision)
     if event.prev is not None and event.prev != _as_prev(before) and not any(event.prev == _as_prev(value) for _, value in others):
         yield Broken(PREV, stream, event, reference=before)
     if event.create is not None and event.create != (event.kind == PUT and before == ABSENT):
@@ -89,15 +89,15 @@ def _as_prev(value: Hashable) -> Hashable:
 def _missing(stream: Stream, model: Model) -> Iterator[Broken]:
     events = stream.events
     marked = max((item.revision for item in stream.items if isinstance(item, Mark)), default=stream.start)
-    came_to = max((event.revision for event in events), default=stream.start)
-    came = {(event.revision, event.key) for event in events}
+    last_delivered = max((event.revision for event in events), default=stream.start)
+    delivered = {(event.revision, event.key) for event in events}
     revisions = {event.revision for event in events}
     first = min(revisions, default=0)
     at = bisect_right(model.revisions, stream.start)
-    while at < len(model.revisions) and (revision := model.revisions[at]) <= max(marked, came_to):
+    while at < len(model.revisions) and (revision := model.revisions[at]) <= max(marked, last_delivered):
         at += 1
         for key, change in model.at[revision].items():
-            if not change.sure or (revision, key) in came or not stream.wants(key, change.kind):
+            if not change.sure or (revision, key) in delivered or not stream.matches_filter(key, change.kind):
                 continue
             if revision <= marked:
                 yield Broken(BOOKMARK, stream, missing=(revision, key), reference=change.by)

@@ -65,7 +65,7 @@ class Stream(NamedTuple):
     kinds: frozenset[str]
     items: list[Event | Mark]
 
-    def wants(self, key: Hashable, kind: str) -> bool:
+    def matches_filter(self, key: Hashable, kind: str) -> bool:
         """Return whether an event matches the watch's filter."""
         if kind not in self.kinds or (self.key is not None and key != self.key):
             return False
@@ -123,7 +123,7 @@ def _changes(call: Call) -> dict[Hashable, tuple[str, Hashable]]:
 
 
 def _stream(call: Call) -> Stream:
-    asked, done = call.invoke.value if isinstance(call.invoke.value, dict) else {}, call.completion
+    request, done = call.invoke.value if isinstance(call.invoke.value, dict) else {}, call.completion
     assert done is not None, "checked by the caller"
     index = done.index
     items: list[Event | Mark] = []
@@ -132,14 +132,14 @@ def _stream(call: Call) -> Stream:
             items.append(Mark(_number(index, delivery["progress"], "progress mark"), at))
             continue
         items += [_event(index, event, at) for event in (delivery if isinstance(delivery, list) else [delivery])]
-    prefix = asked.get("prefix")
+    prefix = request.get("prefix")
     return Stream(
         call.invoke.index,
         index,
-        _number(call.invoke.index, asked.get("from", 0), "start"),
-        ident(asked["key"]) if asked.get("key") is not None else None,
+        _number(call.invoke.index, request.get("from", 0), "start"),
+        ident(request["key"]) if request.get("key") is not None else None,
         None if prefix is None else str(prefix),
-        frozenset(asked.get("kinds") or (PUT, DELETE)),
+        frozenset(request.get("kinds") or (PUT, DELETE)),
         items,
     )
 

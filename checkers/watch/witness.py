@@ -58,14 +58,14 @@ def _is_missing(anomaly: Anomaly, stream: Stream, name: tuple[int, Hashable], wr
 
 def _belongs(by: int, revision: int, key: Hashable, writes: list[Write], streams: list[Stream]) -> bool:
     """Return whether the write invoked at `by`, whose revision is unknown, alone explains another key's event at this revision."""
-    loose = [write for write in writes if write.revision is None]
-    mine = [write for write in loose if write.call == by and key in write.changes]
-    if not mine:
+    unplaced = [write for write in writes if write.revision is None]
+    matching = [write for write in unplaced if write.call == by and key in write.changes]
+    if not matching:
         return False
     shown = [(e.key, (e.kind, e.value), s.ret) for s in streams for e in s.events if e.revision == revision and e.key != key]
     return any(
-        [w.call for w in loose if w.changes.get(other) == change and w.call < ret] == [write.call]
-        for write in mine
+        [w.call for w in unplaced if w.changes.get(other) == change and w.call < ret] == [write.call]
+        for write in matching
         for other, change, ret in shown
         if not any(w.revision == revision and other in w.changes for w in writes)
     )
@@ -87,7 +87,7 @@ def _breaks(type_: str, stream: Stream, at: int, writes: list[Write], streams: l
             if w.revision is None and w.changes.get(event.key) not in (None, (event.kind, event.value))
         )
     return {
-        "watch-filter": not stream.wants(event.key, event.kind),
+        "watch-filter": not stream.matches_filter(event.key, event.kind),
         "watch-resume": event.revision <= stream.start,
         "watch-bookmark": any(event.revision <= mark for mark in marks),
         "watch-duplicate": any((e.revision, e.key) == (event.revision, event.key) for e in earlier),
@@ -98,14 +98,16 @@ def _breaks(type_: str, stream: Stream, at: int, writes: list[Write], streams: l
 
 def _before(anomaly: Anomaly, name: tuple[int, Hashable], writes: list[Write], streams: list[Stream]) -> list[Hashable]:
     """Return the values that the quoted op gave the key earlier; none if it gave none, or an acknowledged write changed it since."""
-    made, by, (revision, key) = anomaly.witness["made"], anomaly.witness["known_by"], name
-    if any(w.revision is not None and made < w.revision < revision and key in w.changes for w in writes):
+    previous_revision, by, (revision, key) = anomaly.witness["made"], anomaly.witness["known_by"], name
+    if any(w.revision is not None and previous_revision < w.revision < revision and key in w.changes for w in writes):
         return []
     values: list[Hashable] = [ABSENT] if by is None else []
-    values += [w.changes[key][1] for w in writes if w.call == by and w.revision == made and key in w.changes]
-    values += [w.changes[key][1] for w in writes if w.call == by and key in w.changes and _belongs(by, made, key, writes, streams)]
-    values += [e.value for s in streams if s.call == by for e in s.events if (e.revision, e.key) == (made, key)]
-    return values if made < revision else []
+    values += [w.changes[key][1] for w in writes if w.call == by and w.revision == previous_revision and key in w.changes]
+    values += [
+        w.changes[key][1] for w in writes if w.call == by and key in w.changes and _belongs(by, previous_revision, key, writes, streams)
+    ]
+    values += [e.value for s in streams if s.call == by for e in s.events if (e.revision, e.key) == (previous_revision, key)]
+    return values if previous_revision < revision else []
 
 
 def _unlike(type_: str, event: Event | Mark, before: Hashable) -> bool:
@@ -123,12 +125,12 @@ def _unexplained(event: Event, stream: Stream, writes: list[Write], streams: lis
     """
     change = (event.kind, event.value)
     holders = [write for write in writes if write.revision is not None and event.key in write.changes]
-    told = {write.revision for write in holders}
+    acknowledged = {write.revision for write in holders}
     begun = [write.call for write in holders if write.revision == event.revision]
     shown = {
         e.revision for s in streams if s.ret <= stream.ret for e in s.events if e.key == event.key and (e.kind, e.value) == change
-    } - told
-    makers = [w for w in writes if w.revision is None and w.changes.get(event.key) == change and w.call < stream.ret]
-    everywhere = {e.revision for s in streams for e in s.events}
-    shown |= {r for r in everywhere - told if any(_belongs(w.call, r, event.key, writes, streams) for w in makers)}
-    return min(begun) > stream.ret if begun else len(shown) > len(makers)
+    } - acknowledged
+    candidates = [w for w in writes if w.revision is None and w.changes.get(event.key) == change and w.call < stream.ret]
+    all_revisions = {e.revision for s in streams for e in s.events}
+    shown |= {r for r in all_revisions - acknowledged if any(_belongs(w.call, r, event.key, writes, streams) for w in candidates)}
+    return min(begun) > stream.ret if begun else len(shown) > len(candidates)

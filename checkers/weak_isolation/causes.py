@@ -22,7 +22,7 @@ def topological(order: Order) -> list[int] | None:
     """Return the committed transactions in a topological order of session order and reads-from, or None if those have a cycle."""
     following: list[list[int]] = [[] for _ in order.reading.txns]
     waiting = [0] * len(order.reading.txns)
-    for source, target in order.base():
+    for source, target in order.base_edges():
         following[source].append(target)
         waiting[target] += 1
     ready = [txn.number for txn in reversed(order.members) if not waiting[txn.number]]
@@ -39,12 +39,12 @@ def topological(order: Order) -> list[int] | None:
 
 def newest_causes(order: Order) -> Iterator[tuple[int, Read, int]]:
     """Yield (reader, read, cause) for the latest causes of each read, other than the writer that it read from."""
-    line = topological(order)
-    assert line is not None, "the caller checked that the base has no cycle"
-    place = {number: at for at, number in enumerate(line)}
+    sorted_txns = topological(order)
+    assert sorted_txns is not None, "the caller checked that the base has no cycle"
+    place = {number: at for at, number in enumerate(sorted_txns)}
     readers: dict[Hashable, list[tuple[int, Read]]] = {}
     writers: dict[Hashable, list[int]] = {}
-    for number in line:
+    for number in sorted_txns:
         for key in order.reading.last[number]:
             writers.setdefault(key, []).append(number)
         for read in order.reading.reads[number]:
@@ -53,16 +53,16 @@ def newest_causes(order: Order) -> Iterator[tuple[int, Read, int]]:
         chosen = sorted({number for key in keys for number in writers[key]}, key=place.__getitem__)
         bit = {number: at for at, number in enumerate(chosen)}
         last = max(place[readers[key][-1][0]] for key in keys)
-        reaching = _reaching(order, line[place[chosen[0]] : last + 1], bit)
+        reaching = _reaching(order, sorted_txns[place[chosen[0]] : last + 1], bit)
         for key in keys:
             mask = sum(1 << bit[number] for number in writers[key])
             for reader, read in readers[key]:
                 own = 1 << bit[read.writer] if read.writer != INITIAL else 0
-                left = reaching.get(reader, 0) & mask & ~own
-                while left:
-                    top = chosen[left.bit_length() - 1]
+                remaining = reaching.get(reader, 0) & mask & ~own
+                while remaining:
+                    top = chosen[remaining.bit_length() - 1]
                     yield reader, read, top
-                    left &= ~(reaching[top] | 1 << bit[top])
+                    remaining &= ~(reaching[top] | 1 << bit[top])
 
 
 def _batches(writers: dict[Hashable, list[int]], readers: dict[Hashable, list[tuple[int, Read]]]) -> Iterator[list[Hashable]]:
@@ -80,10 +80,10 @@ def _batches(writers: dict[Hashable, list[int]], readers: dict[Hashable, list[tu
         yield batch
 
 
-def _reaching(order: Order, line: Sequence[int], bit: dict[int, int]) -> dict[int, int]:
+def _reaching(order: Order, sorted_txns: Sequence[int], bit: dict[int, int]) -> dict[int, int]:
     """Map each transaction in this part of the topological order to the bits of the writers that reach it."""
     reaching: dict[int, int] = {}
-    for number in line:
+    for number in sorted_txns:
         found = 0
         for source in (order.before[number], *(read.writer for read in order.reading.reads[number])):
             if source in reaching:
@@ -96,9 +96,9 @@ def _reaching(order: Order, line: Sequence[int], bit: dict[int, int]) -> dict[in
 
 def reaching_bits(order: Order, bit: dict[int, int]) -> dict[int, int]:
     """Map each transaction to the bits of the transactions in `bit` that reach it."""
-    line = topological(order)
-    assert line is not None, "the caller checked that the base has no cycle"
-    return _reaching(order, line, bit)
+    sorted_txns = topological(order)
+    assert sorted_txns is not None, "the caller checked that the base has no cycle"
+    return _reaching(order, sorted_txns, bit)
 
 
 def path(order: Order, source: int, target: int) -> list[int]:
@@ -107,7 +107,7 @@ def path(order: Order, source: int, target: int) -> list[int]:
     Any distance within a session counts as one step.
     """
     # Search backwards from the target, because only predecessors are stored.
-    came: dict[int, int] = {target: target}
+    successor: dict[int, int] = {target: target}
     waiting = [target]
     for number in waiting:
         if number == source:
@@ -118,20 +118,20 @@ def path(order: Order, source: int, target: int) -> list[int]:
         elif order.before[number] != INITIAL:
             steps.append(order.before[number])
         for step in steps:
-            if step not in came and step != INITIAL:
-                came[step] = number
+            if step not in successor and step != INITIAL:
+                successor[step] = number
                 waiting.append(step)
     found = [source]
     while found[-1] != target:
-        found.append(came[found[-1]])
+        found.append(successor[found[-1]])
     return _shortcut(order, found)
 
 
-def _shortcut(order: Order, way: list[int]) -> list[int]:
+def _shortcut(order: Order, route: list[int]) -> list[int]:
     """Merge consecutive steps along one session."""
-    kept = [way[0]]
-    for at, number in enumerate(way[1:], 1):
-        if at + 1 < len(way) and order.precedes(kept[-1], way[at + 1]) and order.precedes(number, way[at + 1]):
+    kept = [route[0]]
+    for at, number in enumerate(route[1:], 1):
+        if at + 1 < len(route) and order.precedes(kept[-1], route[at + 1]) and order.precedes(number, route[at + 1]):
             continue
         kept.append(number)
     return kept

@@ -71,8 +71,8 @@ class WeakIsolation(StartsAs):
         expected = self.consistency or model_named(context.expected or "causal")
         first = bool(history.header.get("first_txn"))
         judgement = _judge_large(history, first, _wanted(expected), self.initial)
-        judgement = judgement or judge(self.from_null(read_register_txns(history)), sessions=True, first=first)
-        return self.explained(compose(judgement, expected, history.by_sessions))
+        judgement = judgement or judge(self.replace_initial(read_register_txns(history)), sessions=True, first=first)
+        return self.add_initial_note(compose(judgement, expected, history.by_sessions))
 
 
 def _wanted(expected: str) -> Level:
@@ -84,7 +84,7 @@ def _judge_large(history: History, first: bool, wanted: Level, initial: Any) -> 
     """Return the result of the fast path, or None if the history is small or too unusual for it."""
     columns = session_columns(history)
     if columns is not None and initial is not None:
-        columns = columns.starting_as(initial)
+        columns = columns.with_initial_value(initial)
     if columns is None:
         return None
     from splitbrain.checkers.weak_isolation.fast import judge_columns
@@ -99,10 +99,10 @@ def compose(judgement: Judgement, expected: str, by_sessions: bool) -> Verdict:
         return Verdict("unknown", reason=reason, facts=judgement.figures)
     counts = judgement.counts + Counter({cycles.type: cycles.found for cycles in judgement.cycles})
     # In a history of sessions the levels include session order; in others these names mean models without sessions.
-    below = broken_levels(judgement.broken) if by_sessions and judgement.broken is not None else []
-    violated = {model_named(name) for name in below} | ruled_out(counts)
-    asked = [name for level, name in reversed(NAMES.items()) if level <= judgement.upto]
-    kept = [name for name in asked if model_named(name) not in violated][:1]
+    violated_names = broken_levels(judgement.violated_level) if by_sessions and judgement.violated_level is not None else []
+    violated = {model_named(name) for name in violated_names} | ruled_out(counts)
+    checked = [name for level, name in reversed(NAMES.items()) if level <= judgement.upto]
+    holding = [name for name in checked if model_named(name) not in violated][:1]
     valid: Valid = True
     reason = f"{expected} allows what was found: {', '.join(sorted(counts, key=SEVERITY.index))}" if counts else ""
     if not counts and judgement.upto < Level.CAUSAL:
@@ -110,7 +110,7 @@ def compose(judgement: Judgement, expected: str, by_sessions: bool) -> Verdict:
     if expected in violated:  # by name only: a level with sessions implies nothing about other models
         valid, reason = False, ""
     elif judgement.unclear is not None:
-        valid, reason, kept = "unknown", _unclear(*judgement.unclear), []
+        valid, reason, holding = "unknown", _unclear(*judgement.unclear), []
     elif not decided(expected):
         valid, reason = "unknown", f"read-committed, read-atomic and causal do not decide {expected}"
     return Verdict(
@@ -119,7 +119,7 @@ def compose(judgement: Judgement, expected: str, by_sessions: bool) -> Verdict:
         anomalies=_told(judgement, by_sessions),
         counts={type_: counts[type_] for type_ in SEVERITY if counts[type_]},
         not_models=weakest_ruled_out(violated, by_sessions),
-        holds=kept,
+        holds=holding,
         facts=judgement.figures,
     )
 
@@ -130,11 +130,11 @@ def decided(expected: str) -> bool:
 
 
 def _told(judgement: Judgement, by_sessions: bool) -> list[Anomaly]:
-    told = [tell_finding(finding, order, by_sessions) for finding, order in judgement.shown]
-    told += [
+    anomalies = [tell_finding(finding, order, by_sessions) for finding, order in judgement.shown]
+    anomalies += [
         tell_cycle(cycles.type, cycles.level, steps, order, by_sessions) for cycles in judgement.cycles for order, steps in cycles.cycles
     ]
-    return sorted(told, key=lambda anomaly: SEVERITY.index(anomaly.type))
+    return sorted(anomalies, key=lambda anomaly: SEVERITY.index(anomaly.type))
 
 
 def _unclear(one: Unclear, txns: Sequence[Txn]) -> str:

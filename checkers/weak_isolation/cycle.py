@@ -46,9 +46,9 @@ def shortest(order: Order, level: Level, part: Sequence[int], few: Edges) -> lis
         following[source].append(target)
     best: list[int] = []
     for start in part if len(part) <= WHOLE else part[:STARTS]:
-        way = _around(start, following, len(best) - 1 if best else len(part))
-        if way:
-            best = way
+        route = _around(start, following, len(best) - 1 if best else len(part))
+        if route:
+            best = route
         if len(best) == 2:
             break
     assert best, "a strongly connected component has a cycle"
@@ -57,7 +57,7 @@ def shortest(order: Order, level: Level, part: Sequence[int], few: Edges) -> lis
 
 def _around(start: int, following: dict[int, list[int]], longest: int) -> list[int]:
     """Return the vertices of a shortest cycle through `start` with at most `longest` steps, or an empty list."""
-    came: dict[int, int] = {}
+    parent: dict[int, int] = {}
     waiting, steps = [start], 0
     while waiting and steps < longest:
         steps += 1
@@ -65,12 +65,12 @@ def _around(start: int, following: dict[int, list[int]], longest: int) -> list[i
         for source in waiting:
             for target in following[source]:
                 if target == start:
-                    way = [source]
-                    while way[-1] != start:
-                        way.append(came[way[-1]])
-                    return way[::-1]
-                if target not in came:
-                    came[target] = source
+                    route = [source]
+                    while route[-1] != start:
+                        route.append(parent[route[-1]])
+                    return route[::-1]
+                if target not in parent:
+                    parent[target] = source
                     reached.append(target)
         waiting = reached
     return []

@@ -63,7 +63,7 @@ def read_committed(low, high, r_start, r_key, r_writer, w_start, w_key, keys, ed
     Return their number. If it exceeds len(edges), call again with a larger array.
     """
     count = 0
-    by = np.full(keys, -1, np.int64)
+    read_by = np.full(keys, -1, np.int64)
     following = np.empty(keys, np.int64)  # per key: its next read after the current one, in the backward pass
     first = np.empty(len(r_start), np.int32)  # per writer: the transaction's first read from it
     distinct = np.empty(keys, np.int64)  # the `found` keys that are read later in the transaction
@@ -77,7 +77,7 @@ def read_committed(low, high, r_start, r_key, r_writer, w_start, w_key, keys, ed
         found = 0
         for r in range(end - 1, begin - 1, -1):
             k, writer = r_key[r], r_writer[r]
-            seen = by[k] == t
+            seen = read_by[k] == t
             # Successive reads of one key must not go back in the commit order.
             if writer >= 0 and seen and r_writer[following[k]] != writer:
                 count = _note(edges, count, writer, r_writer[following[k]], following[k], r)
@@ -87,7 +87,7 @@ def read_committed(low, high, r_start, r_key, r_writer, w_start, w_key, keys, ed
                 if w_start[writer + 1] - w_start[writer] <= found:
                     for w in range(w_start[writer], w_start[writer + 1]):
                         x = w_key[w]
-                        if by[x] == t and r_writer[following[x]] != writer:
+                        if read_by[x] == t and r_writer[following[x]] != writer:
                             count = _note(edges, count, writer, r_writer[following[x]], following[x], r)
                 else:
                     for j in range(found):
@@ -95,7 +95,7 @@ def read_committed(low, high, r_start, r_key, r_writer, w_start, w_key, keys, ed
                         if r_writer[following[x]] != writer and writes(w_start, w_key, writer, x):
                             count = _note(edges, count, writer, r_writer[following[x]], following[x], r)
             if not seen:
-                by[k] = t
+                read_by[k] = t
                 distinct[found] = k
                 found += 1
             following[k] = r
@@ -112,7 +112,7 @@ def read_atomic(chain, r_start, r_key, r_writer, w_start, w_key, keys, sessions)
     n = len(r_start) - 1
     owner = np.full(keys, -1, np.int64)  # per key: the session that wrote it last; `newest` is that writer
     newest = np.empty(keys, np.int64)
-    by = np.full(keys, -1, np.int64)
+    read_by = np.full(keys, -1, np.int64)
     at = np.empty(keys, np.int64)  # per key: the current transaction's first read of it
     done = np.full(n, -1, np.int64)  # per writer: the last reader for which it was handled
     distinct = np.empty(len(r_key), np.int64)
@@ -126,8 +126,8 @@ def read_atomic(chain, r_start, r_key, r_writer, w_start, w_key, keys, sessions)
                 edges = _room(edges, count)
                 edges[count] = newest[k], writer, r, -1
                 count += 1
-            if by[k] != t:
-                by[k], at[k] = t, r
+            if read_by[k] != t:
+                read_by[k], at[k] = t, r
                 distinct[found] = k
                 found += 1
             elif r_writer[at[k]] != writer:
@@ -143,10 +143,10 @@ def read_atomic(chain, r_start, r_key, r_writer, w_start, w_key, keys, sessions)
                 if writer < 0 or done[writer] == t:
                     continue
                 done[writer] = t
-                few = w_start[writer + 1] - w_start[writer] <= found
-                for j in range(w_start[writer + 1] - w_start[writer] if few else found):
-                    x = w_key[w_start[writer] + j] if few else distinct[j]
-                    if by[x] == t and r_writer[at[x]] != writer and (few or writes(w_start, w_key, writer, x)):
+                by_writes = w_start[writer + 1] - w_start[writer] <= found
+                for j in range(w_start[writer + 1] - w_start[writer] if by_writes else found):
+                    x = w_key[w_start[writer] + j] if by_writes else distinct[j]
+                    if read_by[x] == t and r_writer[at[x]] != writer and (by_writes or writes(w_start, w_key, writer, x)):
                         edges = _room(edges, count)
                         edges[count] = writer, r_writer[at[x]], at[x], r
                         count += 1
@@ -178,11 +178,11 @@ def adjacency(n, source, target):  # type: ignore[no-untyped-def]
         head[source[e] + 2] += 1
     for v in range(n):
         head[v + 1] += head[v]
-    beside = np.empty(len(source), np.int32)
+    targets = np.empty(len(source), np.int32)
     for e in range(len(source)):
-        beside[head[source[e] + 1]] = target[e]
+        targets[head[source[e] + 1]] = target[e]
         head[source[e] + 1] += 1
-    return head[: n + 1], beside
+    return head[: n + 1], targets
 
 
 @njit(cache=True, nogil=True)
@@ -191,7 +191,7 @@ def sort(n, source, target, line):  # type: ignore[no-untyped-def]
     waiting = np.zeros(n, np.int32)
     for e in range(len(source)):
         waiting[target[e]] += 1
-    head, beside = adjacency(n, source, target)
+    head, targets = adjacency(n, source, target)
     done = count = 0
     for v in range(n):
         if waiting[v] == 0:
@@ -201,9 +201,9 @@ def sort(n, source, target, line):  # type: ignore[no-untyped-def]
         v = line[done]
         done += 1
         for e in range(head[v], head[v + 1]):
-            waiting[beside[e]] -= 1
-            if waiting[beside[e]] == 0:
-                line[count] = beside[e]
+            waiting[targets[e]] -= 1
+            if waiting[targets[e]] == 0:
+                line[count] = targets[e]
                 count += 1
     return count
 
@@ -325,7 +325,7 @@ def _pass(line, rank, before, sessions, r_start, r_key, r_writer, w_start, w_key
                 bit[at - low], writer_at[bits] = bits, t
                 bits += 1
                 break
-    left = np.empty(words, np.uint64)
+    remaining = np.empty(words, np.uint64)
     for at in range(low, high + 1):
         t = line[at]
         row = reach[at - low]
@@ -343,20 +343,20 @@ def _pass(line, rank, before, sessions, r_start, r_key, r_writer, w_start, w_key
             if batch[k] != here:
                 continue
             for j in range(words):
-                left[j] = row[j]
+                remaining[j] = row[j]
             # Take causes from the latest down, and drop whatever reaches one that was taken (see causes.py).
             for j in range(words - 1, -1, -1):
-                while left[j]:
+                while remaining[j]:
                     high_bit = 63
-                    while not (left[j] >> np.uint64(high_bit)) & one:
+                    while not (remaining[j] >> np.uint64(high_bit)) & one:
                         high_bit -= 1
-                    left[j] &= ~(one << np.uint64(high_bit))
+                    remaining[j] &= ~(one << np.uint64(high_bit))
                     cause = writer_at[64 * j + high_bit]
                     if cause == writer or not writes(w_start, w_key, cause, k):
                         continue
                     source = rank[cause] - low
                     for i in range(j + 1):
-                        left[i] &= ~reach[source, i]
+                        remaining[i] &= ~reach[source, i]
                     edges = _room(edges, count)
                     edges[count] = cause, writer, r, -1
                     count += 1

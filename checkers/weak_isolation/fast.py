@@ -69,11 +69,11 @@ def judge_columns(columns: SessionColumns, first: bool, wanted: Level = Level.CA
         return None
     if max(len(columns.key), len(columns.ok)) >= MOST:
         return None
-    swift = _Analysis(columns, first, wanted)
+    analysis = _Analysis(columns, first, wanted)
     try:
-        return swift.judgement(Level.CAUSAL if swift.n <= MANY else wanted)
+        return analysis.check_levels(Level.CAUSAL if analysis.n <= MANY else wanted)
     except _TooMuch:
-        return swift.judgement(Level.READ_ATOMIC) if wanted < Level.CAUSAL else None
+        return analysis.check_levels(Level.READ_ATOMIC) if wanted < Level.CAUSAL else None
 
 
 class _TooMuch(Exception):
@@ -89,7 +89,7 @@ def compile_all() -> None:
     assert history is not None and None not in others, "the compiled readers know their formats"
     columns = session_columns(history)
     judgement = None if columns is None else judge_columns(columns, first=False)
-    assert judgement is not None and judgement.broken == Level.CAUSAL, "it reads a value that one of its causes overwrote"
+    assert judgement is not None and judgement.violated_level == Level.CAUSAL, "it reads a value that one of its causes overwrote"
 
 
 class _Analysis:
@@ -97,12 +97,12 @@ class _Analysis:
 
     def __init__(self, columns: SessionColumns, first: bool, wanted: Level) -> None:
         self.columns, self.n, self.wanted = columns, len(columns.ok), wanted
-        self.resolved, self.paths = both(lambda: Resolved(columns), self._paths, self.n)
+        self.resolved, self.session_order = both(lambda: Resolved(columns), self._build_sessions, self.n)
         self.violated: dict[tuple[Level, bool], Small | None] = {}
         self.reads, self.of = self.resolved.reads, self.resolved.of
         self.first = 0 if first and columns.ok[0] else INITIAL
 
-    def _paths(self) -> _Paths:
+    def _build_sessions(self) -> _Paths:
         import numpy as np
 
         ok = self.columns.ok
@@ -117,55 +117,57 @@ class _Analysis:
         before[(before < starts[chain]) | ~ok] = -1
         return _Paths(chain, place, before, np.r_[starts[1:], self.n].astype(np.int64))
 
-    def judgement(self, upto: Level) -> Judgement:
+    def check_levels(self, upto: Level) -> Judgement:
         """Return the violated levels, each with a few of the transactions that show it."""
-        shown, counts, unclear = self.resolved.odd_reads()
+        shown, counts, unclear = self.resolved.report_odd_reads()
         seen = int((~self.columns.write & self.columns.ok[self.of]).sum())
         outcomes = {"ok": int(self.columns.ok.sum()), "fail": int((~self.columns.ok).sum()), "info": 0}
-        figures: dict[str, Any] = {"txns": self.n, **outcomes, "sessions": len(self.paths.session_end)}
-        return Judgement(figures, seen, counts, shown, unclear, self._cycles(upto), upto)
+        figures: dict[str, Any] = {"txns": self.n, **outcomes, "sessions": len(self.session_order.session_end)}
+        return Judgement(figures, seen, counts, shown, unclear, self._find_cycles(upto), upto)
 
-    def _cycles(self, upto: Level) -> list[Cycles]:
+    def _find_cycles(self, upto: Level) -> list[Cycles]:
         if upto < Level.CAUSAL:  # these edges need no order of the base
-            if self._violated(upto, sessions=True) is None:
+            if self._violating_edges(upto, sessions=True) is None:
                 return []
-        elif (base := self._sorted(sessions=True)) is not None:
+        elif (base := self._sort_base(sessions=True)) is not None:
             self.line = base
-            if self._violated(upto, sessions=True) is None:
+            if self._violating_edges(upto, sessions=True) is None:
                 return []
-        asked = [level for level in Level if level <= upto]
+        levels_to_check = [level for level in Level if level <= upto]
         # Report the weakest level that is violated without session order, and any still weaker one that is violated with
         # it.
-        plain = self._weakest(asked, False)
-        strict = self._weakest([level for level in asked if plain is None or level < plain.level], True)
-        return [found for found in (plain, strict) if found is not None]
+        without_sessions = self._find_weakest_violation(levels_to_check, False)
+        with_sessions = self._find_weakest_violation(
+            [level for level in levels_to_check if without_sessions is None or level < without_sessions.level], True
+        )
+        return [found for found in (without_sessions, with_sessions) if found is not None]
 
-    def _sorted(self, sessions: bool) -> Ints | None:
+    def _sort_base(self, sessions: bool) -> Ints | None:
         """Return the transactions in topological order of the base, or None if it has a cycle."""
         import numpy as np
 
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
 
         line = np.empty(self.n, np.int64)
-        return line if kernels.sort(self.n, *self._base(sessions), line) == self.n else None
+        return line if kernels.sort(self.n, *self._base_edges(sessions), line) == self.n else None
 
-    def _base(self, sessions: bool) -> tuple[Small, Small]:
+    def _base_edges(self, sessions: bool) -> tuple[Small, Small]:
         """Return the sources and targets of the reads-from edges and, with `sessions`, the session edges."""
         import numpy as np
 
         from splitbrain.checkers.weak_isolation.edge_kernels import base
 
         source, target = (np.empty(len(self.reads.writer) + self.n + 1, np.int32) for _ in range(2))
-        count = base(self.reads.op, self.reads.writer, self.of, self.paths.before[: self.n * sessions], source, target)
+        count = base(self.reads.op, self.reads.writer, self.of, self.session_order.before[: self.n * sessions], source, target)
         return source[:count], target[:count]
 
-    def _edges(self, level: Level, sessions: bool) -> Small:
+    def _forced_edges(self, level: Level, sessions: bool) -> Small:
         """Return the edges that the level's axiom forces, as rows of (before, after, read, premise read or -1)."""
         import numpy as np
 
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
 
-        reads, paths = self.reads, self.paths
+        reads, session_order = self.reads, self.session_order
         by_read = (reads.start, reads.key, reads.writer)
         by_write = (reads.w_start, reads.w_key, reads.keys)
         if level == Level.DEPENDENCY:
@@ -173,8 +175,8 @@ class _Analysis:
         if level == Level.READ_COMMITTED:
             return np.concatenate(in_parts(self._read_committed, self.n))
         if level == Level.CAUSAL:
-            return np.concatenate([self._causal(sessions), self._over_first()])
-        return np.concatenate([kernels.read_atomic(paths.chain, *by_read, *by_write, sessions), self._over_first()])
+            return np.concatenate([self._causal(sessions), self._missed_first_edges()])
+        return np.concatenate([kernels.read_atomic(session_order.chain, *by_read, *by_write, sessions), self._missed_first_edges()])
 
     def _read_committed(self, low: int, high: int) -> Small:
         """Return the edges that read committed forces for the reads of these transactions."""
@@ -195,14 +197,16 @@ class _Analysis:
 
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
 
-        reads, paths = self.reads, self.paths
+        reads, session_order = self.reads, self.session_order
         k_start, k_writer = np.zeros(reads.keys + 2, np.int64), np.empty(len(reads.w_key), np.int64)
         kernels.writers_of(reads.w_start, reads.w_key, reads.keys, k_start, k_writer)
         by_read = (reads.start, reads.key, reads.writer)
-        if sessions and self.n * len(paths.session_end) <= CLOCKS:
-            clock = np.zeros((self.n, len(paths.session_end)), np.int32)
-            kernels.clocks(self.line, paths.chain, paths.place, paths.before, reads.start, reads.writer, clock)
-            return np.asarray(kernels.causal(paths.chain, paths.place, paths.session_end, *by_read, k_start, k_writer, clock))
+        if sessions and self.n * len(session_order.session_end) <= CLOCKS:
+            clock = np.zeros((self.n, len(session_order.session_end)), np.int32)
+            kernels.clocks(self.line, session_order.chain, session_order.place, session_order.before, reads.start, reads.writer, clock)
+            return np.asarray(
+                kernels.causal(session_order.chain, session_order.place, session_order.session_end, *by_read, k_start, k_writer, clock)
+            )
         if sessions and self.wanted < Level.CAUSAL:
             raise _TooMuch
         rank, batch, spans = self._rank(), np.empty(reads.keys, np.int64), np.empty((reads.keys, 3), np.int64)
@@ -213,7 +217,7 @@ class _Analysis:
                 raise _TooMuch
             return np.empty((0, 4), np.int32)
         by_write = (reads.w_start, reads.w_key)
-        return np.asarray(kernels.causal_by_passes(self.line, rank, paths.before, sessions, *by_read, *by_write, batch, spans))
+        return np.asarray(kernels.causal_by_passes(self.line, rank, session_order.before, sessions, *by_read, *by_write, batch, spans))
 
     def _rank(self) -> Ints:
         import numpy as np
@@ -222,7 +226,7 @@ class _Analysis:
         rank[self.line] = np.arange(self.n)
         return rank
 
-    def _over_first(self) -> Small:
+    def _missed_first_edges(self) -> Small:
         """Return the edges for reads of the initial state in keys that the first transaction wrote."""
         import numpy as np
 
@@ -242,14 +246,14 @@ class _Analysis:
         """
         import numpy as np
 
-        source, target = self._base(sessions)
+        source, target = self._base_edges(sessions)
         after = np.where(edges[:, 1] < 0, self.n, edges[:, 1])
-        late = [root for root in (self.first, self.n) if root >= 0 and ((target == root).any() or (after == root).any())]
-        followers = [np.flatnonzero(self.columns.ok & (np.arange(self.n) != root)) for root in late]
-        roots = [np.full(len(all_), root) for root, all_ in zip(late, followers, strict=True)]
+        entered_roots = [root for root in (self.first, self.n) if root >= 0 and ((target == root).any() or (after == root).any())]
+        followers = [np.flatnonzero(self.columns.ok & (np.arange(self.n) != root)) for root in entered_roots]
+        roots = [np.full(len(all_), root) for root, all_ in zip(entered_roots, followers, strict=True)]
         return np.concatenate([source, edges[:, 0], *roots], dtype=np.int32), np.concatenate([target, after, *followers], dtype=np.int32)
 
-    def _cyclic(self, edges: Small, sessions: bool) -> bool:
+    def _has_cycle(self, edges: Small, sessions: bool) -> bool:
         import numpy as np
 
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
@@ -257,30 +261,30 @@ class _Analysis:
         source, target = self._graph(edges, sessions)
         return bool(kernels.sort(self.n + 1, source, target, np.empty(self.n + 1, np.int64)) <= self.n)
 
-    def _weakest(self, levels: Iterable[Level], sessions: bool) -> Cycles | None:
+    def _find_weakest_violation(self, levels: Iterable[Level], sessions: bool) -> Cycles | None:
         for level in levels:
-            if level == Level.CAUSAL and not sessions and self._sorted(sessions=True) is None:
-                line = self._sorted(sessions=False)
+            if level == Level.CAUSAL and not sessions and self._sort_base(sessions=True) is None:
+                line = self._sort_base(sessions=False)
                 assert line is not None, "a cycle of the base is found first"
                 self.line = line
-            if (edges := self._violated(level, sessions)) is not None:
-                return self._shown(level, edges, sessions)
+            if (edges := self._violating_edges(level, sessions)) is not None:
+                return self._select_cycles(level, edges, sessions)
         return None
 
-    def _violated(self, level: Level, sessions: bool) -> Small | None:
+    def _violating_edges(self, level: Level, sessions: bool) -> Small | None:
         """Return the level's edges if they form a cycle with the base, else None.
 
         Without session order there can be a cycle only if there is one with it.
         """
         if (level, sessions) not in self.violated:
-            if not sessions and level < Level.CAUSAL and self._violated(level, True) is None:
+            if not sessions and level < Level.CAUSAL and self._violating_edges(level, True) is None:
                 return None
             edges = self.violated[level, True] if not sessions and level <= Level.READ_COMMITTED else None
-            edges = self._edges(level, sessions) if edges is None else edges
-            self.violated[level, sessions] = edges if self._cyclic(edges, sessions) else None
+            edges = self._forced_edges(level, sessions) if edges is None else edges
+            self.violated[level, sessions] = edges if self._has_cycle(edges, sessions) else None
         return self.violated[level, sessions]
 
-    def _shown(self, level: Level, edges: Small, sessions: bool) -> Cycles:
+    def _select_cycles(self, level: Level, edges: Small, sessions: bool) -> Cycles:
         """Count the cyclic components, and explain one cycle in each of the smallest few by the plain rules."""
         import numpy as np
 
@@ -291,11 +295,11 @@ class _Analysis:
         sizes = np.bincount(label)
         cyclic, first = np.unique(label[sizes[label] > 1], return_index=True)
         chosen = cyclic[np.lexsort((first, sizes[cyclic]))][:SHOWN].tolist()
-        ways = [self._cycle(edges, label == part, steps, sessions) for part in chosen]
-        cycles = [self._exact(level, edges, sessions, way) for way in ways]
+        routes = [self._find_short_cycle(edges, label == part, steps, sessions) for part in chosen]
+        cycles = [self._explain_cycle(level, edges, sessions, route) for route in routes]
         return Cycles(TYPES[level] + ("-process" if sessions else ""), level, len(cyclic), cycles)
 
-    def _cycle(self, edges: Small, inside: Flags, steps: Steps, sessions: bool) -> list[int]:
+    def _find_short_cycle(self, edges: Small, inside: Flags, steps: Steps, sessions: bool) -> list[int]:
         """Return a short cycle in a component: the shortest through one of its first edges that are not session edges."""
         import numpy as np
 
@@ -307,59 +311,59 @@ class _Analysis:
         forced = forced[np.argsort(-forced[:, 1], kind="stable")]  # those into the initial state first: their cycles have two steps
         best: list[int] = []
         for source, target in forced[:STARTS].tolist():
-            way = self._way(target, source, steps, inside, sessions)
-            if not best or len(way) < len(best):
-                best = way
+            route = self._find_path(target, source, steps, inside, sessions)
+            if not best or len(route) < len(best):
+                best = route
         return best
 
-    def _way(self, source: int, goal: int, steps: Steps, inside: Flags, sessions: bool) -> list[int]:
+    def _find_path(self, source: int, goal: int, steps: Steps, inside: Flags, sessions: bool) -> list[int]:
         import numpy as np
 
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
 
-        paths = self.paths
-        came, waiting = np.full(self.n + 1, -1, np.int64), np.empty(self.n + 1, np.int64)
-        sessions_of = (sessions, paths.chain, paths.session_end, paths.session_end.copy())
-        kernels.shortest_way(source, goal, *steps, inside, *sessions_of, came, waiting)
+        session_order = self.session_order
+        parent, waiting = np.full(self.n + 1, -1, np.int64), np.empty(self.n + 1, np.int64)
+        sessions_of = (sessions, session_order.chain, session_order.session_end, session_order.session_end.copy())
+        kernels.shortest_way(source, goal, *steps, inside, *sessions_of, parent, waiting)
         found = [goal]
         while found[-1] != source:
-            found.append(int(came[found[-1]]))
+            found.append(int(parent[found[-1]]))
         return found[::-1]
 
-    def _exact(self, level: Level, edges: Small, sessions: bool, way: list[int]) -> tuple[Order, list[Any]]:
+    def _explain_cycle(self, level: Level, edges: Small, sessions: bool, route: list[int]) -> tuple[Order, list[Any]]:
         """Apply the plain rules to a cycle's transactions and those that force its edges, and return their shortest cycle."""
         import numpy as np
 
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
 
-        cast = {t for t in way if t < self.n}
-        ahead = dict(zip(way, [*way[1:], way[0]], strict=True))
+        involved = {t for t in route if t < self.n}
+        next_on_cycle = dict(zip(route, [*route[1:], route[0]], strict=True))
         near = np.zeros(self.n, np.bool_)
-        near[list(cast)] = True
-        base = kernels.adjacency(self.n + 1, *self._base(sessions)) if level == Level.CAUSAL else None
+        near[list(involved)] = True
+        base = kernels.adjacency(self.n + 1, *self._base_edges(sessions)) if level == Level.CAUSAL else None
         committed = np.r_[self.columns.ok, False]
         for before, after, read, _ in edges[near[edges[:, 0]]].tolist():
-            if ahead.get(before) == (after if after >= 0 else self.n):
-                del ahead[before]  # one reason per edge is enough
+            if next_on_cycle.get(before) == (after if after >= 0 else self.n):
+                del next_on_cycle[before]  # one reason per edge is enough
                 reader = int(self.of[self.reads.op[read]])
-                cast.add(reader)
+                involved.add(reader)
                 if base is not None and before != self.first:
-                    cast.update(self._way(before, reader, base, committed, sessions))
+                    involved.update(self._find_path(before, reader, base, committed, sessions))
         if self.first >= 0:
-            cast.add(self.first)
-        numbers = sorted(cast)
+            involved.add(self.first)
+        numbers = sorted(involved)
         txns = [self.resolved.txn(number, t) for number, t in enumerate(numbers)]
-        known = self._known(numbers, cast)
+        known = self._reads_among(numbers, involved)
         order = Order(Reading(txns, lambda number, at: (number, at) in known), sessions, self.first >= 0)
         few = demanded(order, level)
         part = parts(few, len(txns))[0]
         return order, shortest(order, level, part, few)
 
-    def _known(self, numbers: list[int], cast: set[int]) -> set[tuple[int, int]]:
+    def _reads_among(self, numbers: list[int], involved: set[int]) -> set[tuple[int, int]]:
         """Return (number, micro-op position) of these transactions' reads from one of them or from the initial state."""
         known = set()
         for number, t in enumerate(numbers):
             for r in range(int(self.reads.start[t]), int(self.reads.start[t + 1])):
-                if self.reads.writer[r] < 0 or int(self.reads.writer[r]) in cast:
+                if self.reads.writer[r] < 0 or int(self.reads.writer[r]) in involved:
                     known.add((number, int(self.reads.op[r] - self.columns.start[t])))
         return known

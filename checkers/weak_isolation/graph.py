@@ -44,14 +44,14 @@ class Level(IntEnum):
 
 def demanded(order: Order, level: Level) -> Edges:
     """Return the edges whose cycles are the violations of the level. For CAUSAL, the base order must be acyclic."""
-    edges = order.base()
+    edges = order.base_edges()
     axiom = {Level.READ_COMMITTED: _read_committed, Level.READ_ATOMIC: _read_atomic, Level.CAUSAL: _causal}.get(level)
     if axiom is not None:
         for before, after, why in axiom(order):
             if before != after and before != INITIAL:
                 edges.setdefault((before, after), why)
-    late = {target for source, target in edges if target in (INITIAL, order.first) and source != INITIAL}
-    for root in sorted(late):  # edges out of these roots matter only if some edge leads into them
+    entered_roots = {target for source, target in edges if target in (INITIAL, order.first) and source != INITIAL}
+    for root in sorted(entered_roots):  # edges out of these roots matter only if some edge leads into them
         for txn in order.members:
             if txn.number != root:
                 edges.setdefault((root, txn.number), Why(FIRST))
@@ -69,8 +69,8 @@ def _read_committed(order: Order) -> Forced:
         if len(reads) < 2:
             continue
         by_key = _by_key(reads)
-        for same in by_key.values():
-            for earlier, later in pairwise(same):
+        for key_reads in by_key.values():
+            for earlier, later in pairwise(key_reads):
                 yield earlier.writer, later.writer, Why(FORCED, txn.number, later.at, earlier.at)
         first: dict[int, int] = {}
         for read in reads:

@@ -59,7 +59,7 @@ def roles(ok, start, size, write, key, keys, value, null, of, final, external, w
 
     The micro-ops of failed transactions are not marked.
     """
-    by = np.full(keys, -1, np.int64)  # per key: the last transaction that wrote it; `last` is that micro-op
+    written_by = np.full(keys, -1, np.int64)  # per key: the last transaction that wrote it; `last` is that micro-op
     last = np.empty(keys, np.int64)
     for t in range(len(ok)):
         for i in range(start[t], start[t] + size[t]):
@@ -68,11 +68,11 @@ def roles(ok, start, size, write, key, keys, value, null, of, final, external, w
                 continue
             k = key[i]
             if write[i]:
-                if by[k] == t:
+                if written_by[k] == t:
                     final[last[k]] = False
-                by[k], last[k] = t, i
+                written_by[k], last[k] = t, i
                 final[i] = True
-            elif by[k] != t:
+            elif written_by[k] != t:
                 external[i] = True
             elif null[i] or value[last[k]] != value[i]:
                 wrong[i] = True

@@ -59,7 +59,7 @@ class Judgement(NamedTuple):
     upto: Level = Level.CAUSAL
 
     @property
-    def broken(self) -> Level | None:
+    def violated_level(self) -> Level | None:
         """The weakest violated level, or None."""
         if self.counts:
             return Level.READ_COMMITTED
@@ -86,11 +86,11 @@ def judge(txns: Sequence[Txn], level: Level = Level.CAUSAL, *, sessions: bool = 
 def _cycles(order: Order, upto: Level) -> list[Cycles]:
     if _keeps(order, upto):
         return []
-    plain = _weakest(Order(order.reading, False, order.first != INITIAL), upto, "")
-    if not order.sessions or (plain is not None and plain.level == Level.DEPENDENCY):
-        return [plain] if plain is not None else []
-    strict = _weakest(order, upto if plain is None else Level(plain.level - 1), "-process")
-    return [found for found in (plain, strict) if found is not None]
+    without_sessions = _weakest(Order(order.reading, False, order.first != INITIAL), upto, "")
+    if not order.sessions or (without_sessions is not None and without_sessions.level == Level.DEPENDENCY):
+        return [without_sessions] if without_sessions is not None else []
+    with_sessions = _weakest(order, upto if without_sessions is None else Level(without_sessions.level - 1), "-process")
+    return [found for found in (without_sessions, with_sessions) if found is not None]
 
 
 def _keeps(order: Order, level: Level) -> bool:

@@ -72,7 +72,7 @@ class Order:
         """Return whether a transaction writes a key. The initial state writes every key."""
         return number == INITIAL or key in self.reading.last[number]
 
-    def base(self) -> Edges:
+    def base_edges(self) -> Edges:
         """Return the reads-from edges and the edges between consecutive transactions of a session."""
         edges: Edges = {}
         for txn in self.members:

@@ -74,9 +74,9 @@ class Reading:
             for key, value in dict.fromkeys((mop.key, mop.value) for mop in txn.mops if mop.kind == WRITE):
                 self._written.setdefault((key, value), []).append(txn.number)
         self.committed = [txn.outcome == OK for txn in txns]
-        self.reads = [self._reads_of(txn) if txn.outcome == OK else [] for txn in txns]
+        self.reads = [self._resolve_reads(txn) if txn.outcome == OK else [] for txn in txns]
 
-    def _reads_of(self, txn: Txn) -> list[Read]:
+    def _resolve_reads(self, txn: Txn) -> list[Read]:
         own: dict[Hashable, Any] = {}
         reads: list[Read] = []
         for at, mop in enumerate(txn.mops):
@@ -90,12 +90,12 @@ class Reading:
                     self.findings.append(Finding(INTERNAL, txn.number, at, own=own[mop.key]))
             else:
                 self.seen += 1
-                writer = self._writer(txn.number, at, mop.key, mop.value)
+                writer = self._find_writer(txn.number, at, mop.key, mop.value)
                 if writer is not None:
                     reads.append(Read(at, mop.key, writer))
         return reads
 
-    def _writer(self, reader: int, at: int, key: Hashable, value: Any) -> int | None:
+    def _find_writer(self, reader: int, at: int, key: Hashable, value: Any) -> int | None:
         """Return the read's only possible writer. Otherwise record why there is none, or several, and return None."""
         written = self._written.get((key, value), ())
         explaining = [
@@ -111,11 +111,11 @@ class Reading:
             self.unclear.append(Unclear(reader, at, tuple(explaining)))
             return None
         others = [number for number in written if number != reader]
-        alive = [number for number in others if self.txns[number].outcome != FAIL]
+        not_failed = [number for number in others if self.txns[number].outcome != FAIL]
         if reader in written:
             self.findings.append(Finding(FUTURE, reader, at, reader))
-        elif alive:
-            self.findings.append(Finding(INTERMEDIATE, reader, at, alive[0]))
+        elif not_failed:
+            self.findings.append(Finding(INTERMEDIATE, reader, at, not_failed[0]))
         elif others:
             self.findings.append(Finding(ABORTED, reader, at, others[0]))
         else:

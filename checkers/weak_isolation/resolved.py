@@ -66,17 +66,17 @@ class Resolved:
         self.final, self.external, self.wrong = (np.zeros(count, np.bool_) for _ in range(3))
         txns = (columns.ok, columns.start, columns.size)
         kernels.roles(*txns, columns.write, self.key, keys, columns.value, columns.null, self.of, self.final, self.external, self.wrong)
-        (table, twice), (start, op, w_start, w_key) = both(self._written, self._by_transaction, count)
+        (table, twice), (start, op, w_start, w_key) = both(self._index_writes, self._by_transaction, count)
         writer, found = np.empty(len(op), np.int64), (self.key, columns.value, columns.null, self.of, table, twice)
         in_parts(lambda begin, end: kernels.resolve(op[begin:end], *found, writer[begin:end]), len(op))
         odd = np.flatnonzero(writer <= kernels.UNCLEAR)
         self.odd = op[odd]
         self.written = self._writers_of_odd()
         if len(odd):
-            op, writer, start = self._with_odd(np.delete(op, odd), np.delete(writer, odd), start - np.searchsorted(odd, start))
+            op, writer, start = self._restore_odd_reads(np.delete(op, odd), np.delete(writer, odd), start - np.searchsorted(odd, start))
         self.reads = Reads(start, op, self.key[op], writer, w_start, w_key, max(1, keys))
 
-    def _written(self) -> tuple[NDArray[np.int32], NDArray[np.bool_]]:
+    def _index_writes(self) -> tuple[NDArray[np.int32], NDArray[np.bool_]]:
         """Return the hash table of last writes, and a mask of its entries whose key and value are written again."""
         import numpy as np
 
@@ -106,19 +106,21 @@ class Resolved:
         value = self.columns.value
         written: dict[tuple[int, int], list[int]] = {(int(self.key[i]), int(value[i])): [] for i in self.odd.tolist()}
         if written:
-            asked = np.zeros(int(self.key.max()) + 1, np.bool_)
-            asked[self.key[self.odd]] = True
-            for i in np.flatnonzero(self.columns.write & asked[self.key]).tolist():
+            wanted = np.zeros(int(self.key.max()) + 1, np.bool_)
+            wanted[self.key[self.odd]] = True
+            for i in np.flatnonzero(self.columns.write & wanted[self.key]).tolist():
                 pair = (int(self.key[i]), int(value[i]))
                 if pair in written:
                     written[pair].append(i)
         return written
 
-    def _with_odd(self, op: Ints, writer: Ints, start: Ints) -> tuple[Ints, Ints, Ints]:
+    def _restore_odd_reads(self, op: Ints, writer: Ints, start: Ints) -> tuple[Ints, Ints, Ints]:
         """Add back the odd reads that have one writer after all, because the value's other writer is the reader itself."""
         import numpy as np
 
-        more = [(i, writers[0]) for i in self.odd.tolist() for type_, writers in [self._explain(i)] if not type_ and len(writers) == 1]
+        more = [
+            (i, writers[0]) for i in self.odd.tolist() for type_, writers in [self._classify_read(i)] if not type_ and len(writers) == 1
+        ]
         if not more:
             return op, writer, start
         op, writer = np.r_[op, [i for i, _ in more]], np.r_[writer, [t for _, t in more]]
@@ -126,7 +128,7 @@ class Resolved:
         op, writer = op[order], writer[order]
         return op, writer, np.searchsorted(self.of[op], np.arange(self.n + 1))
 
-    def odd_reads(self) -> tuple[list[tuple[Finding, Order]], Counter[str], tuple[Unclear, Sequence[Txn]] | None]:
+    def report_odd_reads(self) -> tuple[list[tuple[Finding, Order]], Counter[str], tuple[Unclear, Sequence[Txn]] | None]:
         """Return the findings to show, the count of each type, and the first read with several possible writers."""
         import numpy as np
 
@@ -134,15 +136,15 @@ class Resolved:
         found: dict[str, list[tuple[int, int | None]]] = {INTERNAL: [(i, None) for i in wrong.tolist()]} if len(wrong) else {}
         unclear: tuple[Unclear, Sequence[Txn]] | None = None
         for i in self.odd.tolist():
-            type_, writers = self._explain(i)
+            type_, writers = self._classify_read(i)
             if type_:
                 found.setdefault(type_, []).append((i, writers[0] if writers else None))
             elif len(writers) > 1 and unclear is None:
-                unclear = self._unclear(i, writers)
-        counts = Counter({type_: len(same) for type_, same in found.items()})
-        return [self._finding(type_, i, writer) for type_, same in found.items() for i, writer in same[:SHOWN]], counts, unclear
+                unclear = self._build_ambiguous_read(i, writers)
+        counts = Counter({type_: len(group) for type_, group in found.items()})
+        return [self._build_finding(type_, i, writer) for type_, group in found.items() for i, writer in group[:SHOWN]], counts, unclear
 
-    def _explain(self, i: int) -> tuple[str, list[int]]:
+    def _classify_read(self, i: int) -> tuple[str, list[int]]:
         """Return (the anomaly type of read i, or "" if it has a possible writer; the transactions that wrote its value)."""
         reader = int(self.of[i])
         written = self.written[int(self.key[i]), int(self.columns.value[i])]
@@ -150,26 +152,26 @@ class Resolved:
         if explaining:
             return "", explaining
         writers = sorted({int(self.of[w]) for w in written})
-        alive = [t for t in writers if self.columns.ok[t]]
+        committed_writers = [t for t in writers if self.columns.ok[t]]
         if reader in writers:
             return FUTURE, [reader]
-        return (INTERMEDIATE, alive) if alive else (ABORTED, writers) if writers else (GARBAGE, [])
+        return (INTERMEDIATE, committed_writers) if committed_writers else (ABORTED, writers) if writers else (GARBAGE, [])
 
-    def _finding(self, type_: str, i: int, writer: int | None) -> tuple[Finding, Order]:
+    def _build_finding(self, type_: str, i: int, writer: int | None) -> tuple[Finding, Order]:
         reader = int(self.of[i])
-        cast = sorted({reader} | ({writer} if writer is not None else set()))
-        txns = [self.txn(number, t) for number, t in enumerate(cast)]
+        involved = sorted({reader} | ({writer} if writer is not None else set()))
+        txns = [self.txn(number, t) for number, t in enumerate(involved)]
         at = i - int(self.columns.start[reader])
-        *before, (_, key, _) = txns[cast.index(reader)].mops[: at + 1]
+        *before, (_, key, _) = txns[involved.index(reader)].mops[: at + 1]
         own = next((mop.value for mop in reversed(before) if mop.kind == WRITE and mop.key == key), None)
-        finding = Finding(type_, cast.index(reader), at, None if writer is None else cast.index(writer), own)
+        finding = Finding(type_, involved.index(reader), at, None if writer is None else involved.index(writer), own)
         return finding, Order(Reading(txns, lambda *_: False), True, False)
 
-    def _unclear(self, i: int, writers: list[int]) -> tuple[Unclear, Sequence[Txn]]:
+    def _build_ambiguous_read(self, i: int, writers: list[int]) -> tuple[Unclear, Sequence[Txn]]:
         reader = int(self.of[i])
-        cast = sorted({reader, *writers})
-        txns = [self.txn(number, t) for number, t in enumerate(cast)]
-        return Unclear(cast.index(reader), i - int(self.columns.start[reader]), tuple(cast.index(t) for t in writers)), txns
+        involved = sorted({reader, *writers})
+        txns = [self.txn(number, t) for number, t in enumerate(involved)]
+        return Unclear(involved.index(reader), i - int(self.columns.start[reader]), tuple(involved.index(t) for t in writers)), txns
 
     def txn(self, number: int, t: int) -> Txn:
         """Build transaction t as an object, renumbered as `number`."""

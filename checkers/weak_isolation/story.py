@@ -70,76 +70,78 @@ class _Cast(NamedTuple):
         """Format a transaction. Of a long one, show only the micro-ops that the message mentions."""
         txn = self.order.reading.txns[number]
         if len(txn.mops) > QUOTED:
-            spoken = [mop for at, mop in enumerate(txn.mops) if (number, at) in self.places or (mop.kind == WRITE and mop.key in self.keys)]
-            txn = txn._replace(mops=(*spoken, LEFT_OUT))
+            mentioned = [
+                mop for at, mop in enumerate(txn.mops) if (number, at) in self.places or (mop.kind == WRITE and mop.key in self.keys)
+            ]
+            txn = txn._replace(mops=(*mentioned, LEFT_OUT))
         return quoted(self.names[number], txn, say)
 
 
 def tell_cycle(type_: str, level: Level, steps: Sequence[Step], order: Order, by_sessions: bool) -> Anomaly:
     """Return the anomaly for a cycle. For a history of sessions, it also rules out the levels by name."""
-    cast = _Cast(order, {}, set(), set())
+    txn_names = _Cast(order, {}, set(), set())
     for source, _, _ in steps:
-        cast.name(source)
-    edges = [_edge(cast, level, *step) for step in steps]
-    first = cast.name(steps[0][0])
-    said = "; ".join(edge["why"] for edge in edges)
-    return _anomaly(type_, level, f"{said}: so {first} comes before itself, a contradiction.", cast, {"edges": edges}, by_sessions)
+        txn_names.name(source)
+    edges = [_edge(txn_names, level, *step) for step in steps]
+    first = txn_names.name(steps[0][0])
+    text = "; ".join(edge["why"] for edge in edges)
+    return _anomaly(type_, level, f"{text}: so {first} comes before itself, a contradiction.", txn_names, {"edges": edges}, by_sessions)
 
 
-def _edge(cast: _Cast, level: Level, source: int, target: int, why: Why) -> dict[str, Any]:
-    one, other = cast.name(source), cast.name(target)
+def _edge(txn_names: _Cast, level: Level, source: int, target: int, why: Why) -> dict[str, Any]:
+    one, other = txn_names.name(source), txn_names.name(target)
     edge: dict[str, Any] = {"from": one, "to": other, "kind": why.kind}
     if why.kind == SESSION:
-        process = cast.order.reading.txns[source].process
+        process = txn_names.order.reading.txns[source].process
         return {**edge, "why": f"process {process} executed {one} before {other}"}
     if why.kind == FIRST:
         reason = "precedes every transaction" if source == INITIAL else "writes the initial values and precedes every transaction"
         return {**edge, "why": f"{one} {reason}, {other} too"}
-    mop = cast.mop(why.reader, why.at)
-    edge |= {"key": plain(mop.key), "value": _plain(mop), "reader": cast.name(why.reader), "at": why.at}
+    mop = txn_names.mop(why.reader, why.at)
+    edge |= {"key": plain(mop.key), "value": _plain(mop), "reader": txn_names.name(why.reader), "at": why.at}
     if why.kind == WR:
         return {**edge, "why": f"{other} read {_value(mop.value)} in {show(mop.key)}, which {one} wrote"}
-    reader, key = cast.name(why.reader), show(mop.key)
+    reader, key = txn_names.name(why.reader), show(mop.key)
     saw = f"read {_value(mop.value)} in {key}, " + ("its initial value" if target == INITIAL else f"which {other} wrote")
-    so = f"so {one} is before {other}"
+    conclusion = f"so {one} is before {other}"
     if why.by != NO_READ:
-        by = cast.mop(why.reader, why.by)
+        by = txn_names.mop(why.reader, why.by)
         when = "then " if level == Level.READ_COMMITTED else "and "
         seen = f"{reader} read {_value(by.value)} in {show(by.key)} from {one}, which also wrote to {key}"
-        return {**edge, "by": why.by, "why": f"{seen}, {when}{saw}: {so}"}
-    way = _way(cast, level, source, why.reader)
-    edge["path"] = [cast.name(number) for number in way]
-    return {**edge, "why": f"{one} wrote to {key} and precedes {reader} ({_told(cast, way)}), which {saw}: {so}"}
+        return {**edge, "by": why.by, "why": f"{seen}, {when}{saw}: {conclusion}"}
+    route = _way(txn_names, level, source, why.reader)
+    edge["path"] = [txn_names.name(number) for number in route]
+    return {**edge, "why": f"{one} wrote to {key} and precedes {reader} ({_told(txn_names, route)}), which {saw}: {conclusion}"}
 
 
-def _way(cast: _Cast, level: Level, source: int, reader: int) -> list[int]:
-    direct = level < Level.CAUSAL or cast.order.precedes(source, reader)
-    return [source, reader] if direct else path(cast.order, source, reader)
+def _way(txn_names: _Cast, level: Level, source: int, reader: int) -> list[int]:
+    direct = level < Level.CAUSAL or txn_names.order.precedes(source, reader)
+    return [source, reader] if direct else path(txn_names.order, source, reader)
 
 
-def _told(cast: _Cast, way: Sequence[int]) -> str:
-    said = []
-    for source, target in pairwise(way):
-        one, other = cast.name(source), cast.name(target)
-        if source == cast.order.first:
-            said.append(f"{one} writes the initial values before every transaction")
-        elif cast.order.precedes(source, target):
-            said.append(f"process {cast.order.reading.txns[source].process} executed {one} before {other}")
+def _told(txn_names: _Cast, route: Sequence[int]) -> str:
+    sentences = []
+    for source, target in pairwise(route):
+        one, other = txn_names.name(source), txn_names.name(target)
+        if source == txn_names.order.first:
+            sentences.append(f"{one} writes the initial values before every transaction")
+        elif txn_names.order.precedes(source, target):
+            sentences.append(f"process {txn_names.order.reading.txns[source].process} executed {one} before {other}")
         else:
-            read = next(read for read in cast.order.reading.reads[target] if read.writer == source)
-            said.append(f"{other} read {_value(cast.mop(target, read.at).value)} in {show(read.key)} from {one}")
-    return ", ".join(said)
+            read = next(read for read in txn_names.order.reading.reads[target] if read.writer == source)
+            sentences.append(f"{other} read {_value(txn_names.mop(target, read.at).value)} in {show(read.key)} from {one}")
+    return ", ".join(sentences)
 
 
 def tell_finding(finding: Finding, order: Order, by_sessions: bool) -> Anomaly:
     """Return the anomaly for a read that no level explains."""
-    cast = _Cast(order, {}, set(), set())
+    txn_names = _Cast(order, {}, set(), set())
     numbers = [finding.reader] if finding.writer in (None, finding.reader) else [finding.writer, finding.reader]
     for number in numbers:
         assert number is not None
-        cast.name(number)
-    mop = cast.mop(finding.reader, finding.at)
-    reader, key, value = cast.name(finding.reader), show(mop.key), _value(mop.value)
+        txn_names.name(number)
+    mop = txn_names.mop(finding.reader, finding.at)
+    reader, key, value = txn_names.name(finding.reader), show(mop.key), _value(mop.value)
     if finding.type == GARBAGE:
         what = f"{reader} read {value} in {key}, though it was never written"
     elif finding.type == ABORTED:
@@ -151,7 +153,7 @@ def tell_finding(finding: Finding, order: Order, by_sessions: bool) -> Anomaly:
     else:
         what = f"{reader} wrote {_value(finding.own)} to {key} and then read {value}, though no other transaction may write in between"
     witness = {"edges": [], "key": plain(mop.key), "value": _plain(mop), "reader": reader, "at": finding.at}
-    return _anomaly(finding.type, Level.READ_COMMITTED, f"{what}: a contradiction.", cast, witness, by_sessions)
+    return _anomaly(finding.type, Level.READ_COMMITTED, f"{what}: a contradiction.", txn_names, witness, by_sessions)
 
 
 def _last(txns: Sequence[Txn], finding: Finding, mop: Mop) -> Any:
@@ -159,13 +161,13 @@ def _last(txns: Sequence[Txn], finding: Finding, mop: Mop) -> Any:
     return [other.value for other in txns[finding.writer].mops if other.kind == WRITE and other.key == mop.key][-1]
 
 
-def _anomaly(type_: str, level: Level, said: str, cast: _Cast, witness: dict[str, Any], by_sessions: bool) -> Anomaly:
-    txns = {name: cast.order.reading.txns[number] for number, name in cast.names.items()}
-    quotes = ". ".join(map(cast.quote, cast.names))
-    told = anomaly(type_, f"{quotes}. {said}", txns, _plain, witness, witness.get("key"))
+def _anomaly(type_: str, level: Level, text: str, txn_names: _Cast, witness: dict[str, Any], by_sessions: bool) -> Anomaly:
+    txns = {name: txn_names.order.reading.txns[number] for number, name in txn_names.names.items()}
+    quotes = ". ".join(map(txn_names.quote, txn_names.names))
+    result = anomaly(type_, f"{quotes}. {text}", txns, _plain, witness, witness.get("key"))
     if by_sessions:
-        told.rules_out = [*broken_levels(level), *(model for model in told.rules_out if model not in NAMES.values())]
-    return told
+        result.rules_out = [*broken_levels(level), *(model for model in result.rules_out if model not in NAMES.values())]
+    return result
 
 
 def weakest_ruled_out(models: set[str], by_sessions: bool) -> list[str]:

@@ -37,10 +37,10 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     if not edges:
         return _phenomenon(anomaly, cast, list(txns.values()))
     base, process = anomaly.type.removesuffix("-process"), anomaly.type.endswith("-process")
-    proof = _Proof(list(txns.values()), cast, _BASES[base], bool(history.header.get("first_txn")))
+    verifier = _Proof(list(txns.values()), cast, _BASES[base], bool(history.header.get("first_txn")))
     joined = all(edge["to"] == after["from"] for edge, after in pairwise([*edges, edges[0]]))
     visited = [edge["from"] for edge in edges]
-    return joined and len(set(visited)) == len(visited) and all(map(proof.edge, edges)) and proof.used_session == process
+    return joined and len(set(visited)) == len(visited) and all(map(verifier.verify_edge, edges)) and verifier.used_session == process
 
 
 def _txns(history: History) -> dict[int, _Txn]:
@@ -75,36 +75,36 @@ class _Proof:
         self.txns, self.cast, self.level, self.first = txns, cast, level, first
         self.used_session = False
 
-    def edge(self, edge: dict[str, Any]) -> bool:
+    def verify_edge(self, edge: dict[str, Any]) -> bool:
         if edge["kind"] in ("session", "first"):
-            return self.step(edge["from"], edge["to"], reads=False)
+            return self.verify_step(edge["from"], edge["to"], reads=False)
         reader = self.cast.get(edge.get("reader", ""))
         if reader is None:
             return False
         key, value = edge["key"], edge["value"]
-        if not self.quoted(reader, edge["at"], key, value):
+        if not self.matches_read(reader, edge["at"], key, value):
             return False
         if edge["kind"] == "wr":
             return reader is self.cast[edge["to"]] and self.read_from(reader, edge["at"], edge["from"])
         before = self.cast.get(edge["from"])
-        if before is None or before is reader or not self.committed(before) or not _writes(before, key):
+        if before is None or before is reader or not self.is_committed(before) or not _writes(before, key):
             return False
-        return edge["from"] != edge["to"] and self.read_from(reader, edge["at"], edge["to"]) and self.premise(edge, before, reader)
+        return edge["from"] != edge["to"] and self.read_from(reader, edge["at"], edge["to"]) and self.verify_premise(edge, before, reader)
 
-    def premise(self, edge: dict[str, Any], before: _Txn, reader: _Txn) -> bool:
+    def verify_premise(self, edge: dict[str, Any], before: _Txn, reader: _Txn) -> bool:
         if "by" in edge:
             early_enough = self.level == 2 or (self.level == 1 and edge["by"] < edge["at"])
             return early_enough and _external(reader, edge["by"]) and self.read_from(reader, edge["by"], edge["from"])
-        way = edge["path"]
-        if self.cast[way[0]] is not before or self.cast[way[-1]] is not reader or len(way) < 2:
+        route = edge["path"]
+        if self.cast[route[0]] is not before or self.cast[route[-1]] is not reader or len(route) < 2:
             return False
         if self.level == 2:
-            return len(way) == 2 and self.step(*way, reads=False)
-        return self.level == 3 and all(self.step(*pair, reads=True) for pair in pairwise(way))
+            return len(route) == 2 and self.verify_step(*route, reads=False)
+        return self.level == 3 and all(self.verify_step(*pair, reads=True) for pair in pairwise(route))
 
-    def step(self, source: str, target: str, *, reads: bool) -> bool:
+    def verify_step(self, source: str, target: str, *, reads: bool) -> bool:
         """Verify one step of session order, from the first transaction or, with `reads`, of reads-from."""
-        if target == _START or not self.committed(self.cast[target]):
+        if target == _START or not self.is_committed(self.cast[target]):
             return False
         if source == _START:
             return True
@@ -116,15 +116,15 @@ class _Proof:
         self.used_session = True
         return one.process == other.process and one.number < other.number and one.outcome == "ok"
 
-    def quoted(self, reader: _Txn, at: int, key: Any, value: Any) -> bool:
+    def matches_read(self, reader: _Txn, at: int, key: Any, value: Any) -> bool:
         return _external(reader, at) and _same(reader.mops[at][1], key) and _same(reader.mops[at][2], value)
 
     def read_from(self, reader: _Txn, at: int, writer: str) -> bool:
         """Return whether `writer` is the read's only possible writer."""
-        possible = self.explanations(reader, at)
+        possible = self.possible_writers(reader, at)
         return len(possible) == 1 and possible[0] is self.cast.get(writer)
 
-    def explanations(self, reader: _Txn, at: int) -> list[_Txn | None]:
+    def possible_writers(self, reader: _Txn, at: int) -> list[_Txn | None]:
         _, key, value = reader.mops[at]
         possible: list[_Txn | None] = [None] if value is None else []
         for txn in self.txns:
@@ -132,11 +132,11 @@ class _Proof:
                 possible.append(txn)
         return possible
 
-    def committed(self, txn: _Txn) -> bool:
+    def is_committed(self, txn: _Txn) -> bool:
         if txn.outcome != "info":
             return txn.outcome == "ok"
         return any(
-            self.explanations(reader, at) == [txn]
+            self.possible_writers(reader, at) == [txn]
             for reader in self.txns
             for at in range(len(reader.mops))
             if _external(reader, at) and _writes(txn, reader.mops[at][1])
@@ -152,7 +152,7 @@ def _phenomenon(anomaly: Anomaly, cast: dict[str, _Txn], txns: list[_Txn]) -> bo
     if anomaly.type == "internal":
         own = _writes(reader._replace(mops=reader.mops[:at]), key)
         return bool(own) and not _same(own[-1], value)
-    if not _external(reader, at) or _Proof(txns, cast, 0, False).explanations(reader, at):
+    if not _external(reader, at) or _Proof(txns, cast, 0, False).possible_writers(reader, at):
         return False
     writers = [txn for txn in txns if any(_same(value, written) for written in _writes(txn, key))]
     others = [txn for txn in writers if txn is not reader]

@@ -45,40 +45,42 @@ def application(store: Path, hosts: Collection[str]) -> Starlette:
     listing = Listing(store)
     templates = jinja2.Environment(loader=jinja2.PackageLoader("splitbrain.harness.browse", "."), autoescape=True)
 
-    def html(name: str, **values: Any) -> HTMLResponse:
+    def render(name: str, **values: Any) -> HTMLResponse:
         return HTMLResponse(templates.get_template(name).render(**values), headers=HEADERS)
 
-    def run_of(request: Request) -> Path:
+    def find_run(request: Request) -> Path:
         folder = listing.folder(request.path_params["run"])
         if folder is None:
             raise HTTPException(404, "no such run is stored")
         return folder
 
-    async def table(request: Request) -> Response:
-        return html("store.html.jinja", rows=await run_in_threadpool(listing.rows), store=str(store))
+    async def serve_index(request: Request) -> Response:
+        return render("store.html.jinja", rows=await run_in_threadpool(listing.rows), store=str(store))
 
-    async def page(request: Request) -> Response:
-        folder = run_of(request)
+    async def serve_report(request: Request) -> Response:
+        folder = find_run(request)
         if stored(folder) is None and (await run_in_threadpool(state, folder))["running"]:
-            return html("running.html.jinja", run=folder.name)
+            return render("running.html.jinja", run=folder.name)
         try:
             _refuse_links(folder)
-            made = await run_in_threadpool(made_page, folder)
-            return FileResponse(made, headers=HEADERS, background=None if made.parent == folder else BackgroundTask(made.unlink))
+            temporary = await run_in_threadpool(made_page, folder)
+            return FileResponse(
+                temporary, headers=HEADERS, background=None if temporary.parent == folder else BackgroundTask(temporary.unlink)
+            )
         except SplitbrainError as error:
             if isinstance(error, NeedsCode):  # opening a page must never authorize running a stored run's code
                 error.way_out = f"read that code; if you trust it: splitbrain show {shlex.quote(str(folder))} {ALLOW_CODE}"
-            return html("running.html.jinja", run=folder.name, error=str(error))
+            return render("running.html.jinja", run=folder.name, error=str(error))
 
-    async def now(request: Request) -> Response:
-        return JSONResponse(await run_in_threadpool(state, run_of(request)))
+    async def serve_state(request: Request) -> Response:
+        return JSONResponse(await run_in_threadpool(state, find_run(request)))
 
-    async def packed(request: Request) -> Response:
-        folder = run_of(request)
-        made = await run_in_threadpool(_zip, folder)
-        return FileResponse(made, filename=f"{folder.name}.zip", headers=HEADERS, background=BackgroundTask(made.unlink))
+    async def serve_zip(request: Request) -> Response:
+        folder = find_run(request)
+        temporary = await run_in_threadpool(_zip, folder)
+        return FileResponse(temporary, filename=f"{folder.name}.zip", headers=HEADERS, background=BackgroundTask(temporary.unlink))
 
-    async def compared(request: Request) -> Response:
+    async def serve_comparison(request: Request) -> Response:
         sides: list[dict[str, Any]] = []
         for name in request.query_params.getlist("run")[:2]:
             folder = listing.folder(name)
@@ -86,22 +88,22 @@ def application(store: Path, hosts: Collection[str]) -> Starlette:
             if folder is None or results is None:
                 raise HTTPException(404, "no such run is stored and judged")
             (verdict, first), *rest = labels(results)
-            said = [(verdict, first.partition(": ")[2]), *rest]
-            sides.append({"name": name, "said": said, "details": "\n".join(details(RunData(results))), "plan": settings(folder)})
+            summary_lines = [(verdict, first.partition(": ")[2]), *rest]
+            sides.append({"name": name, "said": summary_lines, "details": "\n".join(details(RunData(results))), "plan": settings(folder)})
         for side, other in zip(sides, reversed(sides), strict=True):
             side["alone"] = [setting for setting in side["plan"] if setting not in other["plan"]]
-        return html("compare.html.jinja", sides=sides)
+        return render("compare.html.jinja", sides=sides)
 
-    async def exported(request: Request) -> Response:
+    async def serve_csv(request: Request) -> Response:
         return Response(as_csv(await run_in_threadpool(listing.rows)), media_type="text/csv", headers=HEADERS)
 
     routes = [
-        Route("/", table),
-        Route("/runs.csv", exported),
-        Route("/compare", compared),
-        Route("/run/{run}", page),
-        Route("/run/{run}/state", now),
-        Route("/run/{run}/zip", packed),
+        Route("/", serve_index),
+        Route("/runs.csv", serve_csv),
+        Route("/compare", serve_comparison),
+        Route("/run/{run}", serve_report),
+        Route("/run/{run}/state", serve_state),
+        Route("/run/{run}/zip", serve_zip),
     ]
     return Starlette(routes=routes, middleware=[Middleware(TrustedHostMiddleware, allowed_hosts=list(hosts), www_redirect=False)])
 
@@ -118,14 +120,17 @@ def _zip(folder: Path) -> Path:
 
     Runs from earlier releases have passwords in URLs. These are masked, except in operation values, which the verdict depends on.
     """
-    with tempfile.NamedTemporaryFile(suffix=".zip", delete=False) as made, zipfile.ZipFile(made, "w", zipfile.ZIP_DEFLATED) as packed:
+    with (
+        tempfile.NamedTemporaryFile(suffix=".zip", delete=False) as temporary,
+        zipfile.ZipFile(temporary, "w", zipfile.ZIP_DEFLATED) as archive,
+    ):
         for path in plain_files(folder):
             name = f"{folder.name}/{path.relative_to(folder)}"
             entry = zipfile.ZipInfo.from_file(path, name, strict_timestamps=False)
             entry.compress_type = zipfile.ZIP_DEFLATED
-            with packed.open(entry, "w") as file:
+            with archive.open(entry, "w") as file:
                 file.writelines(_mask_errors(path) if path.name == "history.jsonl" else masked_blocks(path))
-    return Path(made.name)
+    return Path(temporary.name)
 
 
 def _mask_errors(history: Path) -> Iterator[bytes]:

@@ -66,23 +66,23 @@ class Listing:
 
     def __init__(self, store: Path) -> None:
         self.store = store
-        self._kept: dict[str, tuple[float, Row]] = {}
+        self._cache: dict[str, tuple[float, Row]] = {}
 
     def rows(self) -> list[Row]:
         """Return a row for each run, newest first."""
-        return [self._row(folder) for folder in reversed(runs(self.store))]
+        return [self._get_row(folder) for folder in reversed(runs(self.store))]
 
     def folder(self, name: str) -> Path | None:
         """Return the folder of the run with exactly this name, or None."""
         return next((folder for folder in runs(self.store) if folder.name == name), None)
 
-    def _row(self, folder: Path) -> Row:
+    def _get_row(self, folder: Path) -> Row:
         results = folder / "results.json"
-        changed = results.stat().st_mtime if results.is_file() else 0.0
-        if changed and folder.name in self._kept and self._kept[folder.name][0] == changed:
-            return self._kept[folder.name][1]
+        mtime = results.stat().st_mtime if results.is_file() else 0.0
+        if mtime and folder.name in self._cache and self._cache[folder.name][0] == mtime:
+            return self._cache[folder.name][1]
         row = _read(folder)
-        self._kept[folder.name] = (changed, row)
+        self._cache[folder.name] = (mtime, row)
         return row
 
 
@@ -136,31 +136,31 @@ def state(folder: Path) -> dict[str, Any]:
     phases = [event for event in events if event["event"] == "phase"]
     names = names_of(events)
     counts: Counter[str] = Counter()
-    begun: dict[Any, int] = {}  # nemesis process -> history index of its latest invocation
+    last_invoked: dict[Any, int] = {}  # nemesis process -> history index of its latest invocation
     active: dict[Any, str] = {}  # active faults by that index, which the heal operation refers to
-    last, answered = 0, dict[str, int]()  # node -> time of its last successful operation
+    last, last_ok = 0, dict[str, int]()  # node -> time of its last successful operation
     for op in _latest(folder / "history.jsonl"):
         last = max(last, op.get("time", 0))
         if isinstance(op.get("process"), int):
             counts[op["type"]] += op["type"] != "invoke"
             if node := op.get("node"):
-                answered[node] = op["time"] if op["type"] == "ok" else answered.get(node, -SILENT_NS)
+                last_ok[node] = op["time"] if op["type"] == "ok" else last_ok.get(node, -SILENT_NS)
             continue
-        told = op.get("value")
-        value: dict[str, Any] = told if isinstance(told, dict) else {}
+        raw_value = op.get("value")
+        value: dict[str, Any] = raw_value if isinstance(raw_value, dict) else {}
         if op["type"] == "invoke":
-            begun[op["process"]] = op["index"]
+            last_invoked[op["process"]] = op["index"]
         elif op["f"] == "heal":
             healed = value.get("of")
             active = {} if healed == "all" else {at: text for at, text in active.items() if at != healed}
         elif op["type"] == "ok" and not value.get("over"):
-            active[begun.get(op["process"], op["index"])] = named(f"{op['f']} {describe_value(value)}", names)
+            active[last_invoked.get(op["process"], op["index"])] = named(f"{op['f']} {describe_value(value)}", names)
     return {
         "running": is_running(folder),
         "phase": phases[-1]["phase"] if phases else "preparing",
         "seconds": round(last / 1e9, 1),
         "latest": {name: counts[name] for name in ("ok", "fail", "info")},
-        "nodes": {names.get(node, node): last - since < SILENT_NS for node, since in sorted(answered.items())},
+        "nodes": {names.get(node, node): last - since < SILENT_NS for node, since in sorted(last_ok.items())},
         "faults": list(active.values())[-8:],
     }
 

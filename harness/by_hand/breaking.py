@@ -92,7 +92,7 @@ class ManualFault:
     """Injects one fault into an attached cluster and heals it. `line` describes the fault like a line of a schedule."""
 
     def __init__(self, plan: Plan, line: Mapping[str, Any], nodes: Sequence[str], lasts_s: float, view: FaultView) -> None:
-        self.plan, self.line, self.asked, self.lasts_s, self.view = plan, dict(line), list(nodes), lasts_s, view
+        self.plan, self.line, self.requested_nodes, self.lasts_s, self.view = plan, dict(line), list(nodes), lasts_s, view
         self.seed = plan.seed or random.SystemRandom().randrange(1, 1 << 31)
         self.run_id = secrets.token_hex(3)
         self.stop = asyncio.Event()
@@ -105,19 +105,19 @@ class ManualFault:
             loop.add_signal_handler(number, self._interrupt)
         with tempfile.TemporaryDirectory(prefix="splitbrain-by-hand-", ignore_cleanup_errors=True) as scratch:
             logging.basicConfig(filename=Path(scratch) / "harness.log", level=logging.INFO)
-            cluster = cluster_class(self.plan.cluster)(self._spec(Path(scratch)))
+            cluster = cluster_class(self.plan.cluster)(self._build_spec(Path(scratch)))
             try:
-                await self._within(UP_LIMIT_S, cluster.up(), "the cluster could not be attached to")
+                await self._await_setup_step(UP_LIMIT_S, cluster.up(), "the cluster could not be attached to")
                 self.result.nodes = self.view.names = {node.name: node.label or node.name for node in cluster.nodes}
                 self.result.left_out = {each.name: each.why for each in getattr(cluster, "left_out", ())}
-                await self._break(cluster)
+                await self._inject_and_heal(cluster)
             except LostError as error:
                 self.result.why = error.seen
             finally:
-                await self._down(cluster)
+                await self._detach(cluster)
         return self.result
 
-    def _spec(self, scratch: Path) -> ClusterSpec:
+    def _build_spec(self, scratch: Path) -> ClusterSpec:
         ssh = self.plan.ssh
         target = (IdleTarget if ssh else UnknownTarget)({"ready_timeout": 30.0, "T": None})
         return ClusterSpec(
@@ -127,7 +127,7 @@ class ManualFault:
             run_id=self.run_id,
             logs=scratch / "logs",
             work=scratch / "work",
-            emit=self._emit,
+            emit=self._handle_event,
             say=self.view.say,
             attach=self.plan.attach,
             offline=self.plan.offline,
@@ -136,7 +136,7 @@ class ManualFault:
             needs=frozenset() if ssh else frozenset({find("faults", self.result.fault).effect}),
         )
 
-    def _emit(self, kind: str, fields: Mapping[str, Any]) -> None:
+    def _handle_event(self, kind: str, fields: Mapping[str, Any]) -> None:
         if kind in ("agent-lost", "unexpected-exit", "exit-by-others", "job-finished", "start-failed"):
             self.view.say(f"{kind}: {fields.get('says', '')}")
         if kind == "address-changed" and fields["says"] not in self.result.moved:
@@ -152,12 +152,12 @@ class ManualFault:
             self.view.say("healing now")
         self.stop.set()
 
-    async def _break(self, cluster: Cluster) -> None:
+    async def _inject_and_heal(self, cluster: Cluster) -> None:
         """Inject the fault through a schedule of one line, hold it for its duration, and heal it."""
         names = [node.name for node in cluster.nodes]
         known = [each._replace(name=self.result.nodes[each.key]) for each in known_nodes(cluster.nodes)]
-        if self.asked:
-            self.line["target"] = _names_of(self.asked, known, getattr(cluster, "left_out", ()))
+        if self.requested_nodes:
+            self.line["target"] = _names_of(self.requested_nodes, known, getattr(cluster, "left_out", ()))
         for pair in self.line.get("pairs") or ():  # their format has been checked before
             _names_of(pair, known, getattr(cluster, "left_out", ()))
         plan = {"interval_s": 1.0, "seed": self.seed, "failover_s": ASSUMED_T_S, "time_limit_s": 1e6, "nodes": names}
@@ -167,53 +167,53 @@ class ManualFault:
         if not possible["possible"]:
             self.result.why = f"{kind} cannot be made here: {possible['why']}"
             self.result.healed = True
-            self.view.injected(self.result)
+            self.view.show_injection(self.result)
             return
 
-        async def nobody() -> Sequence[str]:
+        async def no_primaries() -> Sequence[str]:
             return ()
 
         roles = {node.name: node.role for node in cluster.nodes}
-        view = View(names, roles, nobody, Random(self.seed), ASSUMED_T_S).of(cluster)
+        view = View(names, roles, no_primaries, Random(self.seed), ASSUMED_T_S).of(cluster)
         (worker,) = driver.workers(cluster.plane, view).values()
-        turn = driver.lines[0].turn(0)
+        turn = driver.lines[0].injection(0)
         value = {"line": 0, "target": turn.target, "params": dict(turn.params)}
         instant = bool(getattr(driver.faults[kind], "instant", False))
         began = time.monotonic()
-        striking = asyncio.ensure_future(worker.invoke(Op(0, 0, "nemesis:0", INVOKE, kind, value)))
-        self._injected(await self._struck(striking))
+        injection = asyncio.ensure_future(worker.invoke(Op(0, 0, "nemesis:0", INVOKE, kind, value)))
+        self._record_injection(await self._await_injection(injection))
         if self.result.in_place:
-            await self._last(cluster, instant)
+            await self._hold_fault(cluster, instant)
         self.result.lasted_s = round(time.monotonic() - began, 1)
         await self._heal(cluster, worker, instant)
-        striking.cancel()
-        await asyncio.wait({striking}, timeout=OP_LIMIT_S)
+        injection.cancel()
+        await asyncio.wait({injection}, timeout=OP_LIMIT_S)
 
-    async def _struck(self, striking: asyncio.Future[Op]) -> Op | None:
+    async def _await_injection(self, injection: asyncio.Future[Op]) -> Op | None:
         """Return the injection's completion, or None after a timeout or an interrupt. A partial injection is healed later."""
         stopped = asyncio.ensure_future(self.stop.wait())
-        await Deadline(OP_LIMIT_S).wait(striking, stopped)
+        await Deadline(OP_LIMIT_S).wait(injection, stopped)
         stopped.cancel()
-        return striking.result() if striking.done() else None
+        return injection.result() if injection.done() else None
 
-    def _injected(self, done: Op | None) -> None:
+    def _record_injection(self, done: Op | None) -> None:
         value = done.value if done is not None else {}
         self.result.in_place = done is not None and done.type == OK
         self.result.evidence = value.get("evidence") or {}
         self.result.mechanism = str(value.get("mechanism", ""))
         self.result.struck = value.get("pairs") or value.get("nodes")
-        late = "it was interrupted" if self.stop.is_set() else f"it did not complete within {stretch(OP_LIMIT_S):g} s"
-        self.result.why = str(done.error or "") if done is not None else late
-        self.view.injected(self.result)
+        timeout_reason = "it was interrupted" if self.stop.is_set() else f"it did not complete within {stretch(OP_LIMIT_S):g} s"
+        self.result.why = str(done.error or "") if done is not None else timeout_reason
+        self.view.show_injection(self.result)
 
-    async def _last(self, cluster: Cluster, instant: bool) -> None:
+    async def _hold_fault(self, cluster: Cluster, instant: bool) -> None:
         """Show the fault's effects until its time is over or the user interrupts."""
         if instant:
             return
-        with self.view.lasting(self.result, self.lasts_s):
+        with self.view.live_display(self.result, self.lasts_s):
             end = time.monotonic() + self.lasts_s
             while not self.stop.is_set() and (left := end - time.monotonic()) > 0:
-                self.view.look(await cluster.plane.traces(), left)
+                self.view.show_effects(await cluster.plane.traces(), left)
                 with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(self.stop.wait(), min(LOOK_EVERY_S, left))
 
@@ -224,15 +224,15 @@ class ManualFault:
             done = await _bounded(worker.invoke(Op(1, 0, "nemesis:0", INVOKE, "heal", {"of": 0})), "the heal did not complete")
             heal = (done.value.get("evidence") or {}) if done is not None else {}
             self.result.why = str(done.error or "") if done is not None else f"the heal did not complete within {stretch(OP_LIMIT_S):g} s"
-        left = await _bounded(cluster.plane.heal(closing=True), "the final heal did not complete")
-        self.result.healed = left is not None and bool(left["healed"])
+        final_heal = await _bounded(cluster.plane.heal(closing=True), "the final heal did not complete")
+        self.result.healed = final_heal is not None and bool(final_heal["healed"])
         self.result.exercised = bool((self.result.evidence if instant else heal).get("exercised"))
         self.result.heal = heal
-        self.result.damaged = (left or {}).get("damaged") or damaged_by(self.result.evidence)
-        if left is not None and left["left"]:
-            self.result.why = "; ".join(left["left"])
+        self.result.damaged = (final_heal or {}).get("damaged") or damaged_by(self.result.evidence)
+        if final_heal is not None and final_heal["left"]:
+            self.result.why = "; ".join(final_heal["left"])
 
-    async def _within(self, limit_s: float, step: Any, seen: str) -> None:
+    async def _await_setup_step(self, limit_s: float, step: Any, message: str) -> None:
         """Await a step. Raise KeyboardInterrupt if the user interrupts it, and SetupError if it times out."""
         task = asyncio.ensure_future(step)
         stopped = asyncio.ensure_future(self.stop.wait())
@@ -247,9 +247,9 @@ class ManualFault:
             await task
         if self.stop.is_set():
             raise KeyboardInterrupt
-        raise SetupError(f"{seen} within {deadline.limit_s:g} s", "nothing was broken", "splitbrain doctor")
+        raise SetupError(f"{message} within {deadline.limit_s:g} s", "nothing was broken", "splitbrain doctor")
 
-    async def _down(self, cluster: Cluster) -> None:
+    async def _detach(self, cluster: Cluster) -> None:
         try:
             await Deadline(DOWN_LIMIT_S).run(cluster.down())
         except (SplitbrainError, TimeoutError) as error:
@@ -259,23 +259,23 @@ class ManualFault:
             )
 
 
-async def _bounded(step: Any, seen: str) -> Any:
+async def _bounded(step: Any, message: str) -> Any:
     """Await a step and return its result. If it times out, log the message and return None."""
     try:
         return await Deadline(OP_LIMIT_S).run(step)
     except TimeoutError:
-        logging.getLogger(__name__).warning("%s", seen)
+        logging.getLogger(__name__).warning("%s", message)
         return None
 
 
-def _names_of(asked: Sequence[str], known: Sequence[Known], left_out: Sequence[LeftOut]) -> list[str]:
+def _names_of(requested: Sequence[str], known: Sequence[Known], left_out: Sequence[LeftOut]) -> list[str]:
     """Resolve node, container or host names to node names. Raise UsageError for a name that is unknown or is not a node."""
-    found, missing = all_meant(asked, known)
+    found, missing = all_meant(requested, known)
     if missing:
-        away = meant(missing[0], [Known(each.why, each.name, also=each.also) for each in left_out])
-        seen = f"{away[0].name} is not a node: {away[0].key}" if away else f"there is no node {missing[0]}"
-        there = ", ".join(f"{each.key} ({each.name})" if each.name != each.key else each.key for each in known)
-        raise UsageError(seen, "nothing was broken", f"there are: {there}")
+        excluded = meant(missing[0], [Known(each.why, each.name, also=each.also) for each in left_out])
+        message = f"{excluded[0].name} is not a node: {excluded[0].key}" if excluded else f"there is no node {missing[0]}"
+        available = ", ".join(f"{each.key} ({each.name})" if each.name != each.key else each.key for each in known)
+        raise UsageError(message, "nothing was broken", f"there are: {available}")
     return list(dict.fromkeys(each.key for each in found))
 
 
@@ -286,12 +286,12 @@ def break_by_hand(plan: Plan, line: Mapping[str, Any], nodes: Sequence[str], las
     """
     cluster = cluster_class(plan.cluster)
     cluster.prepare((IdleTarget if plan.ssh else UnknownTarget)({}), plan.offline, view.say, attach=True)
-    box: list[FaultResult] = []
+    results: list[FaultResult] = []
 
     def main() -> int:
-        box.append(asyncio.run(ManualFault(plan, line, nodes, lasts_s, view).run()))
+        results.append(asyncio.run(ManualFault(plan, line, nodes, lasts_s, view).run()))
         return 0
 
     _enclosed: Callable[[], int] = main
     cluster.enclose(_enclosed)
-    return box[0]
+    return results[0]

@@ -104,8 +104,8 @@ def look(attach: Attach, options: Mapping[str, Any], target: str = "") -> Looked
 
 def look_at_hosts(ssh: Ssh, options: Mapping[str, Any], target: str = "") -> Looked:
     """Inspect the programs that listen on these ssh hosts. Runs cannot attach to them, but `splitbrain fault` can partition them."""
-    with hosts(ssh) as there:
-        return asyncio.run(_look(there, options, target))
+    with hosts(ssh) as environment:
+        return asyncio.run(_look(environment, options, target))
 
 
 def try_faults(looked: Looked) -> None:
@@ -120,30 +120,33 @@ def try_faults(looked: Looked) -> None:
 
 
 async def _attached(attach: Attach, options: Mapping[str, Any], target: str) -> Looked:
-    async with project(attach) as there:
-        return await _look(there, options, target)
+    async with project(attach) as environment:
+        return await _look(environment, options, target)
 
 
-async def _look(there: Project | Hosts, options: Mapping[str, Any], target: str = "") -> Looked:
+async def _look(environment: Project | Hosts, options: Mapping[str, Any], target: str = "") -> Looked:
     """Detect the systems among the containers or hosts, and inspect each one."""
     # Client libraries may leave failed tasks behind after a refused connection. Their errors have already been reported.
     asyncio.get_running_loop().set_exception_handler(lambda loop, context: None)
-    known = list(filter(None, [find_system(target, there.seen)])) if target else systems(there.seen)
-    found = [await _survey(there, system, options) for system in known]
+    known = list(filter(None, [find_system(target, environment.seen)])) if target else systems(environment.seen)
+    found = [await _survey(environment, system, options) for system in known]
     for system, each in zip(known, found, strict=True):
-        _note_restart_risks(each, [there.seen[node] for node in system.instances])
-    taken = {node for system in known for node in system.instances}
-    unknown = [each for node, each in there.seen.items() if node not in taken]
-    beside = {each.name: no_instance(each) for each in unknown} | {each.name: each.why for each in there.left_out}
+        _note_restart_risks(each, [environment.seen[node] for node in system.instances])
+    recognised = {node for system in known for node in system.instances}
+    unknown = [each for node, each in environment.seen.items() if node not in recognised]
+    other_containers = {each.name: no_instance(each) for each in unknown} | {each.name: each.why for each in environment.left_out}
     return Looked(
-        found, beside, unknown=unknown, on_restart=[text for each in unknown for text in (each.no_restart, *each.on_restart) if text]
+        found,
+        other_containers,
+        unknown=unknown,
+        on_restart=[text for each in unknown for text in (each.no_restart, *each.on_restart) if text],
     )
 
 
-async def _survey(there: Project | Hosts, system: System, options: Mapping[str, Any]) -> Found:
+async def _survey(environment: Project | Hosts, system: System, options: Mapping[str, Any]) -> Found:
     """Describe one system from its containers and from its own answers. Failures are recorded in the report, not raised."""
     cls = target_class(system.target)
-    nodes = [node for node in there.nodes if node.name in system.instances]
+    nodes = [node for node in environment.nodes if node.name in system.instances]
     rows = [Row(node.name, node.label, system.instances[node.name].role, system.instances[node.name].version) for node in nodes]
     found = Found(system.target, system.title, rows)
     deadline = Deadline(SURVEY_S)
@@ -153,7 +156,7 @@ async def _survey(there: Project | Hosts, system: System, options: Mapping[str, 
         adopt(target, system.instances)
         found.workloads = [name for name in names("workloads") if fits(target.client_class(), name)]
         found.workload = next(iter(target.workloads), "")
-        site = await there.site(system.instances, cls.ports, target.opt)
+        site = await environment.site(system.instances, cls.ports, target.opt)
         deadline = Deadline(SURVEY_S)
         survey = await deadline.run(asked(target.survey, site))
         if not isinstance(survey, Survey):
@@ -168,18 +171,18 @@ async def _survey(there: Project | Hosts, system: System, options: Mapping[str, 
     except (Definite, Indefinite, OSError) as error:
         found.wrong, found.way_out = f"it does not answer all questions: {str(error) or type(error).__name__}", "see its logs"
     except Exception as error:
-        if (users := mistake(error)) is None:
+        if (user_error := mistake(error)) is None:
             raise
-        found.wrong, found.way_out = users.seen, users.way_out
+        found.wrong, found.way_out = user_error.seen, user_error.way_out
     for helper in system.helpers:
-        if not found.wrong and (trouble := await _trouble(there, helper)):
+        if not found.wrong and (trouble := await _trouble(environment, helper)):
             found.wrong, found.way_out = f"{BROKEN}it needs {helper.title} for failovers, and {trouble}", REPAIR
     return found
 
 
-async def _trouble(there: Project | Hosts, helper: System) -> str:
+async def _trouble(environment: Project | Hosts, helper: System) -> str:
     """Return why a helper system (such as Patroni's etcd) is broken; "" if it works or cannot be queried."""
-    wrong = (await _survey(there, helper, {})).wrong
+    wrong = (await _survey(environment, helper, {})).wrong
     return wrong.removeprefix(BROKEN) if wrong.startswith(BROKEN) else ""
 
 
@@ -209,12 +212,12 @@ def _note_restart_risks(found: Found, containers: Sequence[Container]) -> None:
 def only_one(looked: Looked, commands: Sequence[str]) -> Found:
     """Return the system to test. Raise SetupError if there is none, more than one, or one that cannot be tested now."""
     if not looked.systems:
-        there = in_short(looked.beside.items())
+        other_containers = in_short(looked.beside.items())
         way_out = "splitbrain look … --write mydb.py begins a target for it; docs/write-a-target.md says the rest"
-        raise SetupError(f"Splitbrain recognises no system there: {there}", "nothing was touched", way_out)
+        raise SetupError(f"Splitbrain recognises no system there: {other_containers}", "nothing was touched", way_out)
     if len(looked.systems) > 1:
-        named = " and ".join(found.system for found in looked.systems)
-        raise SetupError(f"there are {named}", "nothing was touched", f"test one: {'; or '.join(commands)}")
+        system_names = " and ".join(found.system for found in looked.systems)
+        raise SetupError(f"there are {system_names}", "nothing was touched", f"test one: {'; or '.join(commands)}")
     if looked.systems[0].wrong:
         raise SetupError(f"{looked.systems[0].system}: {looked.systems[0].wrong}", "nothing was touched", looked.systems[0].way_out)
     return looked.systems[0]

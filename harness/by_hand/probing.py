@@ -56,8 +56,8 @@ class Probed(NamedTuple):
 def probe_clusters(clusters: Sequence[str]) -> dict[str, Probed]:
     """Probe all clusters concurrently, waiting at most PROBE_TIMEOUT_S for each."""
     argv = [sys.executable, "-P", "-m", "splitbrain.harness.by_hand.probing"]
-    asked = {name: subprocess.Popen([*argv, name], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) for name in clusters}
-    return {name: _answer(process) for name, process in asked.items()}
+    processes = {name: subprocess.Popen([*argv, name], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) for name in clusters}
+    return {name: _answer(process) for name, process in processes.items()}
 
 
 def _answer(process: subprocess.Popen[str]) -> Probed:
@@ -113,19 +113,19 @@ def _cell(answer: Probed, effect: str) -> tuple[bool, str]:
     return (True, mechanism.name) if mechanism.works else (False, _sentence(mechanism.why, mechanism.mend))
 
 
-def _sentence(why: str, mend: str) -> str:
-    return why + (f"; to fix it: {mend}" if mend else "")
+def _sentence(why: str, hint: str) -> str:
+    return why + (f"; to fix it: {hint}" if hint else "")
 
 
 def main(name: str) -> int:
     """Probe one cluster and print the result."""
     cls = cluster_class(name)
 
-    def inside() -> int:
+    def probe_and_print() -> int:
         print(json.dumps(asyncio.run(_probe(cls))), flush=True)
         return 0
 
-    return cls.enclose(inside)
+    return cls.enclose(probe_and_print)
 
 
 async def _probe(cls: Any) -> dict[str, Any]:

@@ -39,7 +39,7 @@ class FaultView:
         else:
             print(line, flush=True)
 
-    def injected(self, result: Any) -> None:
+    def show_injection(self, result: Any) -> None:
         """Show whether the injection took effect."""
         if self.silent:
             return
@@ -47,14 +47,14 @@ class FaultView:
             print(f"{result.fault} is not in place: {named(result.why, self.names)}", flush=True)
         elif self.text_only:
             print(f"{result.fault} is in place, by {result.mechanism}; nodes: {_called(result)}", flush=True)
-            self._print(rows(result.evidence))
+            self._print_rows(rows(result.evidence))
 
-    def _print(self, shown: Sequence[Sequence[str]]) -> None:
+    def _print_rows(self, shown: Sequence[Sequence[str]]) -> None:
         for row in shown:
             print(named("  " + "  ".join(row), self.names), flush=True)
 
     @contextlib.contextmanager
-    def lasting(self, result: Any, lasts_s: float) -> Iterator[None]:
+    def live_display(self, result: Any, lasts_s: float) -> Iterator[None]:
         """Show a live panel for the duration of the block, or print one line if redrawing is off."""
         self._result = result
         if self.text_only or self.silent:
@@ -63,19 +63,19 @@ class FaultView:
             return
         from rich.live import Live
 
-        with Live(self._panel([], lasts_s), auto_refresh=False, transient=False) as live:
+        with Live(self._build_panel([], lasts_s), auto_refresh=False, transient=False) as live:
             self._live = live
             try:
                 yield
             finally:
                 self._live = None
 
-    def look(self, traces: Sequence[str], left_s: float) -> None:
+    def show_effects(self, traces: Sequence[str], left_s: float) -> None:
         """Show the effects that the agent measures now."""
         if self._live is not None:
-            self._live.update(self._panel(traces, left_s), refresh=True)
+            self._live.update(self._build_panel(traces, left_s), refresh=True)
 
-    def _panel(self, traces: Sequence[str], left_s: float) -> Any:
+    def _build_panel(self, traces: Sequence[str], left_s: float) -> Any:
         from rich.console import Group
         from rich.panel import Panel
         from rich.table import Table
@@ -84,27 +84,30 @@ class FaultView:
         table = Table(box=None, pad_edge=False, show_header=False)
         for row in rows(self._result.evidence)[:SHOWN]:
             table.add_row(*(Text(named(cell, self.names)) for cell in row))
-        seen = [Text(f"● {named(trace, self.names)}", style="red") for trace in traces[:SHOWN]] or [
+        effect_lines = [Text(f"● {named(trace, self.names)}", style="red") for trace in traces[:SHOWN]] or [
             Text("no effect is measured", style="dim")
         ]
         notes = [Text(note, style="yellow") for note in self._notes[-4:]]
         title = f"{self._result.fault} in place by {self._result.mechanism}; {left_s:.0f} s left, Ctrl-C heals at once"
         return Panel(
-            Group(Text(_called(self._result), style="dim"), table, *seen, *notes), title=title, title_align="left", border_style="dim"
+            Group(Text(_called(self._result), style="dim"), table, *effect_lines, *notes),
+            title=title,
+            title_align="left",
+            border_style="dim",
         )
 
-    def ended(self, result: Any) -> None:
+    def show_result(self, result: Any) -> None:
         """Show the result."""
         if self.silent:
             return
         if result.in_place:
-            met = "it affected the system" if result.exercised else "it did not affect the system (idle nodes?)"
-            print(f"{result.fault} lasted {result.lasted_s:g} s; {met}", flush=True)
-            self._print(rows(result.heal))
-        for words in result.moved:
-            print(f"an address has changed: {named(words, self.names)}", flush=True)
-        for words in result.left_behind:
-            print(printable(f"left: {words}"), flush=True)
+            effect = "it affected the system" if result.exercised else "it did not affect the system (idle nodes?)"
+            print(f"{result.fault} lasted {result.lasted_s:g} s; {effect}", flush=True)
+            self._print_rows(rows(result.heal))
+        for message in result.moved:
+            print(f"an address has changed: {named(message, self.names)}", flush=True)
+        for message in result.left_behind:
+            print(printable(f"left: {message}"), flush=True)
         files = f"{STAY}: {in_words(result.damaged, result.nodes)}" if result.damaged else ""
         if result.healed:
             rest = [files] * bool(files) + ["not everything is as it was (see above)"] * bool(result.left_behind or result.moved)
@@ -124,9 +127,9 @@ def rows(evidence: Mapping[str, Any]) -> list[list[str]]:
     for pair in _pairs(evidence):
         found.append([f"{pair['src']} → {pair['dst']}", *_said(pair)])
     nodes = evidence.get("nodes")
-    for node, shown in nodes.items() if isinstance(nodes, dict) else ():
-        if isinstance(shown, dict) and (said := _said(shown)):
-            found.append([node, *said])
+    for node, proof in nodes.items() if isinstance(nodes, dict) else ():
+        if isinstance(proof, dict) and (cells := _said(proof)):
+            found.append([node, *cells])
     found += [[node, f"not changed: {why}"] for node, why in (evidence.get("left_whole") or {}).items()]
     found += [[node, f"struck with it: {', '.join(names)}"] for node, names in (evidence.get("along") or {}).items()]
     return found
@@ -137,28 +140,28 @@ def _pairs(evidence: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     return [pair for pair in pairs if isinstance(pair, dict) and "src" in pair] if isinstance(pairs, list) else []
 
 
-def _said(shown: Mapping[str, Any]) -> list[str]:
-    said = []
-    if shown.get("waits"):
-        said.append(str(shown["waits"]))
-    elif "in_place" in shown:
-        said.append("in place" if shown["in_place"] else "NOT in place")
-    if "dropped" in shown:
-        said.append(f"{shown['dropped']} packets between the nodes dropped")
+def _said(proof: Mapping[str, Any]) -> list[str]:
+    cells = []
+    if proof.get("waits"):
+        cells.append(str(proof["waits"]))
+    elif "in_place" in proof:
+        cells.append("in place" if proof["in_place"] else "NOT in place")
+    if "dropped" in proof:
+        cells.append(f"{proof['dropped']} packets between the nodes dropped")
     for key in PROOFS:
-        value = shown.get(key)
+        value = proof.get(key)
         if key == "offset_ns" and isinstance(value, int | float):
-            said.append(f"clock reads {value / 1e9:+.3f} s")
+            cells.append(f"clock reads {value / 1e9:+.3f} s")
         elif key == "pids" and isinstance(value, list):
-            said.append(f"{len(value)} processes")
+            cells.append(f"{len(value)} processes")
         elif key == "was_up" and value is False:
-            said.append("was down already")
+            cells.append("was down already")
         elif key == "note" and value:
-            said.append(str(value))
+            cells.append(str(value))
         elif key in ("measured", "why") and value:
-            said.append(f"{key}: {value}")
-    if shown.get("damaged"):
-        said.append(f"damaged: {listed(shown['damaged'])}")
-    if shown.get("shared"):
-        said.append(f"the same files: {', '.join(shown['shared'])}")
-    return said
+            cells.append(f"{key}: {value}")
+    if proof.get("damaged"):
+        cells.append(f"damaged: {listed(proof['damaged'])}")
+    if proof.get("shared"):
+        cells.append(f"the same files: {', '.join(proof['shared'])}")
+    return cells

@@ -456,9 +456,9 @@ def main(arguments: list[str]) -> int:
     except MemoryError:
         from splitbrain.harness.history import memory
 
-        there = memory.free()
-        told = f"out of memory: {memory.text(there.size)} are free, and {there.bound}."
-        print(f"{told}\nWay out: give it more memory, or a smaller part of the history.", file=sys.stderr)
+        available = memory.free()
+        message = f"out of memory: {memory.text(available.size)} are free, and {available.bound}."
+        print(f"{message}\nWay out: give it more memory, or a smaller part of the history.", file=sys.stderr)
         return EXIT_USAGE
     except usage_error as error:
         return _wrong_use(error)
@@ -470,13 +470,13 @@ def main(arguments: list[str]) -> int:
 
 def _app_for(arguments: list[str]) -> typer.Typer:
     """Return a copy of the app with only the invoked command: building all commands takes typer longer than a small check takes."""
-    every = [*app.registered_commands, *series_app.registered_commands, *store_app.registered_commands]
-    called = [one for one in every if one.callback and arguments[:1] == [one.name or one.callback.__name__.replace("_", "-")]]
+    commands = [*app.registered_commands, *series_app.registered_commands, *store_app.registered_commands]
+    called = [one for one in commands if one.callback and arguments[:1] == [one.name or one.callback.__name__.replace("_", "-")]]
     if not called:
         return app
-    alone = copy(app)
-    alone.registered_commands, alone.registered_groups = called, []
-    return alone
+    reduced = copy(app)
+    reduced.registered_commands, reduced.registered_groups = called, []
+    return reduced
 
 
 def _wrong_use(error: Any) -> int:

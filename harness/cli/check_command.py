@@ -28,16 +28,16 @@ _WORST = [0, 2, 1, 254]  # valid, unknown, invalid, error: from best to worst
 def check_command(paths: Sequence[Path], question: Question, as_json: bool, details: bool = False, junit: Path | None = None) -> int:
     """Check all paths and return the worst exit code. Invalid options are reported once, or once per path with --json."""
     check_junit_path(junit)
-    refused = ""
+    usage_error = ""
     try:
         check_question(question)
     except UsageError as error:
         if not as_json:
             raise
-        refused = str(error)
+        usage_error = str(error)
     codes, judged = [], list[tuple[Results, float]]()
     paths = list(map(run_or_file, paths))
-    answers = ((cannot_judge(str(path), refused), 0.0) for path in paths) if refused else judge_all(paths, question)
+    answers = ((cannot_judge(str(path), usage_error), 0.0) for path in paths) if usage_error else judge_all(paths, question)
     for path, (results, seconds) in zip(paths, answers, strict=True):
         if results.error:
             results = use_stored_verdict(path, question, results.error) or results
@@ -50,8 +50,8 @@ def check_command(paths: Sequence[Path], question: Question, as_json: bool, deta
                 sys.stdout.buffer.write(format_results(results) + b"\n")
             sys.stdout.buffer.flush()
         elif results.error:
-            told = f"{path}: {results.error}" if str(path) not in results.error else results.error
-            print(printable_lines(told), file=sys.stderr)
+            message = f"{path}: {results.error}" if str(path) not in results.error else results.error
+            print(printable_lines(message), file=sys.stderr)
         else:
             from splitbrain.harness.report.text import verdict_text
 

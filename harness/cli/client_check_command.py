@@ -23,9 +23,9 @@ def client_check_command(program: str, address: str) -> int:
 
 
 async def _try(program: str, address: str) -> int:
-    wrong = 0
+    failures = 0
     async for step, why in find("contracts", "client")(program, address):
-        wrong += bool(why)
+        failures += bool(why)
         print(f"{'WRONG' if why else 'ok   '}  {step}{f': {why}' if why else ''}", flush=True)
-    print("it keeps the contract" if not wrong else f"{wrong} of these {'is' if wrong == 1 else 'are'} wrong")
-    return 1 if wrong else 0
+    print("it keeps the contract" if not failures else f"{failures} of these {'is' if failures == 1 else 'are'} wrong")
+    return 1 if failures else 0

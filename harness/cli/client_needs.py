@@ -39,9 +39,11 @@ def _signatures(capability: type, known: Any) -> Iterator[str]:
     for name in methods(capability):
         if name not in known:
             signature = inspect.signature(getattr(capability, name))
-            taken = ", ".join(str(each.replace(annotation=each.empty)) for each in signature.parameters.values() if each.name != "self")
-            answer = str(signature.return_annotation).removeprefix("Answer[").removesuffix("]")
-            yield f"  {name}({taken})" + (f" -> {answer}" if answer not in ("None", "Any") else "")
+            parameters = ", ".join(
+                str(each.replace(annotation=each.empty)) for each in signature.parameters.values() if each.name != "self"
+            )
+            return_type = str(signature.return_annotation).removeprefix("Answer[").removesuffix("]")
+            yield f"  {name}({parameters})" + (f" -> {return_type}" if return_type not in ("None", "Any") else "")
 
 
 def _others(options: Mapping[str, Option]) -> Iterator[tuple[str, Any]]:

@@ -68,14 +68,14 @@ def demo_command(store: str, quiet: bool, seed: int) -> int:
 
 def _tell(outcomes: list[tuple[Scene, Any]]) -> int:
     print()
-    kept = True
+    all_as_expected = True
     for scene, valid in outcomes:
-        came = {True: "valid", False: "invalid"}.get(valid, "unknown")
-        wanted = "valid" if scene.promised else "invalid"
-        kept = kept and valid is scene.promised
+        actual = {True: "valid", False: "invalid"}.get(valid, "unknown")
+        expected = "valid" if scene.promised else "invalid"
+        all_as_expected = all_as_expected and valid is scene.promised
         word = "as promised" if valid is scene.promised else "NOT as promised"
-        print(f"  {word}: {came} (promised: {wanted})  {scene.title.split('.')[1].strip()}.")
+        print(f"  {word}: {actual} (promised: {expected})  {scene.title.split('.')[1].strip()}.")
     print("\nNext: splitbrain run etcd --nemesis partition   then your own system: examples/ and README.md")
-    if kept:
+    if all_as_expected:
         return 0
     return 2 if any(valid == "unknown" for _, valid in outcomes) else 1

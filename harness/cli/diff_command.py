@@ -62,8 +62,8 @@ def diff_command(plan: Plan, asked: Asked) -> int:
     plan.target_options |= key_values(list(asked.options), "-o")
     target = make_target(plan)
     if not dumps_replicas(target):
-        seen = f"{target.name} cannot show the data of a single node: its client has no dump"
-        raise UsageError(seen, way_out="quorum_store and etcd have it; for a target of your own: docs/write-a-target.md")
+        message = f"{target.name} cannot show the data of a single node: its client has no dump"
+        raise UsageError(message, way_out="quorum_store and etcd have it; for a target of your own: docs/write-a-target.md")
     site = _site(plan, target, asked, folder)
     try:
         compared = asyncio.run(_compare(site, target, asked, lasts_s))
@@ -76,7 +76,7 @@ def diff_command(plan: Plan, asked: Asked) -> int:
 async def _compare(site: Site, target: Target, asked: Asked, lasts_s: float) -> Comparison:
     last: list[int] = []
 
-    def tell(compared: Comparison) -> None:
+    def print_progress(compared: Comparison) -> None:
         count = len(compared.differences)
         if lasts_s and not compared.equal and last[-1:] != [count]:
             silent = f"; no answer of {', '.join(compared.silent)}" if compared.silent else ""
@@ -89,7 +89,7 @@ async def _compare(site: Site, target: Target, asked: Asked, lasts_s: float) -> 
         reached.nodes = [msgspec.structs.replace(node, role=role) for node, role in zip(reached.nodes, roles, strict=True)]
         if len(reached.nodes) < 2:
             raise UsageError("a single node cannot be compared", way_out="name each node of the cluster")
-        return await compare(target, reached, asked.prefix, lasts_s, tell)
+        return await compare(target, reached, asked.prefix, lasts_s, print_progress)
 
 
 def _of_run(folder: Path, plan: Plan) -> Plan:
@@ -136,8 +136,8 @@ def _inside(folder: Path, target: Target) -> Reached:
     run_id = folder.name.rpartition("-")[2]
     events = read_events(folder / "events.jsonl")
     addresses = next((event.get("addresses") for event in events if event["event"] == "cluster"), None)
-    over = any(event.get("phase") == "end" for event in events)
-    why = join(run_id) if addresses or over else "its nodes are not up yet"
+    has_ended = any(event.get("phase") == "end" for event in events)
+    why = join(run_id) if addresses or has_ended else "its nodes are not up yet"
     if why or not addresses:
         raise UsageError(f"{folder.name}: {why}", way_out="splitbrain run ... --keep holds them until Ctrl-C")
     nodes = [Node(name, index) for index, name in enumerate(addresses)]

@@ -30,16 +30,16 @@ def doctor_command(ssh: Ssh, cluster: str = "") -> int:
     usable = 0
     python = f"{sys.version_info.major}.{sys.version_info.minor}.{sys.version_info.micro}"
     console.print(f"Python {python} at {sys.executable}")
-    asked = ["ssh"] if ssh else [cluster] if cluster else names("clusters")
+    selected = ["ssh"] if ssh else [cluster] if cluster else names("clusters")
     working = []
-    for name in asked:
+    for name in selected:
         diagnoses = diagnose_hosts(ssh) if ssh else find("clusters", name).diagnose()
         table = Table(title=f"cluster {name}", title_justify="left", box=None, pad_edge=False, header_style="dim")
         for column in ("", "what", "found", "way to mend it"):
             table.add_column(column, overflow="fold")
         for diagnosis in diagnoses:
-            mark, mend = ("[green]yes[/]", "") if diagnosis.good else ("[yellow]no[/]", diagnosis.mend)
-            table.add_row(mark, diagnosis.what, diagnosis.says, mend)
+            mark, fix = ("[green]yes[/]", "") if diagnosis.good else ("[yellow]no[/]", diagnosis.mend)
+            table.add_row(mark, diagnosis.what, diagnosis.says, fix)
         console.print(table)
         if diagnoses and diagnoses[0].good:
             usable += 1

@@ -24,13 +24,13 @@ def print_faults(console: Any, clusters: Sequence[str]) -> None:
     reasons: list[str] = []
     for row in rows(probed):
         cells = []
-        for works, says in row.cells.values():
+        for works, detail in row.cells.values():
             if works:
-                cells.append(escape(says))
+                cells.append(escape(detail))
                 continue
-            if says not in reasons:
-                reasons.append(says)
-            cells.append(f"[yellow]no[/] ({reasons.index(says) + 1})")
+            if detail not in reasons:
+                reasons.append(detail)
+            cells.append(f"[yellow]no[/] ({reasons.index(detail) + 1})")
         table.add_row(row.fault, *cells)
     console.print(table)
     for number, reason in enumerate(reasons, 1):

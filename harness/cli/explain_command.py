@@ -51,8 +51,8 @@ def explain_command(path: Path, question: Question, telling: OutputOptions) -> i
         raise UsageError(f"{path} cannot be read: {error.strerror}", way_out="give a run's folder or a history file") from error
     shown = [found for found in results.anomalies if telling.anomaly in ("", found.type)]
     if telling.anomaly and not shown:
-        there = ", ".join(results.counts) or "none"
-        raise UsageError(f"{path} has no anomaly {telling.anomaly!r}", way_out=f"it has: {there}")
+        present = ", ".join(results.counts) or "none"
+        raise UsageError(f"{path} has no anomaly {telling.anomaly!r}", way_out=f"it has: {present}")
     if telling.minimize and shown:
         return _minimize(path, case, results, question, telling, shown[0].type)
     print(_told(case, results, telling.most, telling.anomaly))
@@ -60,7 +60,7 @@ def explain_command(path: Path, question: Question, telling: OutputOptions) -> i
     return results.exit_code
 
 
-def _judge(path: Path, question: Question, telling: OutputOptions) -> tuple[Case, Results]:
+def _judge(path: Path, question: Question, output: OutputOptions) -> tuple[Case, Results]:
     """Read and check the history.
 
     If that needs untrusted code from someone else's run, use the stored witnesses instead. Shrinking cannot: it needs the checkers.
@@ -68,44 +68,44 @@ def _judge(path: Path, question: Question, telling: OutputOptions) -> tuple[Case
     try:
         case = read_case(path, question)
     except NeedsCode as refusal:
-        stored = None if telling.minimize else use_stored_verdict(path, question, str(refusal))
+        stored = None if output.minimize else use_stored_verdict(path, question, str(refusal))
         if stored is None:
             raise
         return read_record(path), stored
     return case, judge_case(case, question)
 
 
-def _check_telling(telling: OutputOptions) -> None:
+def _check_telling(output: OutputOptions) -> None:
     """Raise UsageError if the output options are invalid."""
-    out, patience = telling.out, telling.patience
-    if telling.most < 1:
-        raise UsageError(f"--most is {telling.most}", way_out="give how many anomalies to explain, 1 or more")
+    out, patience = output.out, output.patience
+    if output.most < 1:
+        raise UsageError(f"--most is {output.most}", way_out="give how many anomalies to explain, 1 or more")
     if not patience >= 0:
         raise UsageError(f"--patience is {patience:g}", way_out="give the seconds that --minimize may take")
-    if out is not None and not telling.minimize:
+    if out is not None and not output.minimize:
         raise UsageError("--out names the file that --minimize writes, but --minimize is missing", way_out="give both, or neither")
-    for file in (out, telling.dot):
+    for file in (out, output.dot):
         if file is not None and (file.is_dir() or not file.absolute().parent.is_dir()):
             why = "it is a folder" if file.is_dir() else f"there is no folder {file.parent}"
             raise UsageError(f"{file} cannot be written: {why}", way_out="make the folder, or give another path")
 
 
-def _draw(results: Results, telling: OutputOptions, type_: str) -> None:
+def _draw(results: Results, output: OutputOptions, type_: str) -> None:
     """Write pictures of the explained cycles, if --dot is given."""
-    if telling.dot is None:
+    if output.dot is None:
         return
     from splitbrain.harness.report.cycle_picture import dot
 
-    text = dot([found for found in results.anomalies if type_ in ("", found.type)][: telling.most])
+    text = dot([found for found in results.anomalies if type_ in ("", found.type)][: output.most])
     if not text:
-        print(f"\n{telling.dot} is not written: none of these anomalies is a cycle of transactions")
+        print(f"\n{output.dot} is not written: none of these anomalies is a cycle of transactions")
         return
     try:
-        telling.dot.write_text(text)
+        output.dot.write_text(text)
     except OSError as error:
-        raise UsageError(f"{telling.dot} cannot be written: {error.strerror}", way_out="give another path") from error
+        raise UsageError(f"{output.dot} cannot be written: {error.strerror}", way_out="give another path") from error
     count = text.count("digraph ")
-    print(f"\n{telling.dot}: {count} {'cycle' if count == 1 else 'cycles'} drawn; dot -Tsvg -O {telling.dot} makes images of them")
+    print(f"\n{output.dot}: {count} {'cycle' if count == 1 else 'cycles'} drawn; dot -Tsvg -O {output.dot} makes images of them")
 
 
 def _told(case: Case, results: Results, most: int, type_: str) -> str:
@@ -134,21 +134,21 @@ def _choose_output(path: Path) -> Path:
     return path / "minimal.jsonl"
 
 
-def _minimize(path: Path, case: Case, results: Results, question: Question, telling: OutputOptions, type_: str) -> int:
-    target = telling.out or _choose_output(path)
-    whole = next(found for found in results.anomalies if found.type == type_)
-    shrunk = shrink(case, whole, question, lambda line: print(line, file=sys.stderr), telling.patience)
+def _minimize(path: Path, case: Case, results: Results, question: Question, output: OutputOptions, type_: str) -> int:
+    out_path = output.out or _choose_output(path)
+    original = next(found for found in results.anomalies if found.type == type_)
+    shrunk = shrink(case, original, question, lambda line: print(line, file=sys.stderr), output.patience)
     name = question.as_model or infer_model(case.history)
     if name and ".py" not in name:
         shrunk.history.header["model"] = name  # the model may not be inferable from fewer operations
-    write_history(shrunk.history, target)
+    write_history(shrunk.history, out_path)
     before, after = case.history.operations, shrunk.history.operations
-    left = f"{target}: {after} of {before} operations, still {type_}"
+    left = f"{out_path}: {after} of {before} operations, still {type_}"
     end = "Nothing more can be left out" if shrunk.smallest else "It may shrink further with a higher --patience"
     print(left + f". {end} (asked {times(shrunk.asked)}).\n", flush=True)
     small = case._replace(history=shrunk.history)
-    again = judge_case(small.clients_only() if case.context.is_run else small, question)  # the small file lacks the run's plan and logs
-    again.path = str(target)
-    print(_told(small, again, telling.most, type_))
-    _draw(again, telling, type_)
+    rechecked = judge_case(small.clients_only() if case.context.is_run else small, question)  # the small file lacks the run's plan and logs
+    rechecked.path = str(out_path)
+    print(_told(small, rechecked, output.most, type_))
+    _draw(rechecked, output, type_)
     return results.exit_code

@@ -51,14 +51,14 @@ def fault_command(
     _choose_cluster(plan, line)
     view = FaultView(text_only=quiet, silent=as_json)
     try:
-        told = break_by_hand(plan, line, chosen, lasts_s, view)
+        outcome = break_by_hand(plan, line, chosen, lasts_s, view)
     except KeyboardInterrupt:
         print("interrupted before anything was broken", file=sys.stderr)
         return EXIT_INTERRUPTED
-    view.ended(told)
+    view.show_result(outcome)
     if as_json:
-        print(msgspec.json.encode(told, enc_hook=str).decode(), flush=True)
-    return told.exit_code
+        print(msgspec.json.encode(outcome, enc_hook=str).decode(), flush=True)
+    return outcome.exit_code
 
 
 def _choose_cluster(plan: Plan, line: Mapping[str, Any]) -> None:
@@ -76,9 +76,9 @@ def _choose_cluster(plan: Plan, line: Mapping[str, Any]) -> None:
     plan.cluster, plan.nodes = "ssh", len(parse_hosts(plan.ssh.hosts))
     effect = find("faults", str(line["fault"])).effect.partition(":")[0]
     if effect not in LINKS:
-        seen = f"{line['fault']} needs to know the system's processes on a host, which are unknown here"
+        message = f"{line['fault']} needs to know the system's processes on a host, which are unknown here"
         raise UsageError(
-            seen, way_out="by hand, the links of ssh hosts can be broken (partition, reset, ...); with a target: splitbrain run"
+            message, way_out="by hand, the links of ssh hosts can be broken (partition, reset, ...); with a target: splitbrain run"
         )
 
 
@@ -89,13 +89,13 @@ def _line(kind: str, target: str, params: Mapping[str, Any]) -> dict[str, Any]:
     fault = find("faults", kind)
     for key, value in params.items():
         if key not in fault.params:
-            there = ", ".join(fault.params) or "none"
-            raise UsageError(f"{kind} has no parameter {key!r}", way_out=f"its parameters: {there}; splitbrain list faults")
+            known = ", ".join(fault.params) or "none"
+            raise UsageError(f"{kind} has no parameter {key!r}", way_out=f"its parameters: {known}; splitbrain list faults")
         if isinstance(value, str) and _IN_T.search(value):
             raise UsageError(f"-p {key}={value}: T is unknown without a target", way_out="give it in seconds: 5s")
     line = {"fault": fault.name, **({"target": target} if target else {}), **params}
     driver = find("schedules", "driver")(lines=[{**line, "at": 0}], **ANY_CLUSTER)  # rejects invalid values before any change
     if driver.cuts_clients:
-        seen = "only a run's own clients can be cut off, and a fault by hand has none"
-        raise UsageError(seen, way_out=f"splitbrain run TARGET --nemesis {fault.name}, or a schedule")
+        message = "only a run's own clients can be cut off, and a fault by hand has none"
+        raise UsageError(message, way_out=f"splitbrain run TARGET --nemesis {fault.name}, or a schedule")
     return line

@@ -17,15 +17,15 @@ def heal_command(everyone: bool, ssh: Ssh) -> int:
     """Heal every cluster and the given ssh hosts. Return 0 if nothing is left, and 1 if something could not be removed."""
     removed = failed = 0
     where = ""
-    said: list[str] = []
+    printed: list[str] = []
 
-    def say(line: str) -> None:
-        said.append(line)
+    def log(line: str) -> None:
+        printed.append(line)
         print(line)
 
     for name in names("clusters"):
         try:
-            done, left = find("clusters", name).heal_leftovers(everyone, say)
+            done, left = find("clusters", name).heal_leftovers(everyone, log)
         except SplitbrainError as error:
             print(f"{name}: not checked: {error.seen}")
             where = " on the checked clusters"
@@ -34,11 +34,11 @@ def heal_command(everyone: bool, ssh: Ssh) -> int:
     if ssh:
         from splitbrain.harness.clusters.ssh.leftovers import heal_hosts
 
-        done, left = heal_hosts(ssh, everyone, say)
+        done, left = heal_hosts(ssh, everyone, log)
         removed, failed = removed + done, failed + left
     if failed:
         print(f"{counted(removed, 'thing')} removed; {failed} could not be removed (see above)")
         return 1
-    left = f"only the damage to files is left{where}: see above" if any(STAY in line for line in said) else f"nothing is left{where}"
+    left = f"only the damage to files is left{where}: see above" if any(STAY in line for line in printed) else f"nothing is left{where}"
     print((f"{counted(removed, 'thing')} removed; " if removed else "") + left)
     return 0

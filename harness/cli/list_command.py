@@ -94,8 +94,8 @@ def _registered(kind: str) -> Any:
                 table.add_row(name, escape(str(error)))
         return table
     if kind == "schedules":
-        for name, says in find("schedules", "shipped")().items():
-            table.add_row(name, escape(says))
+        for name, summary in find("schedules", "shipped")().items():
+            table.add_row(name, escape(summary))
         return table
     for name in names(KINDS[kind]):
         try:
@@ -103,7 +103,11 @@ def _registered(kind: str) -> Any:
         except UsageError as error:  # a plugin from another package failed to load
             table.add_row(name, escape(str(error)))
             continue
-        options = "".join(f"\n  -o {option}: {told}" for option, told in getattr(cls, "options", {}).items()) if kind == "checkers" else ""
+        options = (
+            "".join(f"\n  -o {option}: {description}" for option, description in getattr(cls, "options", {}).items())
+            if kind == "checkers"
+            else ""
+        )
         table.add_row(name, escape(_title(cls) + options))
     return table
 
@@ -113,10 +117,12 @@ def _title(cls: Any) -> str:
     if title := getattr(cls, "title", ""):
         return str(title)
     module = sys.modules[cls.__module__]
-    room, _, name = module.__name__.removeprefix("splitbrain.").partition(".")
-    package = sys.modules[f"splitbrain.{room}.{name.partition('.')[0]}"] if room in ("checkers", "workloads", "nemeses") else module
-    said = (package.__doc__ or cls.__doc__ or "").strip().splitlines()[0]
-    return said.partition(": ")[2] or said
+    top_package, _, name = module.__name__.removeprefix("splitbrain.").partition(".")
+    package = (
+        sys.modules[f"splitbrain.{top_package}.{name.partition('.')[0]}"] if top_package in ("checkers", "workloads", "nemeses") else module
+    )
+    first_line = (package.__doc__ or cls.__doc__ or "").strip().splitlines()[0]
+    return first_line.partition(": ")[2] or first_line
 
 
 def _runs(store: Path) -> Any:

@@ -36,26 +36,26 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "") -> int:
     """
     if plan.target and draft_to:
         raise UsageError("--write begins a new target, but one is given already", way_out="leave one of them out")
-    looked = _looked(plan)
+    detection = _looked(plan)
     if draft_to:
-        write(Path(draft_to), looked.unknown)
+        write(Path(draft_to), detection.unknown)
         print(f"{draft_to} is the beginning of a target: fill in what is marked with ..., then: splitbrain show {draft_to}")
         return 0
-    looked.unknown = []
-    for found in looked.systems:
+    detection.unknown = []
+    for found in detection.systems:
         found.command = by_hand(plan) if plan.ssh else command(plan, found)
-    if looked.systems and not plan.ssh:
-        try_faults(looked)
+    if detection.systems and not plan.ssh:
+        try_faults(detection)
     if as_json:
-        sys.stdout.buffer.write(msgspec.json.encode(looked) + b"\n")
+        sys.stdout.buffer.write(msgspec.json.encode(detection) + b"\n")
     else:
-        _show(looked, _on_hosts if plan.ssh else partial(_lines, plan))
-    if plan.target and not looked.systems:
+        _show(detection, _on_hosts if plan.ssh else partial(_lines, plan))
+    if plan.target and not detection.systems:
         way_out = "correct its `recognise` or `ports` (docs/target-look.md), or leave it out to see the systems that are known"
-        raise SetupError(f"nothing of {plan.target} runs there: {in_short(looked.beside.items())}", "nothing was touched", way_out)
-    if not looked.systems:
-        only_one(looked, [])
-    return 0 if any(not found.wrong for found in looked.systems) else 254
+        raise SetupError(f"nothing of {plan.target} runs there: {in_short(detection.beside.items())}", "nothing was touched", way_out)
+    if not detection.systems:
+        only_one(detection, [])
+    return 0 if any(not found.wrong for found in detection.systems) else 254
 
 
 def choose_target(plan: Plan) -> None:
@@ -63,8 +63,8 @@ def choose_target(plan: Plan) -> None:
     if not plan.attach:
         way_out = f"splitbrain run TARGET (splitbrain list targets), or {NO_PROJECT}"
         raise UsageError("neither a target nor a project is given", way_out=way_out)
-    looked = _looked(plan)
-    found = only_one(looked, [command(plan, each) for each in looked.systems])
+    detection = _looked(plan)
+    found = only_one(detection, [command(plan, each) for each in detection.systems])
     print(f"{_headline(found)}\nthe same by hand: {command(plan, found)}", file=sys.stderr)
     chosen_by_user = bool(plan.schedule) or (bool(plan.nemesis) and MIXES.isdisjoint(plan.nemesis))
     _complete(plan, found)
@@ -76,10 +76,10 @@ def choose_target(plan: Plan) -> None:
 
 def _say_what_is_spared(plan: Plan, found: Found) -> None:
     """Print the faults that are excluded because they could destroy existing data, and the command that includes them."""
-    spared = {kind: why for kind, why in found.losing.items() if kind not in plan.nemesis}
-    if spared and plan.schedule in ("", found.schedule):
-        words = f"{_name_data(found)} are not drawn: {in_short(spared.items())}"
-        print(f"{words}\nwith these: {risky(plan, found, list(spared))}", file=sys.stderr, flush=True)
+    excluded = {kind: why for kind, why in found.losing.items() if kind not in plan.nemesis}
+    if excluded and plan.schedule in ("", found.schedule):
+        words = f"{_name_data(found)} are not drawn: {in_short(excluded.items())}"
+        print(f"{words}\nwith these: {risky(plan, found, list(excluded))}", file=sys.stderr, flush=True)
 
 
 def _name_data(found: Found) -> str:
@@ -165,29 +165,34 @@ def _spare(plan: Plan, found: Found) -> bool:
     Harmful faults are only injected when requested by name.
     """
     # ALWAYS_LOSING faults are never part of a mix, so they need no replacement.
-    spares = bool(found.losing.keys() - ALWAYS_LOSING or found.avoided) and not MIXES.isdisjoint(plan.nemesis)
-    if spares:
+    is_harmful = bool(found.losing.keys() - ALWAYS_LOSING or found.avoided) and not MIXES.isdisjoint(plan.nemesis)
+    if is_harmful:
         plan.nemesis = list(dict.fromkeys([*(kind for kind in plan.nemesis if kind not in MIXES), *found.faults]))
-    return spares
+    return is_harmful
 
 
 def command(plan: Plan, found: Found) -> str:
     """Return the `splitbrain run` command that tests this system, with only the options it declares and no secrets."""
-    own = msgspec.structs.replace(plan, target_options=dict(plan.target_options), nemesis=list(plan.nemesis))
-    _complete(own, found)
+    completed = msgspec.structs.replace(plan, target_options=dict(plan.target_options), nemesis=list(plan.nemesis))
+    _complete(completed, found)
     words = ["splitbrain", "run", found.target]
-    named = {"--compose": own.compose, "--label": own.label, "--containers": own.containers, "--workload": own.workload}
-    for option, value in {**named, "--schedule": own.schedule, "--nemesis": own.nemesis}.items():
+    named = {
+        "--compose": completed.compose,
+        "--label": completed.label,
+        "--containers": completed.containers,
+        "--workload": completed.workload,
+    }
+    for option, value in {**named, "--schedule": completed.schedule, "--nemesis": completed.nemesis}.items():
         for each in [",".join(value)] if option in ("--containers", "--nemesis") else [value] if isinstance(value, str) else value:
             words += [option, each] if each else []
-    if own.service:
-        words += ["--service", ",".join(own.service)]
+    if completed.service:
+        words += ["--service", ",".join(completed.service)]
     declared = declared_options(target_class(found.target))
-    for name, value in own.target_options.items():
+    for name, value in completed.target_options.items():
         if name in declared:  # other options belong to another system in the project
             shown = f"{value:g}" if isinstance(value, float) else str(mask_option(value))
             words += ["-o", f"{name}=env:NAME" if declared[name].secret and not shown.startswith("env:") else f"{name}={shown}"]
-    return shlex.join([*words, "--time-limit", f"{own.time_limit:g}"])
+    return shlex.join([*words, "--time-limit", f"{completed.time_limit:g}"])
 
 
 def risky(plan: Plan, found: Found, kinds: Sequence[str]) -> str:
@@ -207,29 +212,29 @@ def by_hand(plan: Plan) -> str:
 def _headline(found: Found) -> str:
     """Return a summary such as "Redis 7.0.15: shop_redis_1 (primary), shop_sentinel_1 (sentinel)" """
     versions = sorted({row.version for row in found.nodes if row.version})
-    who = ", ".join(f"{row.name} ({row.role or 'node'})" for row in found.nodes)
-    return f"{' '.join([found.system, ' and '.join(versions)]).strip()}: {who}"
+    members = ", ".join(f"{row.name} ({row.role or 'node'})" for row in found.nodes)
+    return f"{' '.join([found.system, ' and '.join(versions)]).strip()}: {members}"
 
 
-def _show(looked: Looked, lines: Callable[[Found, Looked], Iterator[str]]) -> None:
+def _show(detection: Looked, lines: Callable[[Found, Looked], Iterator[str]]) -> None:
     from rich.console import Console
     from rich.table import Table
 
     console = Console()
-    for found in looked.systems:
+    for found in detection.systems:
         versions = sorted({row.version for row in found.nodes if row.version})
         table = Table(title=" ".join([found.system, *versions]), title_justify="left", box=None, pad_edge=False, show_header=False)
         for row in found.nodes:
             table.add_row(row.name, row.role or "node")
         console.print(table)
-        print("\n".join(lines(found, looked)), end="\n\n")
-    if looked.beside:
-        print(f"left out: {in_short(looked.beside.items())}")
-    for text in looked.on_restart:
+        print("\n".join(lines(found, detection)), end="\n\n")
+    if detection.beside:
+        print(f"left out: {in_short(detection.beside.items())}")
+    for text in detection.on_restart:
         print(printable(f"warning: {text}"))
 
 
-def _on_hosts(found: Found, looked: Looked) -> Iterator[str]:
+def _on_hosts(found: Found, detection: Looked) -> Iterator[str]:
     if found.wrong:
         yield f"{found.wrong}\nway out: {found.way_out}"
     if found.holds:
@@ -239,7 +244,7 @@ def _on_hosts(found: Found, looked: Looked) -> Iterator[str]:
         yield f"by hand, links between the hosts can be broken:\n\n  {found.command}"
 
 
-def _lines(plan: Plan, found: Found, looked: Looked) -> Iterator[str]:
+def _lines(plan: Plan, found: Found, detection: Looked) -> Iterator[str]:
     if found.wrong:
         yield f"no run can begin: {found.wrong}"
         yield f"way out: {found.way_out}"
@@ -248,9 +253,9 @@ def _lines(plan: Plan, found: Found, looked: Looked) -> Iterator[str]:
     if found.failover_s is not None:
         yield f"a failover takes about {found.failover_s:g} s, by its own settings"
     yield f"faults of a run without --nemesis: {found.schedule or ', '.join(found.faults) or 'none'}"
-    if looked.not_tried:
-        yield f"others were not tried: {looked.not_tried}"
-    elif free := [kind for kind in looked.possible if kind not in {*found.losing, *found.avoided, *found.faults}]:
+    if detection.not_tried:
+        yield f"others were not tried: {detection.not_tried}"
+    elif free := [kind for kind in detection.possible if kind not in {*found.losing, *found.avoided, *found.faults}]:
         yield f"others by --nemesis: {', '.join(free)}"
     yield from (printable(f"warning: {text}") for text in (*found.warnings, *found.on_restart))
     if found.avoided:
@@ -258,8 +263,8 @@ def _lines(plan: Plan, found: Found, looked: Looked) -> Iterator[str]:
     if found.losing:
         intro = f"it holds {found.holds}. These faults could cost some of it" if found.holds else "These faults could cost data"
         yield f"{intro}, and are only made by name:"
-        by_why: dict[str, list[str]] = {}
+        by_reason: dict[str, list[str]] = {}
         for kind, why in found.losing.items():
-            by_why.setdefault(why, []).append(kind)
-        yield from (f"  {', '.join(kinds)}: {why}\n    {risky(plan, found, kinds)}" for why, kinds in by_why.items())
+            by_reason.setdefault(why, []).append(kind)
+        yield from (f"  {', '.join(kinds)}: {why}\n    {risky(plan, found, kinds)}" for why, kinds in by_reason.items())
     yield f"\n  {found.command}"

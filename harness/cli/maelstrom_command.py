@@ -246,13 +246,13 @@ def _consistency(given: Mapping[str, Any]) -> str:
 def _limits(given: Mapping[str, Any]) -> str:
     """Return the availability, latency and message limits in the format of the target's `limits` option."""
     found: dict[str, float] = {}
-    if asked := given["availability"]:
+    if requested := given["availability"]:
         try:
-            found["availability"] = 1.0 if asked == "total" else float(asked)
+            found["availability"] = 1.0 if requested == "total" else float(requested)
         except ValueError:
             found["availability"] = -1.0
         if not 0 <= found["availability"] <= 1:
-            raise UsageError(f"--availability is {asked!r}", way_out="say total, or a number from 0 to 1")
+            raise UsageError(f"--availability is {requested!r}", way_out="say total, or a number from 0 to 1")
     latency = "spread_ms" if given["workload"] in SETS else "latency_ms"
     named = {"max_msgs_per_op": "messages_per_op", "max_median_latency": f"{latency}.median", "max_latency": f"{latency}.max"}
     for option, name in named.items():

@@ -95,17 +95,17 @@ def _search(setup: Setup, orders: int, base: Order, result: Path, quiet: bool) -
     from splitbrain.harness.messages.explore.search import Player, on_one_core, search
     from splitbrain.harness.messages.explore.shrink import shrink
 
-    begun = said = time.monotonic()
+    begun = last_printed = time.monotonic()
 
-    def tell(played: int, messages: int) -> None:
-        nonlocal said
-        if not quiet and time.monotonic() > said + SAY_EVERY_S:
-            said = time.monotonic()
-            print(f"{played:,} of {orders:,} orders, {messages:,} messages, {said - begun:.0f} s", file=sys.stderr, flush=True)
+    def print_progress(played: int, messages: int) -> None:
+        nonlocal last_printed
+        if not quiet and time.monotonic() > last_printed + SAY_EVERY_S:
+            last_printed = time.monotonic()
+            print(f"{played:,} of {orders:,} orders, {messages:,} messages, {last_printed - begun:.0f} s", file=sys.stderr, flush=True)
 
     try:
         reasons: list[str] = []
-        played, messages, succeeded, outcome = search(setup, orders, base, setup.target.settle_s, tell, reasons)
+        played, messages, succeeded, outcome = search(setup, orders, base, setup.target.settle_s, print_progress, reasons)
         reason = max(reasons, key=lambda each: REJECTED in each, default="")
         found = Found(played, messages, succeeded, time.monotonic() - begun, undecided=len(reasons), reason=reason)
         if outcome is not None and outcome.error:
@@ -116,12 +116,12 @@ def _search(setup: Setup, orders: int, base: Order, result: Path, quiet: bool) -
                 shrunk = shrink(Player(setup, min(SHRINK_SETTLE_S, setup.target.settle_s)), outcome, SHRINK_S)
             found.order, found.played = shrunk.outcome.order, shrunk.outcome.played
             found.says = f"order {played:,} of {orders:,} shows {outcome.found.type} (seed {base.seed}, {found.took_s:.1f} s); "
-            few = f"{counted(len(shrunk.outcome.played.planned), 'operation')} and {counted(shrunk.outcome.messages, 'message')}"
+            size_after = f"{counted(len(shrunk.outcome.played.planned), 'operation')} and {counted(shrunk.outcome.messages, 'message')}"
             if shrunk.again:
                 before = f"{counted(len(outcome.played.planned), 'operation')} and {counted(outcome.messages, 'message')}"
-                found.says += f"it needs {few} of {before} ({shrunk.tries} tries)"
+                found.says += f"it needs {size_after} of {before} ({shrunk.tries} tries)"
             else:
-                found.says += f"it could not be repeated, so it is kept as it was: {few}"
+                found.says += f"it could not be repeated, so it is kept as it was: {size_after}"
         result.write_bytes(msgspec.json.encode(found))
     except SplitbrainError as error:
         print(error, file=sys.stderr, flush=True)

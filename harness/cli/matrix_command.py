@@ -48,8 +48,8 @@ def matrix_command(
     folder = getattr(found, "matrix", None)
     if folder is None:
         raise UsageError(f"target {target} has no patterns to switch", way_out="splitbrain matrix quorum_store")
-    asked = [side.strip() for side in sides.split(",")]
-    if unknown := sorted(set(asked) - set(SIDES)):
+    requested_sides = [side.strip() for side in sides.split(",")]
+    if unknown := sorted(set(requested_sides) - set(SIDES)):
         raise UsageError(f"a row has no side {unknown[0]!r}", way_out=f"--sides {','.join(SIDES)}")
     check_seed(first_seed, "--first-seed")
     if seeds < 0:
@@ -57,27 +57,29 @@ def matrix_command(
     if jobs < 0:
         raise UsageError(f"--jobs {jobs} is not a number of runs", way_out="--jobs 1; 0 runs one for each core")
     cluster_class(cluster)
-    rows, every, path = rows_of(Path(folder), pattern), rows_of(Path(folder)), Path(store) / f"matrix-{found.name}.jsonl"
-    figures = stored(path, every)
-    wanted = Wanted(range(first_seed, first_seed + seeds), asked, cluster, store, jobs or cores())
+    rows, all_rows, path = rows_of(Path(folder), pattern), rows_of(Path(folder)), Path(store) / f"matrix-{found.name}.jsonl"
+    figures = stored(path, all_rows)
+    wanted = Wanted(range(first_seed, first_seed + seeds), requested_sides, cluster, store, jobs or cores())
     if again:
         patterns = {row.pattern for row in rows}
         figures = [
-            f for f in figures if not (f.pattern in patterns and f.side in asked and f.seed in wanted.seeds and f.cluster == cluster)
+            f
+            for f in figures
+            if not (f.pattern in patterns and f.side in requested_sides and f.seed in wanted.seeds and f.cluster == cluster)
         ]
         replace(path, figures)
-    _write_page(path, found.name, every, figures)  # before any run, to detect an unwritable folder early
+    _write_page(path, found.name, all_rows, figures)  # before any run, to detect an unwritable folder early
     try:
         _run(rows, figures, wanted, path)
     except KeyboardInterrupt:
-        _write_page(path, found.name, every, figures)
+        _write_page(path, found.name, all_rows, figures)
         following = "the same command without --again" if again else "the same command"
         print(f"interrupted; the results so far are in {path}, and {following} continues from there", file=sys.stderr)
         return EXIT_INTERRUPTED
-    here = [figure for figure in figures if figure.cluster == cluster]
-    _print(rows, here)
-    _write_page(path, found.name, every, figures)
-    return {True: 0, False: 1, None: 2}[as_promised(rows, here, asked)]
+    of_cluster = [figure for figure in figures if figure.cluster == cluster]
+    _print(rows, of_cluster)
+    _write_page(path, found.name, all_rows, figures)
+    return {True: 0, False: 1, None: 2}[as_promised(rows, of_cluster, requested_sides)]
 
 
 def _write_page(path: Path, target: str, rows: Sequence[Row], figures: Sequence[Figure]) -> None:
@@ -89,14 +91,14 @@ def _write_page(path: Path, target: str, rows: Sequence[Row], figures: Sequence[
 def _run(rows: Sequence[Row], figures: list[Figure], wanted: Wanted, path: Path) -> None:
     """Execute the missing runs in parallel and store each result. On an interrupt, wait until the runs have healed."""
 
-    def missing(row: Row, side: str, seed: int) -> bool:
-        mine = [f for f in figures if (f.pattern, f.side, f.cluster) == (row.pattern, side, wanted.cluster)]
-        return not any(f.seed == seed or (side in ONCE and f.promised) for f in mine)
+    def is_missing(row: Row, side: str, seed: int) -> bool:
+        matching = [f for f in figures if (f.pattern, f.side, f.cluster) == (row.pattern, side, wanted.cluster)]
+        return not any(f.seed == seed or (side in ONCE and f.promised) for f in matching)
 
-    def one(row: Row, side: str, seed: int) -> None:
+    def run_one(row: Row, side: str, seed: int) -> None:
         figure = None
-        if missing(row, side, seed):  # an earlier seed may have completed a side that needs one run
-            view.begins(row, side)
+        if is_missing(row, side, seed):  # an earlier seed may have completed a side that needs one run
+            view.on_start(row, side)
             figure = measure(row, side, seed, wanted.store, wanted.cluster, wanted.jobs)
             if figure.exit_code == EXIT_INTERRUPTED:
                 return
@@ -107,19 +109,19 @@ def _run(rows: Sequence[Row], figures: list[Figure], wanted: Wanted, path: Path)
             elif not judged:  # the first run failed to start, so the others would fail too
                 seen, _, way_out = figure.says.partition("\nWay out: ")
                 raise SetupError(f"{row.pattern}, {side}: {seen}", way_out=way_out)
-        view.ends(row, side, figure)
+        view.on_end(row, side, figure)
 
     todo = [(row, side, seed) for seed in wanted.seeds for row in rows for side in row.sides if side in wanted.sides]
-    todo = [each for each in todo if missing(*each)]
+    todo = [each for each in todo if is_missing(*each)]
     for each in todo:  # report a mistake in any row before the first run
-        make_target(each[0].side(each[1], each[2], wanted.store, wanted.cluster))
+        make_target(each[0].build_plan(each[1], each[2], wanted.store, wanted.cluster))
     view = MatrixView(rows, figures, len(todo), wanted.jobs)
     judged: list[Figure] = []
     pool = ThreadPoolExecutor(wanted.jobs)
     with ended_together():
         try:
-            with view.shown():
-                for ended in [pool.submit(one, *each) for each in todo]:
+            with view.display():
+                for ended in [pool.submit(run_one, *each) for each in todo]:
                     ended.result()
         finally:
             pool.shutdown(cancel_futures=True)

@@ -60,13 +60,13 @@ def pacelc_command(asked: Asked, as_json: bool) -> int:
         console.print(f"{level} …", style="dim", highlight=False)
         levels.append(measure(level, plan))
         console.print(f"  {levels[-1].letters}", highlight=False)
-        made = store(folder, asked.target, conditions, levels)  # after each level, so that an interruption loses nothing
+        page_path = store(folder, asked.target, conditions, levels)  # after each level, so that an interruption loses nothing
     if as_json:
-        found = {"schema": 1, "target": asked.target, "conditions": conditions, "page": str(made)}
+        found = {"schema": 1, "target": asked.target, "conditions": conditions, "page": str(page_path)}
         sys.stdout.buffer.write(msgspec.json.encode({**found, "levels": [_shown(level) for level in levels]}) + b"\n")
     else:
         _print(console, levels)
-        console.print(f"\npage and picture: {made}", highlight=False, soft_wrap=True)
+        console.print(f"\npage and picture: {page_path}", highlight=False, soft_wrap=True)
     return 0 if all(level.known for level in levels) else EXIT_UNKNOWN
 
 
@@ -123,12 +123,12 @@ def _prepared(asked: Asked) -> tuple[dict[str, Plan], Path]:
 
 def chosen(levels: Mapping[str, Mapping[str, Any]], wanted: str) -> dict[str, Mapping[str, Any]]:
     """Return the options of the named levels, in that order. The default is all levels or, without any, the one that -o defines."""
-    there: dict[str, Mapping[str, Any]] = {**levels, GIVEN: {}}
+    available: dict[str, Mapping[str, Any]] = {**levels, GIVEN: {}}
     named = [name.strip() for name in wanted.split(",") if name.strip()] or list(levels) or [GIVEN]
     for name in named:
-        if name not in there:
-            raise UsageError(f"there is no level {name!r}", way_out=f"--levels {','.join(there)} ({GIVEN}: only what -o says)")
-    return {name: there[name] for name in named}
+        if name not in available:
+            raise UsageError(f"there is no level {name!r}", way_out=f"--levels {','.join(available)} ({GIVEN}: only what -o says)")
+    return {name: available[name] for name in named}
 
 
 def _print(console: Any, levels: Sequence[Any]) -> None:

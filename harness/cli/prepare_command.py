@@ -28,17 +28,19 @@ def prepare_command(target: str, cluster: str, options: list[str], kernels: bool
         from splitbrain.harness.store.plan import Plan
 
         plan = Plan(target=target, cluster=cluster, target_options=key_values(options, "-o"))
-        made = make_target(plan)
-        cluster_class(cluster).prepare(made, False, lambda line: print(line, file=sys.stderr))
-        print(f"{made.name} is ready for --cluster {cluster}")
+        instance = make_target(plan)
+        cluster_class(cluster).prepare(instance, False, lambda line: print(line, file=sys.stderr))
+        print(f"{instance.name} is ready for --cluster {cluster}")
         if measure:
             from splitbrain.harness.experiments import failover
 
-            if type(made).primaries is Target.primaries:
+            if type(instance).primaries is Target.primaries:
                 way_out = "to change the fault lengths, give T yourself: -o T=2"
-                raise UsageError(f"{made.name} reports no primary, so there is no failover to measure", way_out=way_out)
-            times = failover.measure(target, cluster, plan.target_options, failover_time(made))
-            found = failover.remember(made.name, cluster, plan.target_options, times)
-            seen = ", ".join(f"{each:.2f}" for each in times)
-            print(f"T = {found:g} s (failovers took {seen} s; declared: {made.failover_s:g} s); later runs use it, -o T= overrides it")
+                raise UsageError(f"{instance.name} reports no primary, so there is no failover to measure", way_out=way_out)
+            times = failover.measure(target, cluster, plan.target_options, failover_time(instance))
+            found = failover.remember(instance.name, cluster, plan.target_options, times)
+            durations = ", ".join(f"{each:.2f}" for each in times)
+            print(
+                f"T = {found:g} s (failovers took {durations} s; declared: {instance.failover_s:g} s); later runs use it, -o T= overrides it"
+            )
     return 0

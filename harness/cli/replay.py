@@ -28,10 +28,10 @@ class Replay:
         self.plan = read_plan(path, of_run=of_run)
         self._run = path.parent if of_run else run_of_plan(path)
         self._recorded = is_recorded(path)
-        self._written = read_plan(path, locate=False)
-        self._as_read = dict(self.plan.target_options)
+        self._raw_plan = read_plan(path, locate=False)
+        self._options_as_read = dict(self.plan.target_options)
         locate_files(self.plan, path.parent)
-        self._located = dict(self.plan.target_options)
+        self._resolved_options = dict(self.plan.target_options)
         if self._run is not None and not self._recorded and Path(os.path.realpath(self.plan.store)) != self._run.resolve().parent:
             self.plan.store = "store"  # a foreign plan does not choose where files are written
 
@@ -56,13 +56,13 @@ class Replay:
     def _list_options(self) -> Iterator[str]:
         """Yield a line for each option that names an untrusted program or Python file, unless the user has overridden it."""
         for name, value in self.plan.target_options.items():
-            if not isinstance(value, str) or value != self._located.get(name):
+            if not isinstance(value, str) or value != self._resolved_options.get(name):
                 continue
-            if self._is_foreign_program(name, self._as_read[name]):
+            if self._is_foreign_program(name, self._options_as_read[name]):
                 arguments = f" {self.plan.target_options.get('args', '')}".rstrip() if name == "bin" else ""
                 yield f"execute {value}{arguments} (-o {name})"
         for name, value in self.plan.workload_options.items():
-            if isinstance(value, str) and value == self._written.workload_options.get(name) and self._is_foreign_program("", value):
+            if isinstance(value, str) and value == self._raw_plan.workload_options.get(name) and self._is_foreign_program("", value):
                 yield f"execute {value} (-w {name})"
 
     def _is_foreign_program(self, name: str, value: str) -> bool:
@@ -73,11 +73,11 @@ class Replay:
             return False
         if self._recorded:  # a run recorded on this machine has absolute paths, unless the file has moved
             return bool(name) and value.startswith(("./", "../"))
-        return not is_own_file(file[0] if file else value, self._run, self._written.store)
+        return not is_own_file(file[0] if file else value, self._run, self._raw_plan.store)
 
     def _list_machines(self) -> Iterator[str]:
         """Yield a line for the hosts and containers that the plan names: faults there need root or can damage data."""
-        plan, written = self.plan, self._written
+        plan, written = self.plan, self._raw_plan
         if self._run is None or self._recorded:
             return
         same_jump = plan.ssh_jump and plan.ssh_jump == written.ssh_jump
@@ -90,11 +90,11 @@ class Replay:
             yield f"write to and inject faults into the containers of {', '.join(filter(None, (plan.compose, *labels, *plan.containers)))}"
 
     def _names_own_file(self, run: Path) -> bool:
-        files = filter(None, map(split_file, names_of_code(self._written)))
-        return any(is_own_file(file, run, self._written.store) for file, _ in files)
+        files = filter(None, map(split_file, names_of_code(self._raw_plan)))
+        return any(is_own_file(file, run, self._raw_plan.store) for file, _ in files)
 
     def _is_in_own_store(self, run: Path) -> bool:
-        project = project_of(run, self._written.store)
+        project = project_of(run, self._raw_plan.store)
         return project is not None and is_in_store_of(project, run, "store")
 
 

@@ -33,8 +33,8 @@ def run_command(given: Mapping[str, Any], explicit: set[str]) -> int:
     try:
         plan, allowed = _planned(given, explicit)
     except SplitbrainError as error:
-        asked = Plan(str(given["target"]), workload=given["workload"], nemesis=listed(given["nemesis"]), compose=given["compose"])
-        _not_judged(asked, str(error), given["junit"], bool(given["json"]))
+        partial_plan = Plan(str(given["target"]), workload=given["workload"], nemesis=listed(given["nemesis"]), compose=given["compose"])
+        _not_judged(partial_plan, str(error), given["junit"], bool(given["json"]))
         raise
     quiet, details = bool(given["quiet"]) or bool(given["json"]), bool(given["details"])
     return run_and_report(plan, quiet, bool(given["json"]), allowed, details, given["junit"], not given.get("no_html"))
@@ -177,7 +177,7 @@ def _with_client(plan: Plan, program: str) -> None:
     plan.target_options["client"] = os.path.abspath(program)
 
 
-def _on_hosts(plan: Plan, counted: bool) -> None:
+def _on_hosts(plan: Plan, has_node_count: bool) -> None:
     """Configure the plan for ssh hosts: one node per host, unless the node count is given (`has_node_count`)."""
     from splitbrain.harness.clusters.ssh.hosts import parse_hosts, secret
 
@@ -187,7 +187,7 @@ def _on_hosts(plan: Plan, counted: bool) -> None:
     elif plan.cluster != "ssh":
         raise UsageError(f"--cluster {plan.cluster} takes no --ssh-hosts", way_out="leave one of them out")
     hosts = len(parse_hosts(plan.ssh_hosts))
-    if not counted:
+    if not has_node_count:
         plan.nodes = hosts
     if plan.nodes > hosts:
         raise UsageError(f"{plan.nodes} nodes on {hosts} hosts: one node runs on each", way_out="name more hosts, or give fewer --nodes")

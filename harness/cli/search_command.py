@@ -62,36 +62,36 @@ def search_command(given: Mapping[str, Any], asked: Asked) -> int:
     code = 0
     with _alone(folder):
         searching = Searching(search, _tell, _say)
-        searching.take_over()
-        if searching.book.runs:
-            _say(f"going on after {counted(len(searching.book.runs), 'run')}")
+        searching.adopt_orphaned_runs()
+        if searching.corpus.runs:
+            _say(f"going on after {counted(len(searching.corpus.runs), 'run')}")
         try:
             with ended_together():
                 _search(searching, asked, limit_s)
         except KeyboardInterrupt:
             code = EXIT_INTERRUPTED
-    _table(searching.book, folder)
+    _table(searching.corpus, folder)
     if code:
         print("interrupted; the same command goes on from here", file=sys.stderr)
-    return code or int(bool(searching.book.anomalies()))
+    return code or int(bool(searching.corpus.group_by_anomaly()))
 
 
 def _search(searching: Searching, asked: Asked, limit_s: float) -> None:
     """Search until the time is up. Spend the last part of the time on shrinking, while there is something to shrink."""
-    book, search, end = searching.book, searching.search, time.monotonic() + limit_s
+    book, search, end = searching.corpus, searching.search, time.monotonic() + limit_s
 
-    def found() -> bool:
-        return asked.stop and bool(book.anomalies())
+    def should_stop() -> bool:
+        return asked.stop and bool(book.group_by_anomaly())
 
-    def to_shrink() -> bool:
-        due = found() or time.monotonic() >= end - limit_s * SHRINKING
+    def should_shrink() -> bool:
+        due = should_stop() or time.monotonic() >= end - limit_s * SHRINKING
         return asked.shrink and not asked.random and due and bool(waiting(book, search.folder))
 
     while time.monotonic() < end:
-        searching.run(end, lambda: found() or to_shrink())
-        if to_shrink():
+        searching.run(end, lambda: should_stop() or should_shrink())
+        if should_shrink():
             shrink_all(book, search, end, _say)
-        if found():
+        if should_stop():
             return
 
 
@@ -141,8 +141,8 @@ def _remember(plan: Plan, folder: Path) -> None:
         before = read_plan(path)
         compared = (name for name in plan.__struct_fields__ if name not in SAME)
         if other := [name for name in compared if mask_option(getattr(before, name)) != mask_option(getattr(plan, name))]:
-            seen = f"{folder} is a search with another {other[0].replace('_', '-')}: {getattr(before, other[0])!r}"
-            raise UsageError(seen, way_out="give this one a name of its own: --name NAME")
+            message = f"{folder} is a search with another {other[0].replace('_', '-')}: {getattr(before, other[0])!r}"
+            raise UsageError(message, way_out="give this one a name of its own: --name NAME")
         return
     with written(folder.parent, "nothing was run"):
         (folder / "runs").mkdir(parents=True, exist_ok=True)
@@ -168,14 +168,14 @@ def _table(book: Book, folder: Path) -> None:
         f"\n{counted(len(book.runs), 'run')} in {last / 60:.0f} min, {counted(len(book.seen), 'behaviour')}: {', '.join(map(str, parts))}",
         end="",
     )
-    print(f" new in each quarter of the time; {book.unseen:.1%} of what the next run shows is new")
-    for kind, runs in sorted(book.anomalies().items(), key=lambda each: -len(each[1])):
+    print(f" new in each quarter of the time; {book.novelty_rate:.1%} of what the next run shows is new")
+    for kind, runs in sorted(book.group_by_anomaly().items(), key=lambda each: -len(each[1])):
         first = runs[0]
         print(f"\n{kind} in {len(runs)} of {counted(len(book.runs), 'run')}, first after {first.at_s:.0f} s (run {first.number})")
         if first.run:
             print(f"  seen    splitbrain explain {folder}/runs/{first.run}")
         _smallest(folder, kind)
-    if not book.anomalies():
+    if not book.group_by_anomaly():
         print("no anomaly was found")
 
 

@@ -49,12 +49,12 @@ def shrink_command(run: str, asked: Asked) -> int:
     small = case
     try:
         with ended_together():
-            before = shrinking.begin(case, FIRST)
+            before = shrinking.measure_baseline(case, FIRST)
             print(f"  as it was: {before}", flush=True)
             if not before.rate.shown:
                 print(f"\n{anomaly} did not show again. It may need luck: `splitbrain run {folder}/plan.toml` some more times.")
                 return 1
-            small, after = shrinking.confirmed(shrinking.smallest(case, make_target(case.plan).min_nodes))
+            small, after = shrinking.confirm(shrinking.minimize(case, make_target(case.plan).min_nodes))
     except KeyboardInterrupt:
         print("interrupted; nothing is written", file=sys.stderr)
         return EXIT_INTERRUPTED
@@ -64,8 +64,8 @@ def shrink_command(run: str, asked: Asked) -> int:
         print("        no fault is needed")
     for line in small.lines:
         print(f"        {told_line(line)}")
-    print(f"shows   {after}; in at least {after.rate.least:.0%} of runs, with 95 % confidence")
-    print(f"took    {shrinking.runs} runs{'; the time was up before everything was tried' if shrinking.over else ''}")
+    print(f"shows   {after}; in at least {after.rate.lower_bound:.0%} of runs, with 95 % confidence")
+    print(f"took    {shrinking.runs} runs{'; the time was up before everything was tried' if shrinking.is_out_of_time else ''}")
     print(f"again   splitbrain run {out}")
     return 0
 
@@ -81,8 +81,8 @@ def _case(folder: Path, allow_code: bool = False) -> Small:
         raise UsageError(f"{folder} follows the steps of a spec, which are as few as they can be", way_out="name a run with faults or load")
     lines = _read_lines(folder / "schedule.toml")
     if any(line["fault"] == "command" for line in lines):
-        seen = f"{folder} ran an operator's commands, and shrinking would run them again and again"
-        raise UsageError(seen, way_out=f"read {folder}/schedule.toml, and shorten it by hand")
+        message = f"{folder} ran an operator's commands, and shrinking would run them again and again"
+        raise UsageError(message, way_out=f"read {folder}/schedule.toml, and shorten it by hand")
     plan.schedule = ""  # the recorded lines replace it
     replay.confirm(allow_code)
     nodes = list(roles_in(read_events(folder / "events.jsonl")))

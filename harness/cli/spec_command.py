@@ -24,16 +24,16 @@ def spec_command(name: str, traces: bool, home: str) -> int:
         console.print(f"[bold]{spec.name}[/]: {spec.invariant}")
         for position in spec.positions:
             found = specs.check(spec, specs.constants_of(spec, position), java, jar)
-            came = "broken" if found.broken else "holds"
+            actual = "broken" if found.broken else "holds"
             figures = f"{found.states} states, {found.seconds:.1f} s" + (f", {len(found.steps)} steps" if found.broken else "")
             if found.error:
                 console.print(f"  [yellow]not decided[/]  {position.name}: {found.error}", highlight=False)
                 codes.append(2)
                 continue
-            good = found.broken == position.broken
-            codes.append(0 if good else 1)
-            mark = "[green]as promised[/]" if good else "[red]NOT as promised[/]"
-            console.print(f"  {mark}  {position.name}: {came} ({figures})", highlight=False)
+            as_expected = found.broken == position.broken
+            codes.append(0 if as_expected else 1)
+            mark = "[green]as promised[/]" if as_expected else "[red]NOT as promised[/]"
+            console.print(f"  {mark}  {position.name}: {actual} ({figures})", highlight=False)
             if traces and found.broken:
                 for line in specs.told(found.steps):
                     console.print("    " + line, highlight=False, markup=False, soft_wrap=True)
@@ -50,14 +50,14 @@ def replay_command(name: str, position: str, constants: Sequence[str], store: st
     broken = [each for each in spec.positions if each.broken]
     chosen = [each for each in broken if not position or each.name == position]
     if not chosen:
-        there = ", ".join(repr(each.name) for each in broken)
-        raise UsageError(f"{spec.name} has no broken position {position!r}", way_out=f"there are: {there}")
+        known = ", ".join(repr(each.name) for each in broken)
+        raise UsageError(f"{spec.name} has no broken position {position!r}", way_out=f"there are: {known}")
     given = key_values(list(constants), "-c")
     java, jar = specs.tools()
     console, codes = Console(soft_wrap=True, highlight=False), [0]
     for each in chosen:
         console.print(f"[bold]{spec.name}[/], {each.name}")
-        told = replay(spec, each, given, java, jar, store)
-        console.print("  " + "\n  ".join(told.lines), markup=False)
-        codes.append(told.code)
+        outcome = replay(spec, each, given, java, jar, store)
+        console.print("  " + "\n  ".join(outcome.lines), markup=False)
+        codes.append(outcome.code)
     return 1 if 1 in codes else max(codes)

@@ -45,45 +45,45 @@ def track_command(names: Sequence[str], folder: Path, asked: Asked) -> int:
         raise UsageError(f"{option} {value} is not a number of runs", way_out="--repeat 3 --jobs 1; --repeat 0 shows what is stored")
     if not folder.is_dir():
         raise UsageError(f"{folder} is no folder of findings", way_out="leave --findings out for those that are shipped")
-    findings, every = findings_of(folder, names), findings_of(folder)
-    rows = stored(asked.figures, every)
-    _write_page(asked.figures, every, rows)  # before any run, to notice a folder that cannot be written
-    interrupted, unjudged = False, 0
+    findings, all_findings = findings_of(folder, names), findings_of(folder)
+    rows = stored(asked.figures, all_findings)
+    _write_page(asked.figures, all_findings, rows)  # before any run, to notice a folder that cannot be written
+    interrupted, without_verdict = False, 0
     try:
-        unjudged = _run(findings, rows, asked)
+        without_verdict = _run(findings, rows, asked)
     except KeyboardInterrupt:
         interrupted = True
-    _write_page(asked.figures, every, rows)
+    _write_page(asked.figures, all_findings, rows)
     _print(findings, rows)
     if interrupted:
         print(f"interrupted; what was measured is in {asked.figures}, and the same command continues from there", file=sys.stderr)
         return EXIT_INTERRUPTED
-    if unjudged:
-        print(f"{counted(unjudged, 'run')} had no verdict; the same command makes what is missing", file=sys.stderr)
-    return _exit_code(findings, rows) or (2 if unjudged else 0)
+    if without_verdict:
+        print(f"{counted(without_verdict, 'run')} had no verdict; the same command makes what is missing", file=sys.stderr)
+    return _exit_code(findings, rows) or (2 if without_verdict else 0)
 
 
 def _exit_code(findings: Sequence[Finding], rows: Sequence[Tried]) -> int:
-    mine = [row for finding in findings for row in rows if row.finding == finding.name]
-    found = {row.finding for row in mine if row.side == RISKY and row.right}
-    silent = all(row.valid is not False for row in mine if row.side != RISKY)
-    if not silent or any(row.finding not in found for row in mine if row.side == RISKY and row.valid in (True, False)):
+    matching = [row for finding in findings for row in rows if row.finding == finding.name]
+    found = {row.finding for row in matching if row.side == RISKY and row.right}
+    controls_pass = all(row.valid is not False for row in matching if row.side != RISKY)
+    if not controls_pass or any(row.finding not in found for row in matching if row.side == RISKY and row.valid in (True, False)):
         return 1
-    return 0 if len(found) == len(findings) and all(row.right and row.is_covered for row in mine if row.side != RISKY) else 2
+    return 0 if len(found) == len(findings) and all(row.right and row.is_covered for row in matching if row.side != RISKY) else 2
 
 
 def _run(findings: Sequence[Finding], rows: list[Tried], asked: Asked) -> int:
     """Execute the missing runs, store each result, and return how many had no verdict. On an interrupt, wait until the runs have healed."""
-    unjudged: list[Tried] = []
+    without_verdict: list[Tried] = []
 
     def clusters(finding: Finding) -> set[str]:
         return {asked.cluster} if asked.cluster else {row.cluster for row in rows if row.finding == finding.name}
 
-    def is_there(finding: Finding, side: str, seed: int) -> bool:
+    def is_stored(finding: Finding, side: str, seed: int) -> bool:
         key = (finding.name, side, seed)
         return any((row.finding, row.side, row.seed) == key and row.cluster in clusters(finding) for row in rows)
 
-    def one(finding: Finding, side: str, seed: int) -> None:
+    def run_one(finding: Finding, side: str, seed: int) -> None:
         row = try_side(finding, side, seed, asked.cluster, asked.store)
         if row.exit_code == EXIT_INTERRUPTED:
             return
@@ -92,7 +92,7 @@ def _run(findings: Sequence[Finding], rows: list[Tried], asked: Asked) -> int:
             if not rows:  # the others would fail, too
                 raise SetupError(f"{finding.name}, {side}: {seen}", way_out=way_out)
             print(f"{finding.name}, {side}, seed {seed}: no verdict: {seen}", file=sys.stderr, flush=True)
-            unjudged.append(row)
+            without_verdict.append(row)
             return
         add_row(asked.figures, row)
         rows.append(row)
@@ -106,11 +106,11 @@ def _run(findings: Sequence[Finding], rows: list[Tried], asked: Asked) -> int:
     pool = ThreadPoolExecutor(asked.jobs)
     with ended_together():
         try:
-            for ended in [pool.submit(one, *each) for each in todo if not is_there(*each)]:
+            for ended in [pool.submit(run_one, *each) for each in todo if not is_stored(*each)]:
                 ended.result()
         finally:
             pool.shutdown(cancel_futures=True)
-    return len(unjudged)
+    return len(without_verdict)
 
 
 def _write_page(figures: Path, findings: Sequence[Finding], rows: Sequence[Tried]) -> None:

@@ -65,14 +65,14 @@ def leading() -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _replaced(owner: Any, name: str, made: Callable[[Any], Any]) -> Iterator[None]:
-    own, before = name in vars(owner), getattr(owner, name)
-    setattr(owner, name, functools.wraps(before)(made(before)))
+def _replaced(owner: Any, name: str, wrap: Callable[[Any], Any]) -> Iterator[None]:
+    own, original = name in vars(owner), getattr(owner, name)
+    setattr(owner, name, functools.wraps(original)(wrap(original)))
     try:
         yield
     finally:
         if own:
-            setattr(owner, name, before)
+            setattr(owner, name, original)
         else:
             delattr(owner, name)
 
@@ -88,13 +88,13 @@ def _opens(create: Any) -> Any:
 
 
 def _connects(connect: Any) -> Any:
-    def connect_led(its: socket.socket, address: Any) -> Any:
-        to = led(address) if its.type == socket.SOCK_STREAM else address
-        if to != address and its.family == socket.AF_INET6 and ":" not in to[0]:
+    def redirected_connect(sock: socket.socket, address: Any) -> Any:
+        to = led(address) if sock.type == socket.SOCK_STREAM else address
+        if to != address and sock.family == socket.AF_INET6 and ":" not in to[0]:
             to = (f"::ffff:{to[0]}", to[1])  # the relay listens on IPv4 alone
-        return connect(its, to)
+        return connect(sock, to)
 
-    return connect_led
+    return redirected_connect
 
 
 def _resolves(resolve: Any) -> Any:

@@ -24,106 +24,106 @@ class ClientPlane:
     """A `FaultPlane` that handles client partitions itself and delegates all else to the cluster's backend."""
 
     def __init__(self, plane: FaultPlane, emit: Emit) -> None:
-        self._plane, self._emit = plane, emit
-        self._side: ClientSide | None = None
-        self._led = contextlib.ExitStack()
+        self._backend, self._emit = plane, emit
+        self._relay: ClientSide | None = None
+        self._patches = contextlib.ExitStack()
         self._closing = False
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._plane, name)
+        return getattr(self._backend, name)
 
-    async def open_side(self) -> None:
+    async def start_relay(self) -> None:
         """Start the client relay; call this before clients connect. Raise SetupError if it does not start."""
         if not mechanism().works:
             return  # such faults are skipped
-        self._side = ClientSide(self._emit)
+        self._relay = ClientSide(self._emit)
         try:
-            await self._side.open()
+            await self._relay.open()
         except OSError as error:
-            seen = f"the relay between clients and nodes did not start: {error}"
-            raise SetupError(seen, "no fault was injected", "try again, or leave out faults that cut clients off") from error
-        self._led.enter_context(leading())
+            problem = f"the relay between clients and nodes did not start: {error}"
+            raise SetupError(problem, "no fault was injected", "try again, or leave out faults that cut clients off") from error
+        self._patches.enter_context(leading())
 
-    async def close_side(self) -> None:
+    async def stop_relay(self) -> None:
         """Stop the client relay; call this after the last client has closed."""
-        self._led.close()
-        if self._side is not None:
-            await self._side.close()
+        self._patches.close()
+        if self._relay is not None:
+            await self._relay.close()
 
     def site(self, site: Any, home: str) -> Any:
         """Return the site for a client that belongs to the node `home`."""
-        return site if self._side is None else self._side.site(site, home)
+        return site if self._relay is None else self._relay.site(site, home)
 
-    def runs(self, site: Any, home: str) -> None:
+    def bind_client(self, site: Any, home: str) -> None:
         """Attribute the connections of the current task or thread to a client of the node `home`."""
-        if self._side is not None:
-            runs_on(self._side.site(site, home))
+        if self._relay is not None:
+            runs_on(self._relay.site(site, home))
 
     async def mechanisms(self) -> Mapping[str, Mechanism]:
         """Return the cluster's mechanisms plus the one for client partitions, which the cluster may override."""
-        return {EFFECT: mechanism(), **await self._plane.mechanisms()}
+        return {EFFECT: mechanism(), **await self._backend.mechanisms()}
 
     async def cut(self, token: str, pairs: Sequence[Pair]) -> Evidence:
         """Block the client links first and then the links between nodes, so that no client writes to a node that was just isolated."""
         clients = [pair for pair in pairs if concerns_clients([pair])]
         nodes = [pair for pair in pairs if pair not in clients]
         if not clients:
-            return await self._plane.cut(token, nodes)
-        if self._side is None:
+            return await self._backend.cut(token, nodes)
+        if self._relay is None:
             raise Unsupported(mechanism().why or "clients were not connected so that they can be cut off, since no fault had said so")
         if self._closing:
             raise Unsupported("the run is being healed, so no more faults are injected")
         begun = asyncio.Event()
-        cutting = asyncio.ensure_future(self._side.cut(token, clients, begun))
+        cutting = asyncio.ensure_future(self._relay.cut(token, clients, begun))
         begins = asyncio.ensure_future(begun.wait())
         await asyncio.wait({cutting, begins}, return_when=asyncio.FIRST_COMPLETED)
         begins.cancel()
         try:
-            between = [await self._plane.cut(token, nodes)] if nodes else []
+            between = [await self._backend.cut(token, nodes)] if nodes else []
             parts = [*between, await cutting]
         except BaseException:
             await asyncio.wait({cutting})
-            await self._side.undo(token)
+            await self._relay.undo(token)
             raise
-        whys = [str(part["why"]) for part in parts if part.get("why")]
+        reasons = [str(part["why"]) for part in parts if part.get("why")]
         whole: Evidence = {**parts[0], "in_place": all(part["in_place"] for part in parts), "pairs": _joined(parts, "pairs")}
         whole["mechanism"] = " | ".join(part["mechanism"] for part in parts)
-        return {**whole, "why": "; ".join(whys)} if whys else whole
+        return {**whole, "why": "; ".join(reasons)} if reasons else whole
 
     async def undo(self, token: str) -> Evidence:
         """Undo the effects of one fault: first between nodes, then for clients."""
-        if self._side is None or token not in self._side.tokens:
-            return await self._plane.undo(token)
+        if self._relay is None or token not in self._relay.fault_ids:
+            return await self._backend.undo(token)
         try:
-            between = await self._plane.undo(token)
+            between = await self._backend.undo(token)
         finally:
-            clients = await self._side.undo(token)
+            clients = await self._relay.undo(token)
         return _healed([between, clients])
 
     async def heal(self, closing: bool = False) -> Evidence:
         """Undo everything."""
         self._closing = self._closing or closing
         try:
-            evidence = await self._plane.heal(closing)
+            evidence = await self._backend.heal(closing)
         finally:
-            clients = {token: await self._side.undo(token) for token in self._side.tokens} if self._side is not None else {}
+            clients = {token: await self._relay.undo(token) for token in self._relay.fault_ids} if self._relay is not None else {}
         tokens = dict(evidence["tokens"])
-        for token, figures in clients.items():
-            tokens[token] = _healed([tokens[token], figures]) if token in tokens else figures
-        left = [str(figures["why"]) for figures in clients.values() if not figures["in_place"]]
+        for token, undo_evidence in clients.items():
+            tokens[token] = _healed([tokens[token], undo_evidence]) if token in tokens else undo_evidence
+        left = [str(undo_evidence["why"]) for undo_evidence in clients.values() if not undo_evidence["in_place"]]
         both = {name: [*evidence[name], *left] for name in ("left", "ours")}
         return {**evidence, **both, "tokens": tokens, "healed": evidence["healed"] and not left}
 
     async def traces(self) -> list[str]:
         """Describe all effects that are still active."""
-        return [*(self._side.traces() if self._side is not None else ()), *await self._plane.traces()]
+        return [*(self._relay.traces() if self._relay is not None else ()), *await self._backend.traces()]
 
 
 def _healed(parts: Sequence[Evidence]) -> Evidence:
     """Merge the evidence from undoing a fault between nodes and for clients."""
-    whys = [str(part["why"]) for part in parts if part.get("why")]
+    reasons = [str(part["why"]) for part in parts if part.get("why")]
     both = {name: _joined(parts, name) for name in ("pairs", "idle")}
-    return {**together(parts), **both, **({"why": "; ".join(whys)} if whys else {})}
+    return {**together(parts), **both, **({"why": "; ".join(reasons)} if reasons else {})}
 
 
 def _joined(parts: Sequence[Evidence], name: str) -> list[Any]:

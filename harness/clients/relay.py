@@ -47,15 +47,15 @@ class Door:
 
     def __init__(self, listening: socket.socket, home: str, node: str) -> None:
         self.socket, self.home, self.node = listening, home, node
-        self.to: list[Any] = []  # the node's address as a getaddrinfo entry; [] if the name does not resolve
+        self.upstream: list[Any] = []  # the node's address as a getaddrinfo entry; [] if the name does not resolve
         self.streams: set[Stream] = set()
         self.open = True  # False while the node refuses connections: the listener then refuses too
         self.spare: socket.socket | None = None  # the connection that found the node up again, kept for the next client
 
-    def is_of(self, pairs: Iterable[Sequence[str]]) -> bool:
+    def is_covered_by(self, pairs: Iterable[Sequence[str]]) -> bool:
         """Return True if any of the pairs covers this listener."""
-        whose = (ALL, clients_of(self.home))
-        return any((a in whose and b == self.node) or (b in whose and a == self.node) for a, b in pairs)
+        groups = (ALL, clients_of(self.home))
+        return any((a in groups and b == self.node) or (b in groups and a == self.node) for a, b in pairs)
 
 
 class Relay:
@@ -63,250 +63,250 @@ class Relay:
 
     def __init__(self, doors: socket.socket, silence_s: float) -> None:
         self.poll = select.epoll()
-        self.silence_s, self.heard, self.lapsed = silence_s, time.monotonic(), False
-        self.doors: dict[int, Door] = {}
-        self.cut: set[tuple[str, str]] = set()
+        self.silence_s, self.last_command_at, self.lapsed = silence_s, time.monotonic(), False
+        self.listeners: dict[int, Door] = {}
+        self.blocked: set[tuple[str, str]] = set()
         doors.setblocking(False)
-        self._new, self._commands = doors, b""
-        self._turns: dict[int, Callable[[int], None]] = {}
+        self._listener_channel, self._commands = doors, b""
+        self._handlers: dict[int, Callable[[int], None]] = {}
         self._filtered: dict[socket.socket, tuple[Way, int]] = {}  # blocked socket -> (direction, drop count when it was blocked)
         self._counts: Counter[Way] = Counter()
         self._probes: set[Any] = set()  # source addresses of the relay's own probes
-        self._due: list[tuple[float, int, Callable[[], None]]] = []
-        self._number = 0
+        self._timers: list[tuple[float, int, Callable[[], None]]] = []
+        self._timer_count = 0
 
     def serve(self) -> None:
         """Run the event loop until stdin closes."""
-        self._watch(self._new, IN, self._hear)
+        self._watch(self._listener_channel, IN, self._receive_listeners)
         self.poll.register(0, IN)
-        self._turns[0] = self._command
+        self._handlers[0] = self._read_commands
         while True:
             now = time.monotonic()
-            while self._due and self._due[0][0] <= now:
-                heapq.heappop(self._due)[2]()
-            if self.cut and now - self.heard > self.silence_s:
+            while self._timers and self._timers[0][0] <= now:
+                heapq.heappop(self._timers)[2]()
+            if self.blocked and now - self.last_command_at > self.silence_s:
                 self.lapsed = True
-                self._set(())
-            for fd, events in self.poll.poll(min(max(0.0, self._due[0][0] - now), 1.0) if self._due else 1.0):
-                if (turn := self._turns.get(fd)) is not None:  # None if an earlier event of this batch closed the socket
-                    turn(events)
+                self._set_blocked(())
+            for fd, events in self.poll.poll(min(max(0.0, self._timers[0][0] - now), 1.0) if self._timers else 1.0):
+                if (handler := self._handlers.get(fd)) is not None:  # None if an earlier event of this batch closed the socket
+                    handler(events)
 
-    def _watch(self, its: socket.socket, events: int, turn: Callable[[int], None]) -> None:
-        self.poll.register(its, events)
-        self._turns[its.fileno()] = turn
+    def _watch(self, sock: socket.socket, events: int, handler: Callable[[int], None]) -> None:
+        self.poll.register(sock, events)
+        self._handlers[sock.fileno()] = handler
 
-    def _forget(self, its: socket.socket) -> None:
+    def _forget(self, sock: socket.socket) -> None:
         """Stop tracking a socket that is about to be closed, and keep its count of dropped packets."""
-        if its in self._filtered:
-            way, before = self._filtered.pop(its)
-            self._counts[way] += dropped(its) - before
-        self._turns.pop(its.fileno(), None)
+        if sock in self._filtered:
+            direction, before = self._filtered.pop(sock)
+            self._counts[direction] += dropped(sock) - before
+        self._handlers.pop(sock.fileno(), None)
 
-    def _later(self, after_s: float, what: Callable[[], None]) -> None:
-        self._number += 1
-        heapq.heappush(self._due, (time.monotonic() + after_s, self._number, what))
+    def _call_later(self, after_s: float, callback: Callable[[], None]) -> None:
+        self._timer_count += 1
+        heapq.heappush(self._timers, (time.monotonic() + after_s, self._timer_count, callback))
 
     # listeners and connections
 
-    def _hear(self, events: int = IN) -> None:
+    def _receive_listeners(self, events: int = IN) -> None:
         """Receive new listeners from the harness, and address changes for existing ones."""
         while True:
             try:
-                data, fds, _, _ = socket.recv_fds(self._new, CHUNK, 1)
+                data, fds, _, _ = socket.recv_fds(self._listener_channel, CHUNK, 1)
             except BlockingIOError:
                 return
             if not data:  # the harness is gone; stdin will close too
-                self.poll.unregister(self._new)
+                self.poll.unregister(self._listener_channel)
                 return
-            told = json.loads(data)
+            message = json.loads(data)
             if fds:
                 listening = socket.socket(fileno=fds[0])
                 listening.setblocking(False)
-                door = self.doors[told["door"]] = Door(listening, told["home"], told["node"])
-                self._watch(listening, IN, partial(self._accept, door))
-                self._apply(door)
-            host, port = told["to"]
+                listener = self.listeners[message["door"]] = Door(listening, message["home"], message["node"])
+                self._watch(listening, IN, partial(self._accept, listener))
+                self._apply(listener)
+            host, port = message["to"]
             with contextlib.suppress(OSError):
-                self.doors[told["door"]].to = list(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0])
+                self.listeners[message["door"]].upstream = list(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0])
 
-    def _accept(self, door: Door, events: int) -> None:
-        self._hear()  # the node's address may have changed just before this connection was made
-        while door.open:
+    def _accept(self, listener: Door, events: int) -> None:
+        self._receive_listeners()  # the node's address may have changed just before this connection was made
+        while listener.open:
             try:
-                near, peer = door.socket.accept()
+                client_side, peer = listener.socket.accept()
             except OSError:
                 return
             if peer in self._probes:
                 self._probes.discard(peer)
-                near.close()
+                client_side.close()
                 continue
-            near.setblocking(False)
-            near.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            far, door.spare = door.spare or self._connect(door), None
-            stream = Stream(self.poll, near, far, partial(self._over, door))
-            door.streams.add(stream)
-            self._apply_to(door, stream, *self._lost(door))
-            self._watch(far, OUT, partial(self._connected, door, stream))
-            self._later(CONNECT_S, partial(self._give_up, door, stream))
+            client_side.setblocking(False)
+            client_side.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            node_side, listener.spare = listener.spare or self._connect(listener), None
+            stream = Stream(self.poll, client_side, node_side, partial(self._on_stream_closed, listener))
+            listener.streams.add(stream)
+            self._apply_to(listener, stream, *self._blocked_directions(listener))
+            self._watch(node_side, OUT, partial(self._on_connected, listener, stream))
+            self._call_later(CONNECT_S, partial(self._give_up, listener, stream))
 
-    def _connect(self, door: Door) -> socket.socket:
-        far = socket.socket(door.to[0] if door.to else socket.AF_INET)
-        far.setblocking(False)
-        far.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if door.to:
-            far.connect_ex(door.to[4])  # a failure shows up later as the epoll event FAILED
-        return far
+    def _connect(self, listener: Door) -> socket.socket:
+        node_side = socket.socket(listener.upstream[0] if listener.upstream else socket.AF_INET)
+        node_side.setblocking(False)
+        node_side.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if listener.upstream:
+            node_side.connect_ex(listener.upstream[4])  # a failure shows up later as the epoll event FAILED
+        return node_side
 
-    def _connected(self, door: Door, stream: Stream, events: int) -> None:
+    def _on_connected(self, listener: Door, stream: Stream, events: int) -> None:
         """Handle the result of connecting to the node: start forwarding, or refuse clients from now on."""
-        near, far = stream.near, stream.far
+        client_side, node_side = stream.near, stream.far
         if events & FAILED:
-            self._refuse(door)  # first, so that a client which connects again at once is refused
+            self._refuse(listener)  # first, so that a client which connects again at once is refused
             stream.end(reset=True)
-        elif is_connected(far.socket):
-            self.poll.modify(far.socket, IN)
-            self._turns[far.socket.fileno()] = far.turn
-            self._watch(near.socket, IN, near.turn)
+        elif is_connected(node_side.socket):
+            self.poll.modify(node_side.socket, IN)
+            self._handlers[node_side.socket.fileno()] = node_side.handle_events
+            self._watch(client_side.socket, IN, client_side.handle_events)
 
-    def _give_up(self, door: Door, stream: Stream) -> None:
+    def _give_up(self, listener: Door, stream: Stream) -> None:
         """Reset a connection that the node has not accepted in time. Keep waiting if the link is blocked."""
-        if stream in door.streams and not is_connected(stream.far.socket):
-            if any(self._lost(door)):
-                self._later(CONNECT_S, partial(self._give_up, door, stream))
+        if stream in listener.streams and not is_connected(stream.far.socket):
+            if any(self._blocked_directions(listener)):
+                self._call_later(CONNECT_S, partial(self._give_up, listener, stream))
             else:
                 stream.end(reset=True)
 
-    def _over(self, door: Door, stream: Stream) -> None:
-        door.streams.discard(stream)
+    def _on_stream_closed(self, listener: Door, stream: Stream) -> None:
+        listener.streams.discard(stream)
         for end in (stream.near, stream.far):
             self._forget(end.socket)
 
-    def _refuse(self, door: Door) -> None:
+    def _refuse(self, listener: Door) -> None:
         """Refuse clients as the node does, until it is up again. A refusal tells a client that nothing was sent; a reset does not."""
-        if door.open and not any(self._lost(door)):
-            door.open = False
-            self.poll.unregister(door.socket)
-            door.socket.shutdown(socket.SHUT_RD)  # it stops listening, and keeps its address
-            self._later(KNOCK_S, partial(self._knock, door))
+        if listener.open and not any(self._blocked_directions(listener)):
+            listener.open = False
+            self.poll.unregister(listener.socket)
+            listener.socket.shutdown(socket.SHUT_RD)  # it stops listening, and keeps its address
+            self._call_later(KNOCK_S, partial(self._retry_upstream, listener))
 
-    def _open(self, door: Door) -> None:
-        door.open = True
-        door.socket.listen(BACKLOG)
-        self.poll.register(door.socket, IN)
+    def _open(self, listener: Door) -> None:
+        listener.open = True
+        listener.socket.listen(BACKLOG)
+        self.poll.register(listener.socket, IN)
 
-    def _knock(self, door: Door) -> None:
+    def _retry_upstream(self, listener: Door) -> None:
         """Try to connect to the node, and reopen the listener if it is up again."""
-        if door.open:
+        if listener.open:
             return
-        far = self._connect(door)
+        node_side = self._connect(listener)
 
         def answered(events: int) -> None:
-            self.poll.unregister(far)
-            self._forget(far)
-            if door.open or events & FAILED:
-                far.close()
-                self._later(KNOCK_S, partial(self._knock, door))
+            self.poll.unregister(node_side)
+            self._forget(node_side)
+            if listener.open or events & FAILED:
+                node_side.close()
+                self._call_later(KNOCK_S, partial(self._retry_upstream, listener))
                 return
-            door.spare = far  # reuse it for the next client, so the node sees no unused connection
-            self._later(SPARE_S, partial(self._drop_spare, door, far))
-            self._open(door)
+            listener.spare = node_side  # reuse it for the next client, so the node sees no unused connection
+            self._call_later(SPARE_S, partial(self._drop_spare, listener, node_side))
+            self._open(listener)
 
-        self._watch(far, OUT, answered)
+        self._watch(node_side, OUT, answered)
 
-    def _drop_spare(self, door: Door, far: socket.socket) -> None:
-        if door.spare is far:
-            door.spare = None
-            far.close()
+    def _drop_spare(self, listener: Door, node_side: socket.socket) -> None:
+        if listener.spare is node_side:
+            listener.spare = None
+            node_side.close()
 
     # partitions
 
-    def _lost(self, door: Door) -> tuple[bool, bool]:
+    def _blocked_directions(self, listener: Door) -> tuple[bool, bool]:
         """Return whether requests through this listener are blocked, and whether responses are."""
-        whose = (ALL, clients_of(door.home))
-        return any((each, door.node) in self.cut for each in whose), any((door.node, each) in self.cut for each in whose)
+        groups = (ALL, clients_of(listener.home))
+        return any((each, listener.node) in self.blocked for each in groups), any((listener.node, each) in self.blocked for each in groups)
 
-    def _set(self, pairs: Iterable[Sequence[str]]) -> None:
+    def _set_blocked(self, pairs: Iterable[Sequence[str]]) -> None:
         """Replace the set of blocked pairs."""
-        self.cut = {(source, destination) for source, destination in pairs}
-        for door in self.doors.values():
-            self._apply(door)
+        self.blocked = {(source, destination) for source, destination in pairs}
+        for listener in self.listeners.values():
+            self._apply(listener)
 
-    def _apply(self, door: Door) -> None:
-        requests, answers = self._lost(door)
-        self._filter(door.socket, (door.home, door.node, "requests" if requests else "answers"), requests or answers)
-        if (requests or answers) and not door.open:  # a refusal could not cross a blocked link
-            self._open(door)
-        for stream in door.streams:
-            self._apply_to(door, stream, requests, answers)
+    def _apply(self, listener: Door) -> None:
+        requests, answers = self._blocked_directions(listener)
+        self._filter(listener.socket, (listener.home, listener.node, "requests" if requests else "answers"), requests or answers)
+        if (requests or answers) and not listener.open:  # a refusal could not cross a blocked link
+            self._open(listener)
+        for stream in listener.streams:
+            self._apply_to(listener, stream, requests, answers)
 
-    def _apply_to(self, door: Door, stream: Stream, requests: bool, answers: bool) -> None:
-        self._filter(stream.near.socket, (door.home, door.node, "requests"), requests)
-        self._filter(stream.far.socket, (door.home, door.node, "answers"), answers)
+    def _apply_to(self, listener: Door, stream: Stream, requests: bool, answers: bool) -> None:
+        self._filter(stream.near.socket, (listener.home, listener.node, "requests"), requests)
+        self._filter(stream.far.socket, (listener.home, listener.node, "answers"), answers)
 
-    def _filter(self, its: socket.socket, way: Way, lost: bool) -> None:
-        if lost and its not in self._filtered:
-            self._filtered[its] = (way, dropped(its))
-            its.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 0)
-            drop(its)
-        elif not lost and its in self._filtered:
-            way, before = self._filtered.pop(its)
-            self._counts[way] += dropped(its) - before
-            let_through(its)
+    def _filter(self, sock: socket.socket, direction: Way, blocked: bool) -> None:
+        if blocked and sock not in self._filtered:
+            self._filtered[sock] = (direction, dropped(sock))
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 0)
+            drop(sock)
+        elif not blocked and sock in self._filtered:
+            direction, before = self._filtered.pop(sock)
+            self._counts[direction] += dropped(sock) - before
+            let_through(sock)
             # Use keepalives to find out whether the peer is still there: its RST may have been dropped.
             for option, value in ((socket.TCP_KEEPIDLE, 1), (socket.TCP_KEEPINTVL, 1), (socket.TCP_KEEPCNT, 5)):
-                its.setsockopt(socket.IPPROTO_TCP, option, value)
-            its.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+                sock.setsockopt(socket.IPPROTO_TCP, option, value)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
 
     # commands
 
-    def _command(self, events: int) -> None:
+    def _read_commands(self, events: int) -> None:
         data = os.read(0, CHUNK)
         if not data:
             os._exit(0)
-        self.heard = time.monotonic()
+        self.last_command_at = time.monotonic()
         *lines, self._commands = (self._commands + data).split(b"\n")
         for line in lines:
-            asked = json.loads(line)
-            if asked["do"] == "cut":
-                self._hear()
-                self._set(asked["pairs"])
-                self._prove(asked["id"], asked["prove"])
-            elif asked["do"] == "counts":
+            command = json.loads(line)
+            if command["do"] == "cut":
+                self._receive_listeners()
+                self._set_blocked(command["pairs"])
+                self._probe(command["id"], command["prove"])
+            elif command["do"] == "counts":
                 counts = Counter(self._counts)
-                for its, (way, before) in self._filtered.items():
-                    counts[way] += dropped(its) - before
-                self._answer(asked["id"], counts=[[*way, count] for way, count in counts.items()])
+                for sock, (direction, before) in self._filtered.items():
+                    counts[direction] += dropped(sock) - before
+                self._answer(command["id"], counts=[[*direction, count] for direction, count in counts.items()])
 
-    def _prove(self, number: int, pairs: Sequence[Sequence[str]]) -> None:
+    def _probe(self, number: int, pairs: Sequence[Sequence[str]]) -> None:
         """Probe each open listener of these pairs and reply with the result. A connection must succeed exactly if its link is open."""
         probes: list[tuple[Door, bool, socket.socket]] = []
-        for door in self.doors.values():
-            if door.open and door.is_of(pairs):
-                its = socket.socket()
-                its.setblocking(False)
-                its.connect_ex(door.socket.getsockname())
-                self._probes.add(its.getsockname())
-                probes.append((door, any(self._lost(door)), its))
-        cut = any(lost for _, lost, _ in probes)
+        for listener in self.listeners.values():
+            if listener.open and listener.is_covered_by(pairs):
+                sock = socket.socket()
+                sock.setblocking(False)
+                sock.connect_ex(listener.socket.getsockname())
+                self._probes.add(sock.getsockname())
+                probes.append((listener, any(self._blocked_directions(listener)), sock))
+        cut = any(blocked for _, blocked, _ in probes)
         deadline = time.monotonic() + (ABSENT_S if cut else ARRIVE_S)
 
-        def look() -> None:
-            if probes and time.monotonic() < deadline and (cut or not all(is_connected(its) for _, _, its in probes)):
-                self._later(LOOK_S, look)
+        def poll_probes() -> None:
+            if probes and time.monotonic() < deadline and (cut or not all(is_connected(sock) for _, _, sock in probes)):
+                self._call_later(LOOK_S, poll_probes)
                 return
             wrong = []
-            for door, lost, its in probes:
-                if (arrived := is_connected(its)) == lost:
-                    wrong.append([door.home, door.node])
+            for listener, blocked, sock in probes:
+                if (arrived := is_connected(sock)) == blocked:
+                    wrong.append([listener.home, listener.node])
                 if not arrived:
-                    self._probes.discard(its.getsockname())
-                if lost and door.socket in self._filtered:  # the probe itself does not count
-                    way, before = self._filtered[door.socket]
-                    self._filtered[door.socket] = (way, before + 1)
-                its.close()
-            self._answer(number, wrong=wrong, tried=[[door.home, door.node] for door, _, _ in probes])
+                    self._probes.discard(sock.getsockname())
+                if blocked and listener.socket in self._filtered:  # the probe itself does not count
+                    direction, before = self._filtered[listener.socket]
+                    self._filtered[listener.socket] = (direction, before + 1)
+                sock.close()
+            self._answer(number, wrong=wrong, tried=[[listener.home, listener.node] for listener, _, _ in probes])
 
-        look()
+        poll_probes()
 
     def _answer(self, number: int, **answer: Any) -> None:
         """Reply to a command. `lapsed` in the reply means that earlier blocks were lifted because the harness was silent."""

@@ -55,14 +55,14 @@ class ClientSide:
     def __init__(self, emit: Emit, silence_s: float | None = None) -> None:
         self.emit, self.silence_s = emit, silence_s or min(stretch(SILENCE_S), MAX_SILENCE_S)
         self._link = AgentLink()
-        self._new: socket.socket | None = None  # sends new listeners to the relay; None while there is no relay
+        self._listener_channel: socket.socket | None = None  # sends new listeners to the relay; None while there is no relay
         # (clients' node, node, port) -> (listener id, listener address, upstream address)
-        self._doors: dict[tuple[str, str, int], tuple[int, tuple[str, int], tuple[str, int]]] = {}
+        self._listeners: dict[tuple[str, str, int], tuple[int, tuple[str, int], tuple[str, int]]] = {}
         self._address = f"127.{random.randint(64, 250)}.{random.randint(1, 250)}.{random.randint(1, 250)}"
-        self._making = threading.Lock()  # clients may be threads
-        self._changing = asyncio.Lock()
-        self._cuts: dict[str, _Cut] = {}
-        self._ended: dict[str, str] = {}  # fault id -> why its partition ended early
+        self._listeners_lock = threading.Lock()  # clients may be threads
+        self._partitions_lock = asyncio.Lock()
+        self._partitions: dict[str, _Cut] = {}
+        self._ended_early: dict[str, str] = {}  # fault id -> why its partition ended early
         self._watcher: asyncio.Task[None] | None = None
 
     async def open(self) -> None:
@@ -72,9 +72,9 @@ class ClientSide:
         argv = [sys.executable, "-I", "-u", "-m", "splitbrain.harness.clients.relay", str(theirs.fileno()), str(self.silence_s)]
         with theirs:
             await link.start(argv, keep=[theirs.fileno()])
-        with self._making:
-            self._link, self._new = link, ours
-            self._doors.clear()
+        with self._listeners_lock:
+            self._link, self._listener_channel = link, ours
+            self._listeners.clear()
         self._watcher = asyncio.create_task(self._watch(link))
 
     async def close(self) -> None:
@@ -82,16 +82,16 @@ class ClientSide:
         if self._watcher is not None:
             self._watcher.cancel()
         await self._link.close()
-        if self._new is not None:
-            self._new.close()
+        if self._listener_channel is not None:
+            self._listener_channel.close()
 
     async def _watch(self, link: AgentLink) -> None:
         """Replace a relay that has died."""
         await link.gone.wait()
-        with self._making:
-            if self._new is not None:
-                self._new.close()
-            self._new = None
+        with self._listeners_lock:
+            if self._listener_channel is not None:
+                self._listener_channel.close()
+            self._listener_channel = None
         self._end_early(LOST)
         self.emit("client-relay-lost", {"says": LOST})
         await link.close()
@@ -99,7 +99,7 @@ class ClientSide:
             await self.open()
 
     def _end_early(self, why: str) -> None:
-        self._ended.update(dict.fromkeys(self._cuts, why))
+        self._ended_early.update(dict.fromkeys(self._partitions, why))
 
     def site(self, site: Any, home: str) -> Any:
         """Return the site for a client that belongs to the node `home`."""
@@ -110,50 +110,50 @@ class ClientSide:
 
         Raise ConnectionRefusedError while there is no relay.
         """
-        with self._making:
-            if self._new is None:
+        with self._listeners_lock:
+            if self._listener_channel is None:
                 raise ConnectionRefusedError("not sent: the relay of this run's clients is being replaced")
-            number, address, known = self._doors.get((home, node, port), (0, ("", 0), ("", 0)))
+            number, address, known = self._listeners.get((home, node, port), (0, ("", 0), ("", 0)))
             if known == to:
                 return address
-            told = {"home": home, "node": node, "to": to}
+            message = {"home": home, "node": node, "to": to}
             if number:
-                self._new.send(json.dumps({**told, "door": number}).encode())
+                self._listener_channel.send(json.dumps({**message, "door": number}).encode())
             else:
-                number = len(self._doors) + 1
-                with _listening(self._address) as door:
-                    address = door.getsockname()
-                    socket.send_fds(self._new, [json.dumps({**told, "door": number}).encode()], [door.fileno()])
-            self._doors[home, node, port] = (number, address, to)
+                number = len(self._listeners) + 1
+                with _listening(self._address) as listener:
+                    address = listener.getsockname()
+                    socket.send_fds(self._listener_channel, [json.dumps({**message, "door": number}).encode()], [listener.fileno()])
+            self._listeners[home, node, port] = (number, address, to)
             return address
 
     # partitions
 
     @property
-    def tokens(self) -> list[str]:
+    def fault_ids(self) -> list[str]:
         """The ids of the faults whose partitions are active."""
-        return list(self._cuts)
+        return list(self._partitions)
 
     def traces(self) -> list[str]:
         """Describe the blocked links."""
-        return [f"{source} cannot reach {destination}" for source, destination in sorted(self._wanted())]
+        return [f"{source} cannot reach {destination}" for source, destination in sorted(self._blocked_pairs())]
 
-    def _wanted(self) -> set[Pair]:
-        return {pair for cut in self._cuts.values() for pair in cut.pairs}
+    def _blocked_pairs(self) -> set[Pair]:
+        return {pair for cut in self._partitions.values() for pair in cut.pairs}
 
-    async def _ask(self, do: str, **fields: Any) -> dict[str, Any]:
+    async def _request(self, do: str, **fields: Any) -> dict[str, Any]:
         """Send a command to the relay and return its reply. Raise `AgentGone` if the relay has died."""
         answer = await self._link.call(do, **fields)
         if answer["lapsed"]:
             self._end_early(LAPSED)
         return answer
 
-    async def _dropped(self) -> Counter[Pair]:
+    async def _drop_counts(self) -> Counter[Pair]:
         """Return the packets dropped per pair since the relay started. Pairs that name all clients hold the sum over all nodes' clients."""
         found: Counter[Pair] = Counter()
-        for home, node, what, count in (await self._ask("counts"))["counts"]:
-            for whose in (ALL, clients_of(home)):
-                found[(whose, node) if what == "requests" else (node, whose)] += count
+        for home, node, what, count in (await self._request("counts"))["counts"]:
+            for group in (ALL, clients_of(home)):
+                found[(group, node) if what == "requests" else (node, group)] += count
         return found
 
     async def cut(self, token: str, pairs: Sequence[Pair], begun: asyncio.Event | None = None) -> Evidence:
@@ -161,42 +161,44 @@ class ClientSide:
 
         `begun` is set as soon as the links are blocked, before the probe has finished.
         """
-        async with self._changing:
+        async with self._partitions_lock:
             start = time.monotonic()
             try:
-                self._cuts[token] = _Cut(tuple(pairs), start, await self._dropped())
-                proving = asyncio.ensure_future(self._ask("cut", pairs=sorted(self._wanted()), prove=list(pairs)))
+                self._partitions[token] = _Cut(tuple(pairs), start, await self._drop_counts())
+                probe_task = asyncio.ensure_future(self._request("cut", pairs=sorted(self._blocked_pairs()), prove=list(pairs)))
                 if begun is not None:
-                    await self._ask("counts")  # the relay replies in order, so the links are blocked by then
+                    await self._request("counts")  # the relay replies in order, so the links are blocked by then
                     begun.set()
-                proof = await proving
+                proof = await probe_task
             except (AgentGone, Refused) as error:
                 raise LostError(f"{LOST}: {error}", "no client is cut off", "run again") from error
             took_ms = round((time.monotonic() - start) * 1e3, 2)
-            shown = [{"src": a, "dst": b, "in_place": not _among((a, b), proof["wrong"]), "proof": _proof((a, b), proof)} for a, b in pairs]
-            leaks = [f"{pair['src']} still reach {pair['dst']}" for pair in shown if not pair["in_place"]]
-            evidence: Evidence = {"mechanism": NAME, "in_place": not leaks, "pairs": shown, "took_ms": took_ms}
+            pair_reports = [
+                {"src": a, "dst": b, "in_place": not _among((a, b), proof["wrong"]), "proof": _proof((a, b), proof)} for a, b in pairs
+            ]
+            leaks = [f"{pair['src']} still reach {pair['dst']}" for pair in pair_reports if not pair["in_place"]]
+            evidence: Evidence = {"mechanism": NAME, "in_place": not leaks, "pairs": pair_reports, "took_ms": took_ms}
             return {**evidence, "why": "; ".join(leaks)} if leaks else evidence
 
     async def undo(self, token: str) -> Evidence:
         """Lift a fault's partition. It counts as exercised if requests of the run's clients, or responses to them, were dropped."""
-        async with self._changing:
-            if token not in self._cuts:
+        async with self._partitions_lock:
+            if token not in self._partitions:
                 return {"exercised": False, "in_place": True}
-            cut, counts, wrong = self._cuts[token], Counter[Pair](), []
+            cut, counts, wrong = self._partitions[token], Counter[Pair](), []
             with contextlib.suppress(AgentGone, Refused):  # without a relay nothing is blocked
-                counts = await self._dropped()
-                del self._cuts[token]
-                freed = [pair for pair in cut.pairs if pair not in self._wanted()]
-                wrong = (await self._ask("cut", pairs=sorted(self._wanted()), prove=freed))["wrong"]
-            self._cuts.pop(token, None)
-            early = self._ended.pop(token, "")
-            shown = [{"src": a, "dst": b, "dropped": max(0, counts[a, b] - cut.base.get((a, b), 0))} for a, b in cut.pairs]
+                counts = await self._drop_counts()
+                del self._partitions[token]
+                freed = [pair for pair in cut.pairs if pair not in self._blocked_pairs()]
+                wrong = (await self._request("cut", pairs=sorted(self._blocked_pairs()), prove=freed))["wrong"]
+            self._partitions.pop(token, None)
+            early = self._ended_early.pop(token, "")
+            pair_reports = [{"src": a, "dst": b, "dropped": max(0, counts[a, b] - cut.base.get((a, b), 0))} for a, b in cut.pairs]
             evidence: Evidence = {
-                "exercised": not early and any(pair["dropped"] for pair in shown),
+                "exercised": not early and any(pair["dropped"] for pair in pair_reports),
                 "in_place": not wrong,
-                "pairs": shown,
-                "idle": [[pair["src"], pair["dst"]] for pair in shown if not pair["dropped"]],
+                "pairs": pair_reports,
+                "idle": [[pair["src"], pair["dst"]] for pair in pair_reports if not pair["dropped"]],
                 "lasted_s": round(time.monotonic() - cut.since, 3),
             }
             why = early or "; ".join(f"clients of {home} still do not reach {node}" for home, node in wrong)
@@ -207,14 +209,14 @@ class _Behind:
     """A wrapper around a site that routes node endpoints through the relay."""
 
     def __init__(self, site: Any, side: ClientSide, home: str) -> None:
-        self._site, self._side, self._home = site, side, home
+        self._site, self._relay, self._home = site, side, home
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._site, name)
 
     def endpoint(self, node: Node, port: int) -> tuple[str, int]:
         """Return the relay address of this port for this client."""
-        return self._side.endpoint(self._home, node.name, port, self._site.endpoint(node, port))
+        return self._relay.endpoint(self._home, node.name, port, self._site.endpoint(node, port))
 
 
 def _listening(address: str) -> socket.socket:
@@ -226,10 +228,10 @@ def _listening(address: str) -> socket.socket:
             return socket.create_server(at, backlog=BACKLOG)
 
 
-def _among(pair: Pair, doors: Sequence[Sequence[str]]) -> bool:
+def _among(pair: Pair, listeners: Sequence[Sequence[str]]) -> bool:
     """Return True if any of these listeners, given as (the clients' node, node), belongs to the pair."""
-    whose, node = pair if is_clients(pair[0]) else pair[::-1]
-    return any(there == node and home_of(whose) in ("", home) for home, there in doors)
+    group, node = pair if is_clients(pair[0]) else pair[::-1]
+    return any(there == node and home_of(group) in ("", home) for home, there in listeners)
 
 
 def _proof(pair: Pair, proof: Mapping[str, Any]) -> str:

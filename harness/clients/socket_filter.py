@@ -32,23 +32,23 @@ def let_through(its: socket.socket) -> None:
 
 def dropped(its: socket.socket) -> int:
     """Return the number of packets dropped so far. Raise OSError if Linux does not count them."""
-    figures = its.getsockopt(socket.SOL_SOCKET, SO_MEMINFO, 4 * FIGURES)
-    return int(struct.unpack(f"{FIGURES}I", figures)[DROPS])
+    meminfo = its.getsockopt(socket.SOL_SOCKET, SO_MEMINFO, 4 * FIGURES)
+    return int(struct.unpack(f"{FIGURES}I", meminfo)[DROPS])
 
 
 def why_not() -> str:
     """Try the filter on a loopback connection. Return why it does not work on this machine, or "" if it does."""
     try:
-        with socket.create_server(("127.0.0.1", 0)) as door, socket.create_connection(door.getsockname(), 1.0) as near:
-            far, _ = door.accept()
-            with far:
-                before = dropped(far)
-                drop(far)
-                near.send(b"?")
-                far.settimeout(0.02)
+        with socket.create_server(("127.0.0.1", 0)) as listener, socket.create_connection(listener.getsockname(), 1.0) as sender:
+            receiver, _ = listener.accept()
+            with receiver:
+                before = dropped(receiver)
+                drop(receiver)
+                sender.send(b"?")
+                receiver.settimeout(0.02)
                 with contextlib.suppress(TimeoutError):
-                    far.recv(1)
+                    receiver.recv(1)
                     return "the kernel ignores socket filters"
-                return "" if dropped(far) > before else "the kernel does not count what socket filters drop"
+                return "" if dropped(receiver) > before else "the kernel does not count what socket filters drop"
     except OSError as error:
         return f"the kernel refuses socket filters: {error.strerror or error}"

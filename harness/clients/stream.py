@@ -20,15 +20,15 @@ _RESET = struct.pack("ii", 1, 0)  # SO_LINGER: close with an RST
 class End:
     """One of a stream's two sockets, with its send buffer."""
 
-    __slots__ = ("ended", "gone", "other", "socket", "stream", "waiting")
+    __slots__ = ("at_eof", "hung_up", "other", "socket", "stream", "unsent")
 
     def __init__(self, stream: Stream, its: socket.socket) -> None:
         self.stream, self.socket = stream, its
         self.other = self
-        self.waiting = b""  # bytes that the socket could not take yet
-        self.ended = self.gone = False  # ended: EOF was read; gone: closed in both directions
+        self.unsent = b""  # bytes that the socket could not take yet
+        self.at_eof = self.hung_up = False  # ended: EOF was read; gone: closed in both directions
 
-    def turn(self, events: int) -> None:
+    def handle_events(self, events: int) -> None:
         """Handle the socket's epoll events."""
         try:
             if events & OUT:
@@ -41,44 +41,44 @@ class End:
             self.stream.end(reset=True)
 
     def _read(self) -> None:
-        if self.ended:  # closed in both directions: epoll would report that again and again
-            if not self.gone:
-                self.gone = True
+        if self.at_eof:  # closed in both directions: epoll would report that again and again
+            if not self.hung_up:
+                self.hung_up = True
                 self.stream.poll.unregister(self.socket)
             return
         data, other = self.socket.recv(CHUNK), self.other
         if not data:
-            self.ended = True
-            self._ask()
+            self.at_eof = True
+            self._update_events()
             other.finish()
             return
-        if not other.waiting:
+        if not other.unsent:
             with contextlib.suppress(BlockingIOError):
                 sent = other.socket.send(data)
                 if sent == len(data):
                     return
                 data = data[sent:]
-        other.waiting += data
-        other._ask()
-        self._ask()
+        other.unsent += data
+        other._update_events()
+        self._update_events()
 
     def _flush(self) -> None:
-        if self.waiting:
-            self.waiting = self.waiting[self.socket.send(self.waiting) :]
-        if not self.waiting:
-            self._ask()
-            self.other._ask()
+        if self.unsent:
+            self.unsent = self.unsent[self.socket.send(self.unsent) :]
+        if not self.unsent:
+            self._update_events()
+            self.other._update_events()
             self.finish()
 
-    def _ask(self) -> None:
+    def _update_events(self) -> None:
         """Update the epoll mask. A socket is not read while the other one has unsent bytes."""
-        if not self.gone:
-            self.stream.poll.modify(self.socket, (0 if self.ended or self.other.waiting else IN) | (OUT if self.waiting else 0))
+        if not self.hung_up:
+            self.stream.poll.modify(self.socket, (0 if self.at_eof or self.other.unsent else IN) | (OUT if self.unsent else 0))
 
     def finish(self) -> None:
         """Forward EOF to this socket once the other one has reached EOF and all its bytes have been sent."""
-        if self.other.ended and not self.waiting:
-            if self.ended:
+        if self.other.at_eof and not self.unsent:
+            if self.at_eof:
                 self.stream.end()
             else:
                 self.socket.shutdown(socket.SHUT_WR)

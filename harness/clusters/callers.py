@@ -26,7 +26,7 @@ class Callers:
     def __init__(self, run: str) -> None:
         self.run = run
         self.known: dict[str, str] = {}  # pid -> node of earlier callers, which are tried first
-        self.kernel_tells = False  # once inet_diag has worked, its "no such socket" can be trusted
+        self.has_inet_diag = False  # once inet_diag has worked, its "no such socket" can be trusted
 
     def node(self, peer: End, us: End) -> str | None:
         """Return the node whose process owns the socket at `peer` that is connected to `us`.
@@ -37,24 +37,24 @@ class Callers:
         others = (name for name in os.listdir("/proc") if name.isdigit() and name not in self.known)
         for pid in [*self.known, *others] if inode else ():
             with contextlib.suppress(OSError):
-                if (marks := _environ(pid)).get(RUN_MARK) == self.run and _owns(pid, inode):
-                    self.known[pid] = marks.get(NODE_MARK, "")
+                if (environ := _environ(pid)).get(RUN_MARK) == self.run and _owns(pid, inode):
+                    self.known[pid] = environ.get(NODE_MARK, "")
                     return self.known[pid]
         return "" if inode and self._inode(peer, us) else None  # closed during the search
 
     def _inode(self, peer: End, us: End) -> int:
         inode = asked(peer, us)
-        self.kernel_tells = self.kernel_tells or bool(inode)
-        return inode if self.kernel_tells else listed(peer, us)
+        self.has_inet_diag = self.has_inet_diag or bool(inode)
+        return inode if self.has_inet_diag else listed(peer, us)
 
 
 def asked(peer: End, us: End) -> int:
     """Return a socket's inode from inet_diag, or 0 if there is no such socket or inet_diag is unsupported."""
     ends = struct.pack("!HH4s12x4s12x4x8s", peer[1], us[1], socket.inet_aton(peer[0]), socket.inet_aton(us[0]), NO_COOKIE)
-    question = struct.pack("=BBxxI", socket.AF_INET, socket.IPPROTO_TCP, ANY_STATE) + ends
-    with contextlib.suppress(OSError), socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, SOCK_DIAG) as kernel:
-        kernel.send(struct.pack("=IHHII", HEADER + len(question), BY_FAMILY, REQUEST, 0, 0) + question)
-        answer = kernel.recv(4096)
+    request = struct.pack("=BBxxI", socket.AF_INET, socket.IPPROTO_TCP, ANY_STATE) + ends
+    with contextlib.suppress(OSError), socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, SOCK_DIAG) as netlink:
+        netlink.send(struct.pack("=IHHII", HEADER + len(request), BY_FAMILY, REQUEST, 0, 0) + request)
+        answer = netlink.recv(4096)
         if struct.unpack_from("=H", answer, 4)[0] == BY_FAMILY:
             return int(struct.unpack_from("=I", answer, INODE)[0])
     return 0

@@ -59,30 +59,32 @@ def run_here(
         )
     except (OSError, subprocess.SubprocessError) as error:
         return Completed(127, "", str(error))
-    with process, selectors.DefaultSelector() as waiting:
-        said: dict[Any, bytes] = {process.stdout: b"", process.stderr: b""}
-        for each in said:
-            waiting.register(each, selectors.EVENT_READ)
-        deadline, late = time.monotonic() + limit_s, False
+    with process, selectors.DefaultSelector() as selector:
+        output: dict[Any, bytes] = {process.stdout: b"", process.stderr: b""}
+        for each in output:
+            selector.register(each, selectors.EVENT_READ)
+        deadline, timed_out = time.monotonic() + limit_s, False
         while True:
-            over = process.poll() is not None  # check before the last read: a background process may keep the pipes open
-            ready = waiting.select(LOOK_S if waiting.get_map() else 0)
+            exited = process.poll() is not None  # check before the last read: a background process may keep the pipes open
+            ready = selector.select(LOOK_S if selector.get_map() else 0)
             for key, _ in ready:
                 if data := os.read(key.fd, 1 << 16):
-                    said[key.fileobj] = (said[key.fileobj] + data)[-MOST:]
+                    output[key.fileobj] = (output[key.fileobj] + data)[-MOST:]
                 else:
-                    waiting.unregister(key.fileobj)
-            if over and not ready:
+                    selector.unregister(key.fileobj)
+            if exited and not ready:
                 break
-            if not ready and not waiting.get_map():
+            if not ready and not selector.get_map():
                 time.sleep(LOOK_S)
-            if not over and (stop.is_set() or time.monotonic() > deadline):
-                late = True
+            if not exited and (stop.is_set() or time.monotonic() > deadline):
+                timed_out = True
                 with contextlib.suppress(ProcessLookupError):
                     os.killpg(process.pid, signal.SIGKILL)
                 process.wait()
-    out, err = (data.decode(errors="replace") for data in said.values())
-    return Completed(TOO_LATE, out, f"{err}no end within {limit_s:g} s") if late else Completed(exit_code(process.returncode), out, err)
+    out, err = (data.decode(errors="replace") for data in output.values())
+    return (
+        Completed(TOO_LATE, out, f"{err}no end within {limit_s:g} s") if timed_out else Completed(exit_code(process.returncode), out, err)
+    )
 
 
 def exit_code(code: int) -> int:

@@ -50,17 +50,17 @@ def offers(target: Target, attached: bool, how: str, ready: Callable[[Target], b
 
     `ready(other)` tells whether the other version's programs or image exist, and `how` describes the mechanism.
     """
-    theirs = "attached containers belong to their owner, so their version is not changed"
+    why_attached = "attached containers belong to their owner, so their version is not changed"
     versions = [version for version in target.versions if version != target.opt.get("version")]
     missing = [version for version in versions if not attached and not ready(target.at(version))]
     if attached or not versions:
-        version = Mechanism("version", works=False, why=theirs if attached else f"{target.name} declares no other version")
+        version = Mechanism("version", works=False, why=why_attached if attached else f"{target.name} declares no other version")
     elif len(missing) == len(versions):
-        mend = f"splitbrain prepare {target.name} -o version={missing[0]}"
-        version = Mechanism("version", works=False, why=f"version {missing[0]} is not prepared", mend=mend)
+        fix = f"splitbrain prepare {target.name} -o version={missing[0]}"
+        version = Mechanism("version", works=False, why=f"version {missing[0]} is not prepared", mend=fix)
     else:
         version = Mechanism("version", how)
     if attached or target.membership() is None:
-        why = theirs if attached else f"{target.name} does not say how its members join and leave"
+        why = why_attached if attached else f"{target.name} does not say how its members join and leave"
         return [version, Mechanism("membership", works=False, why=why)]
     return [version, Mechanism("membership", "the target's own calls; the node's data removed")]

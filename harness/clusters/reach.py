@@ -21,15 +21,15 @@ class Reached:
     """A `Site` that supports only clients."""
 
     def __init__(self, nodes: Sequence[Node], options: Mapping[str, Any], ways: Ways, run_id: str = "") -> None:
-        self.nodes, self.options, self.run_id, self._ways = nodes, options, run_id, ways
+        self.nodes, self.options, self.run_id, self._lookup = nodes, options, run_id, ways
 
     def endpoint(self, node: Node, port: int) -> tuple[str, int]:
         """Return the address at which clients reach this port."""
-        return self._ways(node, port)
+        return self._lookup(node, port)
 
     def address(self, node: Node) -> str:
         """Return the node's address for clients."""
-        return self._ways(node, 0)[0]
+        return self._lookup(node, 0)[0]
 
     def _unknown(self, *_: Any) -> str:
         raise LookupError("these nodes are read-only: their files are unknown here")

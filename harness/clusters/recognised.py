@@ -41,8 +41,8 @@ def recognises(target: type[Target] | Target) -> bool:
 
 def instances_of(target: type[Target] | Target, seen: Mapping[str, Container]) -> dict[str, Instance]:
     """Return node -> the target's instance there, or {} if none serves clients, since helpers alone are not a system."""
-    told = {node: target.recognise(container) for node, container in seen.items()}
-    found = {node: instance for node, instance in told.items() if instance is not None}
+    detected = {node: target.recognise(container) for node, container in seen.items()}
+    found = {node: instance for node, instance in detected.items() if instance is not None}
     return found if any(instance.serves for instance in found.values()) else {}
 
 
@@ -94,8 +94,8 @@ def adopt(target: Target, instances: Mapping[str, Instance]) -> None:
     for instance in instances.values():
         for name, value in instance.options.items():
             if name not in declared:
-                seen = f"{target.name} recognises a value for the option {name!r}, which it does not have"
-                raise UsageError(seen, way_out=f'declare it: options = {{"{name}": sb.Option("", "...", secret=True)}}')
+                problem = f"{target.name} recognises a value for the option {name!r}, which it does not have"
+                raise UsageError(problem, way_out=f'declare it: options = {{"{name}": sb.Option("", "...", secret=True)}}')
             if found.get(name) == declared[name].default:
                 found[name] = value
     target.opt = found

@@ -37,11 +37,11 @@ class Relay:
 
     def __init__(self, run: str) -> None:
         self.callers = Callers(run)
-        self.cut: set[Pair] = set()
+        self.blocked: set[Pair] = set()
         self.streams = Streams()
-        self.open_now: dict[int, tuple[set[str], tuple[asyncio.StreamWriter, ...]]] = {}  # connections between nodes
+        self.connections: dict[int, tuple[set[str], tuple[asyncio.StreamWriter, ...]]] = {}  # connections between nodes
         # Keep these tasks alive: asyncio holds no reference to one that waits on a half-closed connection.
-        self.under_way: dict[int, asyncio.Task[None] | None] = {}
+        self.tasks: dict[int, asyncio.Task[None] | None] = {}
         self.changed = asyncio.Event()
         self.dropped: Counter[Pair] = Counter()
         self.servers: list[asyncio.Server] = []
@@ -54,30 +54,30 @@ class Relay:
         for name, node in nodes.items():
             for port in node["ports"]:
                 self.servers.append(await asyncio.start_server(self._accept(name, node["listen"], port), node["relay"], port))
-            echo = await asyncio.start_server(self._note, node["listen"], 0)
+            echo = await asyncio.start_server(self._receive_probe, node["listen"], 0)
             at = echo.sockets[0].getsockname()[1]
-            door = await asyncio.start_server(self._accept_probe(name, node["listen"], at), node["relay"], 0)
-            self.probes[name] = (node["relay"], door.sockets[0].getsockname()[1])
-            self.servers += [echo, door]
+            probe_server = await asyncio.start_server(self._accept_probe(name, node["listen"], at), node["relay"], 0)
+            self.probes[name] = (node["relay"], probe_server.sockets[0].getsockname()[1])
+            self.servers += [echo, probe_server]
 
     def _accept(self, to: str, listen: str, port: int) -> Any:
         async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             caller = self.callers.node(writer.get_extra_info("peername"), writer.get_extra_info("sockname"))
-            if caller is None and any(destination == to for _, destination in self.cut):
+            if caller is None and any(destination == to for _, destination in self.blocked):
                 writer.transport.abort()  # it sent data and closed at once, so it may be an isolated node
                 return
-            await self._join(caller or "", to, reader, writer, (listen, port))
+            await self._forward(caller or "", to, reader, writer, (listen, port))
 
         return accept
 
     def _accept_probe(self, to: str, listen: str, port: int) -> Any:
         async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             caller = (await reader.readline()).decode().strip()
-            await self._join(caller, to, reader, writer, (listen, port), counted=False)
+            await self._forward(caller, to, reader, writer, (listen, port), counted=False)
 
         return accept
 
-    async def _join(
+    async def _forward(
         self,
         caller: str,
         to: str,
@@ -87,7 +87,7 @@ class Relay:
         counted: bool = True,
     ) -> None:
         """Copy bytes both ways between a caller and a node. Each direction is blocked or delayed independently."""
-        if (caller, to) in self.cut and not await self._waits((caller, to), reader, int(counted)):
+        if (caller, to) in self.blocked and not await self._wait_for_heal((caller, to), reader, int(counted)):
             writer.transport.abort()
             return
         try:
@@ -97,44 +97,44 @@ class Relay:
             return
         self.serial += 1
         number = self.serial
-        self.under_way[number] = asyncio.current_task()
+        self.tasks[number] = asyncio.current_task()
         if counted and caller:
-            self.open_now[number] = ({caller, to}, (writer, far_writer))
+            self.connections[number] = ({caller, to}, (writer, far_writer))
         try:
             await asyncio.gather(
                 self._pump(reader, far_writer, (caller, to), counted), self._pump(far_reader, writer, (to, caller), counted)
             )
         finally:
-            self.open_now.pop(number, None)
-            del self.under_way[number]
+            self.connections.pop(number, None)
+            del self.tasks[number]
             writer.close()  # asyncio keeps a connection until it is closed, even if both directions have ended
             far_writer.close()
 
-    async def _waits(self, pair: Pair, reader: asyncio.StreamReader, held: int) -> bool:
+    async def _wait_for_heal(self, pair: Pair, reader: asyncio.StreamReader, held: int) -> bool:
         """Wait for the heal, and return False if the caller disconnects first.
 
         Isolated nodes reconnect often, and otherwise each of their connections would stay open until the heal.
         """
-        whole = asyncio.ensure_future(self._until_whole(pair, held))
+        unblocked = asyncio.ensure_future(self._wait_unblocked(pair, held))
         ended = asyncio.ensure_future(reader.readexactly(sys.maxsize))  # finishes only at EOF; cancelling keeps the buffered data
-        await asyncio.wait({whole, ended}, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait({unblocked, ended}, return_when=asyncio.FIRST_COMPLETED)
         stayed = not ended.done()
-        whole.cancel()
+        unblocked.cancel()
         ended.cancel()
-        await asyncio.gather(whole, ended, return_exceptions=True)
+        await asyncio.gather(unblocked, ended, return_exceptions=True)
         return stayed
 
     async def _pump(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, pair: Pair, counted: bool) -> None:
         """Copy one direction of a connection, queueing the bytes until they are due."""
-        waiting: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(WAITING)
-        sender = asyncio.ensure_future(self._send(waiting, writer, pair, counted))
+        queue: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(WAITING)
+        sender = asyncio.ensure_future(self._send(queue, writer, pair, counted))
         try:
             last = 0.0
             while not sender.done():
                 data = await reader.read(CHUNK)
                 # Jitter must not reorder a stream, so due times never decrease.
-                last = max(last, self.streams.due(pair, len(data), counted))
-                put = asyncio.ensure_future(waiting.put((last, data)))
+                last = max(last, self.streams.due_time(pair, len(data), counted))
+                put = asyncio.ensure_future(queue.put((last, data)))
                 await asyncio.wait({put, sender}, return_when=asyncio.FIRST_COMPLETED)
                 put.cancel()
                 if not data:
@@ -145,11 +145,11 @@ class Relay:
         finally:
             sender.cancel()
 
-    async def _send(self, waiting: asyncio.Queue[tuple[float, bytes]], writer: asyncio.StreamWriter, pair: Pair, counted: bool) -> None:
+    async def _send(self, queue: asyncio.Queue[tuple[float, bytes]], writer: asyncio.StreamWriter, pair: Pair, counted: bool) -> None:
         while True:
-            due, data = await waiting.get()
-            await self.streams.until(pair, due)
-            await self._until_whole(pair, len(data) if counted else 0)  # a partition also holds back EOF
+            due, data = await queue.get()
+            await self.streams.wait_until(pair, due)
+            await self._wait_unblocked(pair, len(data) if counted else 0)  # a partition also holds back EOF
             if not data:
                 break
             writer.write(data)
@@ -162,7 +162,7 @@ class Relay:
     def reset(self, pairs: list[list[str]]) -> int:
         """Send an RST to both ends of every connection between these nodes, and return how many connections there were."""
         wanted = [set(pair) for pair in pairs]
-        found = [ends for nodes, ends in self.open_now.values() if nodes in wanted]
+        found = [ends for nodes, ends in self.connections.values() if nodes in wanted]
         for ends in found:
             for writer in ends:
                 with contextlib.suppress(OSError, AttributeError):  # closed meanwhile
@@ -170,36 +170,36 @@ class Relay:
                 writer.transport.abort()
         return len(found)
 
-    async def _until_whole(self, pair: Pair, held: int) -> None:
+    async def _wait_unblocked(self, pair: Pair, held: int) -> None:
         """Wait until the pair is not blocked. If it is blocked now, add `held` to its count."""
-        if pair in self.cut:
+        if pair in self.blocked:
             self.dropped[pair] += held
-        while pair in self.cut:
+        while pair in self.blocked:
             changed = self.changed
             await changed.wait()
 
     def set_cut(self, pairs: list[list[str]]) -> None:
         """Replace the set of blocked (source, destination) pairs."""
-        self.cut = {(source, destination) for source, destination in pairs}
+        self.blocked = {(source, destination) for source, destination in pairs}
         before, self.changed = self.changed, asyncio.Event()
         before.set()
 
     async def probe(self, source: str, destination: str, size: int = 0, limit_s: float = PROBE_S) -> float | None:
         """Return the seconds that a message of this size takes from `source` through the destination's relay, or None on a timeout."""
         self.serial += 1
-        token = b"%d" % self.serial
+        probe_id = b"%d" % self.serial
         _, writer = await asyncio.open_connection(*self.probes[destination])
         start = asyncio.get_running_loop().time()
-        writer.write(f"{source}\n".encode() + b" " * size + token + b"\n")
-        while token not in self.arrived and asyncio.get_running_loop().time() < start + limit_s:
+        writer.write(f"{source}\n".encode() + b" " * size + probe_id + b"\n")
+        while probe_id not in self.arrived and asyncio.get_running_loop().time() < start + limit_s:
             await asyncio.sleep(0.002)
         writer.transport.abort()
-        return self.arrived[token] - start if token in self.arrived else None
+        return self.arrived[probe_id] - start if probe_id in self.arrived else None
 
-    async def _note(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _receive_probe(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError):
-            token = (await reader.readline()).strip()
-            self.arrived[token] = asyncio.get_running_loop().time()
+            probe_id = (await reader.readline()).strip()
+            self.arrived[probe_id] = asyncio.get_running_loop().time()
         writer.transport.abort()
 
 
@@ -210,10 +210,10 @@ async def serve() -> None:
     reader = asyncio.StreamReader()
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
     while line := await reader.readline():
-        ask = json.loads(line)
-        answer: dict[str, Any] = {"id": ask["id"]}
+        command = json.loads(line)
+        answer: dict[str, Any] = {"id": command["id"]}
         try:
-            answer["ok"] = await _do(relay, ask)
+            answer["ok"] = await _do(relay, command)
         except OSError as error:
             answer["error"] = str(error)
         sys.stdout.write(json.dumps(answer) + "\n")
@@ -221,21 +221,21 @@ async def serve() -> None:
     os._exit(0)  # at once, without closing connections properly
 
 
-async def _do(relay: Relay, ask: dict[str, Any]) -> Any:
-    if ask["do"] == "open":
-        await relay.open(ask["nodes"])
-    elif ask["do"] == "cut":
-        relay.set_cut(ask["pairs"])
-    elif ask["do"] == "dropped":
+async def _do(relay: Relay, command: dict[str, Any]) -> Any:
+    if command["do"] == "open":
+        await relay.open(command["nodes"])
+    elif command["do"] == "cut":
+        relay.set_cut(command["pairs"])
+    elif command["do"] == "dropped":
         return [[source, destination, count] for (source, destination), count in relay.dropped.items()]
-    elif ask["do"] == "probe":
-        return await relay.probe(ask["src"], ask["dst"], ask["size"], ask["limit_s"])
-    elif ask["do"] == "worsen":
-        relay.streams.set({(source, destination): bad for source, destination, bad in ask["pairs"]})
-    elif ask["do"] == "worsened":
+    elif command["do"] == "probe":
+        return await relay.probe(command["src"], command["dst"], command["size"], command["limit_s"])
+    elif command["do"] == "worsen":
+        relay.streams.set({(source, destination): impairment for source, destination, impairment in command["pairs"]})
+    elif command["do"] == "worsened":
         return [[source, destination, count] for (source, destination), count in relay.streams.worsened.items()]
-    elif ask["do"] == "reset":
-        return relay.reset(ask["pairs"])
+    elif command["do"] == "reset":
+        return relay.reset(command["pairs"])
     return None
 
 

@@ -19,36 +19,36 @@ class Streams:
     """The delays and rate limits of all degraded pairs of one run."""
 
     def __init__(self) -> None:
-        self.bad: dict[Pair, Bad] = {}
+        self.impairments: dict[Pair, Bad] = {}
         self.worsened: Counter[Pair] = Counter()  # bytes that were delayed or slowed
-        self._free: dict[Pair, float] = {}  # when the link will have sent all accepted bytes
+        self._idle_at: dict[Pair, float] = {}  # when the link will have sent all accepted bytes
         self._changed = asyncio.Event()
 
     def set(self, bad: dict[Pair, Bad]) -> None:
         """Replace the set of degraded pairs. Bytes waiting on any other pair become due at once."""
-        self.bad = bad
-        self._free = {pair: free for pair, free in self._free.items() if pair in bad}
+        self.impairments = bad
+        self._idle_at = {pair: free for pair, free in self._idle_at.items() if pair in bad}
         before, self._changed = self._changed, asyncio.Event()
         before.set()
 
-    def due(self, pair: Pair, size: int, counted: bool) -> float:
+    def due_time(self, pair: Pair, size: int, counted: bool) -> float:
         """Return the event loop time at which bytes that have just arrived are to be forwarded."""
         now = asyncio.get_running_loop().time()
-        bad = self.bad.get(pair)
+        bad = self.impairments.get(pair)
         if bad is None:
             return now
         if counted:
             self.worsened[pair] += size
         due = now
         if bad.get("rate_kbit"):
-            due = self._free[pair] = max(self._free.get(pair, 0.0), now) + size * 8 / (bad["rate_kbit"] * 1e3)
+            due = self._idle_at[pair] = max(self._idle_at.get(pair, 0.0), now) + size * 8 / (bad["rate_kbit"] * 1e3)
         jitter = bad.get("jitter_ms", 0.0)
         return due + max(0.0, bad.get("delay_ms", 0.0) + random.uniform(-jitter, jitter)) / 1e3
 
-    async def until(self, pair: Pair, due: float) -> None:
+    async def wait_until(self, pair: Pair, due: float) -> None:
         """Wait until `due`, or until the pair is no longer degraded."""
         loop = asyncio.get_running_loop()
-        while pair in self.bad and (left := due - loop.time()) > 0:
+        while pair in self.impairments and (left := due - loop.time()) > 0:
             changed = self._changed
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(changed.wait(), left)

@@ -40,7 +40,7 @@ class ServiceProcess:
     ) -> None:
         parent = os.getpid()
 
-        def before() -> None:
+        def prepare_child() -> None:
             die_with_parent(parent)
             if netns:
                 enter(netns)
@@ -55,37 +55,37 @@ class ServiceProcess:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             start_new_session=True,
-            preexec_fn=before,
+            preexec_fn=prepare_child,
         )
         self.pid = self.process.pid
         assert self.process.stdout is not None
         self._log = LineLog(log, self.process.stdout)
         self._exit_fd = open_exit_fd(self.pid)
         self._loop = asyncio.get_running_loop()
-        self._loop.add_reader(self._exit_fd, self._ended)
-        self.gone = asyncio.Event()
+        self._loop.add_reader(self._exit_fd, self._handle_exit)
+        self.exited = asyncio.Event()
 
     @property
     def exit_code(self) -> int | None:
         """The exit code, or None while the service runs."""
         return self.process.poll()
 
-    def _ended(self) -> None:
+    def _handle_exit(self) -> None:
         self._loop.remove_reader(self._exit_fd)
         os.close(self._exit_fd)
         code = self.process.wait()
         self._log.drain()
-        self.gone.set()
+        self.exited.set()
         self.on_exit(code)
 
-    def expect_end(self) -> None:
+    def expect_exit(self) -> None:
         """Mark the coming exit as expected, unless the service has already exited without the event loop noticing."""
         if self.exit_code is None:
             self.expected = True
 
     async def kill(self) -> None:
         """Send SIGKILL to the node's processes until none is left. Raise TimeoutError if one does not die."""
-        self.expect_end()
+        self.expect_exit()
         limit_s = stretch(KILL_LIMIT_S)
         deadline = time.monotonic() + limit_s
         while pids := [*members(self.pid, self.netns), *([self.pid] if self.exit_code is None else [])]:
@@ -95,17 +95,17 @@ class ServiceProcess:
             if time.monotonic() > deadline:
                 raise TimeoutError(f"processes {pids} do not die")
             await asyncio.sleep(0.002)
-        await asyncio.wait_for(self.gone.wait(), limit_s)
+        await asyncio.wait_for(self.exited.wait(), limit_s)
 
     async def stop(self, limit_s: float) -> bool:
         """Send SIGTERM to the service, then kill what is left. Return True if it exited within `limit_s`."""
-        self.expect_end()
+        self.expect_exit()
         if self.exit_code is not None:
             return True
         with contextlib.suppress(ProcessLookupError):
             os.kill(self.pid, signal.SIGTERM)
         try:
-            await asyncio.wait_for(self.gone.wait(), limit_s)
+            await asyncio.wait_for(self.exited.wait(), limit_s)
         except TimeoutError:
             await self.kill()
             return False
@@ -113,7 +113,7 @@ class ServiceProcess:
         return True
 
     @property
-    def last_said(self) -> str:
+    def last_output(self) -> str:
         """The last lines of output, formatted to be appended to a message, or "" if there are none."""
         lines = [printable(line.decode(errors="replace")) for line in self._log.last if line.strip()]
         return f"; {SAID}{' | '.join(lines)}" if lines else ""
@@ -151,17 +151,17 @@ def enter(netns: str) -> None:
 
 def members(pid: int, netns: str) -> list[int]:
     """Return a node's live processes: those in its network namespace, or without one, the descendants of its service."""
-    numbers = [int(name) for name in os.listdir("/proc") if name.isdigit()]
+    all_pids = [int(name) for name in os.listdir("/proc") if name.isdigit()]
     if netns:
         inode = os.stat(netns).st_ino
-        return [number for number in numbers if _namespace(number) == inode and _parent(number) is not None]
-    parents = {number: _parent(number) for number in numbers}
-    found, todo = [], [pid]
-    while todo:
-        one = todo.pop()
+        return [number for number in all_pids if _namespace(number) == inode and _parent(number) is not None]
+    parents = {number: _parent(number) for number in all_pids}
+    found, pending = [], [pid]
+    while pending:
+        one = pending.pop()
         children = [number for number, parent in parents.items() if parent == one]
         found += children
-        todo += children
+        pending += children
     return found
 
 

@@ -40,21 +40,28 @@ _dispatchers: dict[Callable[..., Any], Any] = {}
 def compiled(kernel: Source, signature: str) -> Code:
     """Compile a kernel for one signature (see kernels.py). Raise numba's errors for code that it cannot compile."""
     call = _dispatcher(kernel)
-    words, places = iter(signature.split()), count()
-    arguments = [_argument(word, words, places) for word in words]
+    tokens, slot_numbers = iter(signature.split()), count()
+    arguments = [_argument(token, tokens, slot_numbers) for token in tokens]
     # Compile the kernel itself first: its inferred return type determines how the result is stored.
     call.compile(tuple(type_ for type_, _ in arguments))
-    (result,) = {made.signature.return_type for made in call.overloads.values() if made.signature.args == tuple(t for t, _ in arguments)}
+    (result,) = {
+        overload.signature.return_type for overload in call.overloads.values() if overload.signature.args == tuple(t for t, _ in arguments)
+    }
     stores: list[str] = []
     gives = _stores("r", result, count(), stores)
     # Arguments and result share the block, so it must hold the longer of the two.
-    room = max(next(places), len(stores), 1)
-    body = [f"slots = carray(pointer(block, int64), {room})", f"r = call({', '.join(text for _, text in arguments)})", *stores, "return 0"]
+    slot_count = max(next(slot_numbers), len(stores), 1)
+    body = [
+        f"slots = carray(pointer(block, int64), {slot_count})",
+        f"r = call({', '.join(text for _, text in arguments)})",
+        *stores,
+        "return 0",
+    ]
     names = {"call": call, "carray": carray, "pointer": _pointer, "owner": _owner, "address": _address, **_DTYPES}
     exec("def entry(block):\n    " + "\n    ".join(body), names)
-    (made,) = numba.njit("int64(int64)", **_BARE)(names["entry"]).overloads.values()
+    (overload,) = numba.njit("int64(int64)", **_BARE)(names["entry"]).overloads.values()
     # The object file holds the entry function and everything that it calls. `_get_compiled_object` is private to numba.
-    return Code(made.fndesc.llvm_func_name, gives, made.library._get_compiled_object())
+    return Code(overload.fndesc.llvm_func_name, gives, overload.library._get_compiled_object())
 
 
 def _dispatcher(kernel: Source | FunctionType) -> Any:
@@ -66,33 +73,33 @@ def _dispatcher(kernel: Source | FunctionType) -> Any:
     if function not in _dispatchers:
         # numba resolves calls through the function's globals and cannot call a `Kernel`. So it compiles a copy of the
         # function whose globals hold dispatchers instead.
-        known = dict(function.__globals__)
+        namespace = dict(function.__globals__)
         for name, value in callees(function.__code__, function.__globals__):
             if isinstance(value, Source | FunctionType) and value is not kernel:
-                known[name] = _dispatcher(value)
-        copy = FunctionType(function.__code__, known, function.__name__, function.__defaults__)
+                namespace[name] = _dispatcher(value)
+        copy = FunctionType(function.__code__, namespace, function.__name__, function.__defaults__)
         copy.__module__ = function.__module__
-        wanted = {name: value for name, value in options.items() if name != "cache"}
+        jit_options = {name: value for name, value in options.items() if name != "cache"}
         # Inlining matters: a call passes seven words for each array, which takes longer than most small functions do.
-        wanted["forceinline"] = wanted.pop("inline", "") != "never" and wanted.get("_nrt") is False
+        jit_options["forceinline"] = jit_options.pop("inline", "") != "never" and jit_options.get("_nrt") is False
         # The entry in the copy's globals lets a recursive kernel call itself.
-        _dispatchers[function] = known[function.__name__] = numba.njit(**{**wanted, **_BARE})(copy)
+        _dispatchers[function] = namespace[function.__name__] = numba.njit(**{**jit_options, **_BARE})(copy)
     return _dispatchers[function]
 
 
-def _argument(word: str, words: Iterator[str], places: Iterator[int]) -> tuple[Any, str]:
+def _argument(token: str, tokens: Iterator[str], slot_numbers: Iterator[int]) -> tuple[Any, str]:
     """Parse one argument of a signature. Return its numba type and the source of an expression that reads it from the slots."""
-    if word == "(":
+    if token == "(":
         parts = []
-        while (part := next(words)) != ")":
-            parts.append(_argument(part, words, places))
+        while (part := next(tokens)) != ")":
+            parts.append(_argument(part, tokens, slot_numbers))
         return types.BaseTuple.from_types([type_ for type_, _ in parts]), f"({', '.join(text for _, text in parts)},)"
-    at = next(places)
-    if word in ("i", "b"):
-        return (types.int64, f"slots[{at}]") if word == "i" else (types.boolean, f"(slots[{at}] != 0)")
-    dtype, _, dimensions = word.partition(":")
+    at = next(slot_numbers)
+    if token in ("i", "b"):
+        return (types.int64, f"slots[{at}]") if token == "i" else (types.boolean, f"(slots[{at}] != 0)")
+    dtype, _, dimensions = token.partition(":")
     element = from_dtype(np.dtype(dtype))
-    shape = ", ".join(f"slots[{next(places)}]" for _ in range(int(dimensions)))
+    shape = ", ".join(f"slots[{next(slot_numbers)}]" for _ in range(int(dimensions)))
     return types.Array(element, int(dimensions), "C"), f"carray(pointer(slots[{at}], {element}), ({shape},))"
 
 
@@ -102,20 +109,20 @@ _DTYPES = {
 }
 
 
-def _stores(name: str, result: Any, places: Iterator[int], lines: list[str]) -> Gives:
+def _stores(name: str, result: Any, slot_numbers: Iterator[int], lines: list[str]) -> Gives:
     """Append to `lines` the statements that write the value `name` to the slots, and return its type as in `Code.gives`."""
     if isinstance(result, types.BaseTuple):
-        return [_stores(f"{name}[{at}]", one, places, lines) for at, one in enumerate(result.types)]
+        return [_stores(f"{name}[{at}]", one, slot_numbers, lines) for at, one in enumerate(result.types)]
     if isinstance(result, types.Array):
         assert result.layout == "C", "a result must be a contiguous array"
         values = [f"owner({name})", f"address({name})", *(f"{name}.shape[{at}]" for at in range(result.ndim))]
-        lines += [f"slots[{next(places)}] = {value}" for value in values]
+        lines += [f"slots[{next(slot_numbers)}] = {value}" for value in values]
         return f"{as_dtype(result.dtype).str}:{result.ndim}"
     if result == types.none:
-        lines.append(f"slots[{next(places)}] = 0")
+        lines.append(f"slots[{next(slot_numbers)}] = 0")
         return "n"
     assert isinstance(result, types.Integer | types.Boolean), f"a kernel cannot return {result}"
-    lines.append(f"slots[{next(places)}] = {name}")
+    lines.append(f"slots[{next(slot_numbers)}] = {name}")
     return "b" if isinstance(result, types.Boolean) else "i"
 
 
@@ -136,8 +143,8 @@ def _owner(context: Any, array: Any) -> Any:
     def code(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         # The extra reference keeps the memory alive after the kernel returns. machine_code.py releases it.
         context.nrt.incref(builder, signature.args[0], arguments[0])
-        made = context.make_array(signature.args[0])(context, builder, arguments[0])
-        return builder.ptrtoint(made.meminfo, context.get_value_type(types.int64))
+        struct = context.make_array(signature.args[0])(context, builder, arguments[0])
+        return builder.ptrtoint(struct.meminfo, context.get_value_type(types.int64))
 
     return types.int64(array), code
 
@@ -147,7 +154,7 @@ def _address(context: Any, array: Any) -> Any:
     """Return the address of an array's first element."""
 
     def code(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
-        made = context.make_array(signature.args[0])(context, builder, arguments[0])
-        return builder.ptrtoint(made.data, context.get_value_type(types.int64))
+        struct = context.make_array(signature.args[0])(context, builder, arguments[0])
+        return builder.ptrtoint(struct.data, context.get_value_type(types.int64))
 
     return types.int64(array), code

@@ -80,79 +80,79 @@ class Kernel(Source):
     def __init__(self, function: Callable[..., Any], options: dict[str, Any]) -> None:
         super().__init__(function, options)
         self.__doc__, self.__name__, self.__module__ = function.__doc__, function.__name__, function.__module__
-        self._ready: dict[str, tuple[Any, Any]] = {}  # signature -> (entry function, result type)
-        self._kept: dict[str, Code] | None = None
+        self._loaded: dict[str, tuple[Any, Any]] = {}  # signature -> (entry function, result type)
+        self._cached: dict[str, Code] | None = None
 
     @property
     def signatures(self) -> list[str]:
         """The signatures that have been compiled or loaded in this process."""
-        return list(self._ready)
+        return list(self._loaded)
 
     def __call__(self, *arguments: Any) -> Any:
         """Run the kernel. Raise MemoryError if it cannot allocate, and OverflowError or TypeError for an unsupported argument."""
         slots, copies = list[int](), list[tuple[Any, Any]]()
         signature = " ".join([_describe(argument, slots, copies) for argument in arguments])
-        if signature not in self._ready:
+        if signature not in self._loaded:
             with _making:  # two threads may need it at once
-                if signature not in self._ready:
-                    self._made(signature)
-        entry, gives = self._ready[signature]
+                if signature not in self._loaded:
+                    self._load_or_compile(signature)
+        entry, result_type = self._loaded[signature]
         # The result is written over the arguments and may need more slots.
-        slots += [0] * (_width(gives) - len(slots))
+        slots += [0] * (_width(result_type) - len(slots))
         block = array("q", slots)  # raises OverflowError for numbers beyond 64 bits
-        nothing = ctypes.c_int64()
-        if entry(ctypes.addressof(nothing), ctypes.addressof(nothing), block.buffer_info()[0]):  # the only possible failure in a kernel
+        unused = ctypes.c_int64()
+        if entry(ctypes.addressof(unused), ctypes.addressof(unused), block.buffer_info()[0]):  # the only possible failure in a kernel
             raise MemoryError(f"{self.__name__} could not allocate memory")
         # The kernel may have written to the contiguous copy of a strided array.
-        for gappy, copy in copies:
-            if gappy.flags.writeable:
-                gappy[...] = copy
-        return _result(gives, iter(block), arguments)
+        for original, copy in copies:
+            if original.flags.writeable:
+                original[...] = copy
+        return _result(result_type, iter(block), arguments)
 
-    def _made(self, signature: str) -> None:
+    def _load_or_compile(self, signature: str) -> None:
         """Link the code for a signature, from the cache if possible and otherwise by compiling it."""
-        kept, name = self.kept(), f"{self.__module__}.{self.__name__}.{signature}"
-        if signature in kept:
+        cached, name = self.read_cache(), f"{self.__module__}.{self.__name__}.{signature}"
+        if signature in cached:
             try:
-                self._ready[signature] = linked(name, kept[signature]), kept[signature].gives
+                self._loaded[signature] = linked(name, cached[signature]), cached[signature].gives
                 return
             except RuntimeError:  # a damaged cache file
                 name += " again"
         from splitbrain.harness.compiled.compiling import compiled
 
-        kept[signature] = compiled(self, signature)
-        self._keep(kept)
-        self._ready[signature] = linked(name, kept[signature]), kept[signature].gives
+        cached[signature] = compiled(self, signature)
+        self._write_cache(cached)
+        self._loaded[signature] = linked(name, cached[signature]), cached[signature].gives
 
-    def kept(self) -> dict[str, Code]:
+    def read_cache(self) -> dict[str, Code]:
         """Return the cached code of this kernel by signature."""
-        if self._kept is None:
-            kept: dict[str, Code] = {}
+        if self._cached is None:
+            cached: dict[str, Code] = {}
             for folder in FOLDERS[::-1]:
                 with suppress(OSError, msgspec.MsgspecError):  # missing or damaged files are compiled again
-                    kept |= msgspec.msgpack.decode((folder / self._file()).read_bytes(), type=dict[str, Code])
-            self._kept = kept
-        return self._kept
+                    cached |= msgspec.msgpack.decode((folder / self._file_name()).read_bytes(), type=dict[str, Code])
+            self._cached = cached
+        return self._cached
 
-    def _keep(self, kept: dict[str, Code]) -> None:
+    def _write_cache(self, cached: dict[str, Code]) -> None:
         """Write the kernel's cache file, and delete those of older versions of its source."""
         assert KEPT is not None
-        path, new = KEPT / self._file(), KEPT / f"{self._file()}.{os.getpid()}"
+        path, new = KEPT / self._file_name(), KEPT / f"{self._file_name()}.{os.getpid()}"
         try:
             # Write and rename, so that other processes never read a partial file.
-            new.write_bytes(msgspec.msgpack.encode(kept))
+            new.write_bytes(msgspec.msgpack.encode(cached))
             os.replace(new, path)
-            for old in KEPT.glob(f"{self._name()}.*.kernel"):  # from older source
+            for old in KEPT.glob(f"{self._file_prefix()}.*.kernel"):  # from older source
                 if old != path:
                     old.unlink(missing_ok=True)
         except OSError:  # a full disk: it is compiled again next time
             new.unlink(missing_ok=True)
 
-    def _name(self) -> str:
+    def _file_prefix(self) -> str:
         return f"{self.__module__}.{self.__name__}.{sys.implementation.cache_tag}"
 
-    def _file(self) -> str:
-        return f"{self._name()}.{_digest(self)}.kernel"
+    def _file_name(self) -> str:
+        return f"{self._file_prefix()}.{_digest(self)}.kernel"
 
 
 @cache
@@ -165,9 +165,9 @@ def _digest(kernel: Kernel) -> str:
     hashed = blake2b(digest_size=12)
     # The leading number is a version: changing it invalidates every cache.
     hashed.update(f"2 {llvmlite.__version__} {binding.get_host_cpu_name()} {binding.get_host_cpu_features().flatten()}".encode())
-    waiting: list[Any] = [kernel]
-    while waiting:
-        one = waiting.pop()
+    stack: list[Any] = [kernel]
+    while stack:
+        one = stack.pop()
         if id(one) in seen:
             continue
         seen.add(id(one))
@@ -181,7 +181,7 @@ def _digest(kernel: Kernel) -> str:
         for name, value in callees(code, function.__globals__):
             if isinstance(value, Kernel | FunctionType):
                 hashed.update(name.encode())
-                waiting.append(value)
+                stack.append(value)
             else:
                 # numba freezes global constants into the code. Arrays are hashed by content, since their repr is abbreviated.
                 hashed.update(f"{name}={value.tobytes() if hasattr(value, 'tobytes') else value!r}".encode())
@@ -222,29 +222,29 @@ def _describe(argument: Any, slots: list[int], copies: list[tuple[Any, Any]]) ->
     return kind
 
 
-def _width(gives: Gives) -> int:
+def _width(result_type: Gives) -> int:
     """Return the number of slots that a result of this type takes."""
-    if isinstance(gives, str):
-        return 2 + int(gives.partition(":")[2]) if ":" in gives else 1
-    return sum(map(_width, gives))
+    if isinstance(result_type, str):
+        return 2 + int(result_type.partition(":")[2]) if ":" in result_type else 1
+    return sum(map(_width, result_type))
 
 
-def _result(gives: Gives, slots: Iterator[int], arguments: tuple[Any, ...]) -> Any:
+def _result(result_type: Gives, slots: Iterator[int], arguments: tuple[Any, ...]) -> Any:
     """Read a result of this type from the slots."""
-    if not isinstance(gives, str):
-        return tuple([_result(one, slots, arguments) for one in gives])
-    if ":" in gives:
-        dtype, _, dimensions = gives.partition(":")
+    if not isinstance(result_type, str):
+        return tuple([_result(one, slots, arguments) for one in result_type])
+    if ":" in result_type:
+        dtype, _, dimensions = result_type.partition(":")
         owner, address = next(slots), next(slots)
         shape = tuple([next(slots) for _ in range(int(dimensions))])
         return array_at(dtype, owner, address, shape, arguments)
     value = next(slots)
-    return {"i": value, "b": bool(value), "n": None}[gives]
+    return {"i": value, "b": bool(value), "n": None}[result_type]
 
 
 def is_cold(kernel: Any) -> bool:
     """Return whether the kernel has no compiled code yet, neither in this process nor in the cache."""
-    return isinstance(kernel, Kernel) and not kernel.kept()
+    return isinstance(kernel, Kernel) and not kernel.read_cache()
 
 
 def announce(kernel: Any, what: str) -> bool:

@@ -49,15 +49,15 @@ def array_at(dtype: str, owner: int, address: int, shape: tuple[int, ...], argum
 
     size = int(np.prod(shape))
     if not owner:
-        given = next(one for one in arguments if isinstance(one, np.ndarray) and one.ctypes.data == address)
-        return given.reshape(-1)[:size].reshape(shape)
+        argument = next(one for one in arguments if isinstance(one, np.ndarray) and one.ctypes.data == address)
+        return argument.reshape(-1)[:size].reshape(shape)
     if not size:
         _release(owner)
         return np.empty(shape, dtype)
     memory: Any = (ctypes.c_uint8 * (size * np.dtype(dtype).itemsize)).from_address(address)
     weakref.finalize(memory, _release, owner).atexit = False
-    made: np.ndarray[Any, Any] = np.frombuffer(memory, np.uint8).view(dtype).reshape(shape)
-    return made
+    array: np.ndarray[Any, Any] = np.frombuffer(memory, np.uint8).view(dtype).reshape(shape)
+    return array
 
 
 def _release(owner: int) -> None:

@@ -25,30 +25,30 @@ def cores() -> int:
 
 def side_by_side(work: Callable[[int], T], count: int) -> list[T]:
     """Return [work(0), ..., work(count - 1)], computed in parallel. If any call raises, wait for all and raise the first error."""
-    given: list[Any] = [None] * count
+    results: list[Any] = [None] * count
     errors: dict[int, BaseException] = {}
 
-    def do(number: int) -> None:
+    def run_one(number: int) -> None:
         try:
-            given[number] = work(number)
+            results[number] = work(number)
         except Exception as error:
             errors[number] = error
 
-    threads, own = [], [0][:count]  # the calling thread does number 0 itself, if there is one
+    threads, inline = [], [0][:count]  # the calling thread does number 0 itself, if there is one
     for number in range(1, count):
-        thread = threading.Thread(target=do, args=(number,), daemon=True)
+        thread = threading.Thread(target=run_one, args=(number,), daemon=True)
         try:
             thread.start()
             threads.append(thread)
         except RuntimeError:  # a memory or process limit allows no more threads
-            own.append(number)
-    for number in own:
-        do(number)
+            inline.append(number)
+    for number in inline:
+        run_one(number)
     for thread in threads:
         thread.join()
     if errors:
         raise errors[min(errors)]
-    return given
+    return results
 
 
 def in_parts(work: Callable[[int, int], T], steps: int) -> list[T]:

@@ -61,27 +61,27 @@ class _Runs:
     def __init__(self) -> None:
         self.lock = threading.RLock()  # the signal handler may interrupt its own thread while it holds the lock
         self.children: set[subprocess.Popen[str]] = set()
-        self.over = False
+        self.stopping = False
 
     def start(self, command: list[str], cwd: str | None = None) -> subprocess.Popen[str] | None:
         """Start a child in its own process group, which the terminal does not signal; None if the series is over."""
         with self.lock:
-            if self.over:
+            if self.stopping:
                 return None
-            pipe, nothing = subprocess.PIPE, subprocess.DEVNULL
-            child = subprocess.Popen(command, stdin=nothing, stdout=pipe, stderr=pipe, text=True, process_group=0, cwd=cwd)
+            pipe, devnull = subprocess.PIPE, subprocess.DEVNULL
+            child = subprocess.Popen(command, stdin=devnull, stdout=pipe, stderr=pipe, text=True, process_group=0, cwd=cwd)
             self.children.add(child)
             return child
 
-    def ended(self, child: subprocess.Popen[str]) -> None:
+    def unregister(self, child: subprocess.Popen[str]) -> None:
         """Unregister a child that has exited."""
         with self.lock:
             self.children.discard(child)
 
-    def end(self) -> None:
+    def stop_all(self) -> None:
         """Send SIGTERM to all children, and start no more."""
         with self.lock:
-            self.over = True
+            self.stopping = True
             for child in self.children:
                 child.terminate()  # always SIGTERM: SIGHUP would kill a run without healing
 
@@ -92,7 +92,7 @@ _elsewhere: Callable[[Sequence[str], float], Ended] | None = None
 
 def is_over() -> bool:
     """Return whether the series is being stopped."""
-    return _runs.over
+    return _runs.stopping
 
 
 @contextlib.contextmanager
@@ -115,17 +115,17 @@ def ended_together() -> Iterator[None]:
         nonlocal last_s
         before_s, last_s = last_s, time.monotonic()
         if last_s - before_s > TWICE_S:
-            _runs.end()
+            _runs.stop_all()
             raise KeyboardInterrupt
 
-    heard = [number for number in SIGNALS if signal.getsignal(number) is not signal.SIG_IGN]  # keeps signals ignored under nohup or `&`
-    before = {number: signal.signal(number, pass_on) for number in heard}
+    handled = [number for number in SIGNALS if signal.getsignal(number) is not signal.SIG_IGN]  # keeps signals ignored under nohup or `&`
+    before = {number: signal.signal(number, pass_on) for number in handled}
     try:
         yield
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
-        _runs.over = False
+        _runs.stopping = False
 
 
 def run_apart(plan: Plan, html: bool = True) -> Ended:
@@ -146,8 +146,8 @@ def run_line(words: Sequence[str], limit_s: float, cwd: str | None = None) -> En
         return _elsewhere(words, limit_s)
     if threading.current_thread() is threading.main_thread():
         # Use a helper thread. In the main thread, a signal handled between starting and registering the child would miss it.
-        with ended_together(), ThreadPoolExecutor(1) as aside:
-            return aside.submit(run_line, words, limit_s, cwd).result()
+        with ended_together(), ThreadPoolExecutor(1) as pool:
+            return pool.submit(run_line, words, limit_s, cwd).result()
     return run_child(words, limit_s, cwd)
 
 
@@ -164,7 +164,7 @@ def run_child(words: Sequence[str], limit_s: float, cwd: str | None = None) -> E
         # its exit code says interrupted, but the user did not interrupt it
         return Ended(EXIT_UNKNOWN, {}, f"the run did not end within {limit_s:g} s")
     finally:
-        _runs.ended(child)
+        _runs.unregister(child)
     lines = out.strip().splitlines()
     try:
         results = msgspec.json.decode(lines[-1]) if lines else {}

@@ -38,8 +38,8 @@ def changed(text: str, line: str, into: str, where: str) -> str:
     if line == into:
         raise UsageError(f"{where}: {line!r} is replaced by itself, which breaks nothing", way_out="give [broken] another `into`")
     if len(found) != 1:
-        seen = f"{where} has the line {line!r} {len(found)} times, not once"
-        raise UsageError(seen, way_out="give [broken] a line that occurs there once, without its indentation")
+        message = f"{where} has the line {line!r} {len(found)} times, not once"
+        raise UsageError(message, way_out="give [broken] a line that occurs there once, without its indentation")
     old = lines[found[0]]
     lines[found[0]] = old[: len(old) - len(old.lstrip())] + into
     return "\n".join(lines)

@@ -51,8 +51,8 @@ def read_replay(spec: Spec) -> Replay:
     """Read a spec's replay table. Raise UsageError if it is missing or invalid."""
     path = spec.file(".replay.toml")
     if not path.is_file():
-        there = ", ".join(sorted(each.name.partition(".")[0] for each in path.parent.glob("*.replay.toml"))) or "none"
-        raise UsageError(f"{spec.name} has no table that maps its actions to real nodes", way_out=f"those that have one: {there}")
+        available = ", ".join(sorted(each.name.partition(".")[0] for each in path.parent.glob("*.replay.toml"))) or "none"
+        raise UsageError(f"{spec.name} has no table that maps its actions to real nodes", way_out=f"those that have one: {available}")
     try:
         return msgspec.convert(load_toml(path), Replay)
     except (tomllib.TOMLDecodeError, msgspec.ValidationError) as error:
@@ -64,7 +64,7 @@ def plan_of(replay: Replay, constants: Mapping[str, str], steps: Sequence[Table]
     nodes = _nodes(replay, constants)
     filled = _Filling(constants, nodes).fill(replay.plan)
     clients = {step["client"] for step in steps if "client" in step}
-    own = {
+    overrides = {
         "nodes": len(nodes),
         "concurrency": str(len(clients)),
         "seed": 1,
@@ -72,7 +72,7 @@ def plan_of(replay: Replay, constants: Mapping[str, str], steps: Sequence[Table]
         "op_timeout": OP_TIMEOUT_S,
         "steps": list(steps),
     }
-    return plan_from_mapping({**filled, **own}, "the spec's table")
+    return plan_from_mapping({**filled, **overrides}, "the spec's table")
 
 
 def convert(replay: Replay, constants: Mapping[str, str], counterexample: Sequence[Step]) -> list[dict[str, Any]]:
@@ -82,20 +82,20 @@ def convert(replay: Replay, constants: Mapping[str, str], counterexample: Sequen
     for step, label in zip(counterexample[1:], labels(replay, constants, counterexample), strict=True):
         if step.action not in replay.steps:
             raise UsageError(f"the table has no row for {step.action}", way_out=f"it has {', '.join(replay.steps)}; add a row")
-        filling = _Filling({**constants, **step.state, **step.arguments}, nodes)
-        steps += [{"action": label, **filling.fill(each)} for each in replay.steps[step.action]]
+        substitution = _Filling({**constants, **step.state, **step.arguments}, nodes)
+        steps += [{"action": label, **substitution.fill(each)} for each in replay.steps[step.action]]
     steps += _framing(replay.after, constants, nodes)
-    homes: dict[str, str] = {}
+    node_of_client: dict[str, str] = {}
     for each in steps:
         if each["do"] == "call":
-            each.setdefault("node", homes.setdefault(each["client"], list(nodes.values())[len(homes) % len(nodes)]))
+            each.setdefault("node", node_of_client.setdefault(each["client"], list(nodes.values())[len(node_of_client) % len(nodes)]))
     return steps
 
 
 def labels(replay: Replay, constants: Mapping[str, str], counterexample: Sequence[Step]) -> list[str]:
     """Return the counterexample's actions, with model values replaced by the cluster's node names."""
-    filling = _Filling(constants, _nodes(replay, constants))
-    return [filling.told(step.label) for step in counterexample[1:]]
+    substitution = _Filling(constants, _nodes(replay, constants))
+    return [substitution.rename_nodes(step.label) for step in counterexample[1:]]
 
 
 def _nodes(replay: Replay, constants: Mapping[str, str]) -> dict[str, str]:
@@ -129,25 +129,25 @@ class _Filling:
         if not isinstance(what, str):
             return what
         if whole := re.fullmatch(r"\{(\w+)\}", what):
-            return self._value(self._text(whole[1]))
-        filled = re.sub(r"\{(\w+)\}", lambda found: str(self._value(self._text(found[1]))), what)
+            return self._parse_value(self._look_up(whole[1]))
+        filled = re.sub(r"\{(\w+)\}", lambda found: str(self._parse_value(self._look_up(found[1]))), what)
         return int(filled) if filled != what and re.fullmatch(r"-?\d+", filled) else filled  # "{ticks}000" gives a number
 
-    def told(self, label: str) -> str:
+    def rename_nodes(self, label: str) -> str:
         """Return an action's label with the cluster's node names."""
         return re.sub(r"\w+", lambda found: self.nodes.get(found[0], found[0]), label)
 
-    def _text(self, name: str) -> str:
+    def _look_up(self, name: str) -> str:
         if name not in self.known:
             raise UsageError(
                 f"the spec's table says {{{name}}}, which is not a value of the model", way_out=f"there are: {', '.join(self.known)}"
             )
         return self.known[name]
 
-    def _value(self, text: str) -> Any:
+    def _parse_value(self, text: str) -> Any:
         """Convert TLA+ text to a Python value."""
         if text.startswith(("{", "<<")):
-            return [self._value(each) for each in elements(text)]
+            return [self._parse_value(each) for each in elements(text)]
         if text in ("TRUE", "FALSE"):
             return text == "TRUE"
         return int(text) if re.fullmatch(r"-?\d+", text) else self.nodes.get(text, text.strip('"'))

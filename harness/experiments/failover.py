@@ -28,21 +28,28 @@ LEAST_S = 0.1  # shorter times are not failovers
 def failover_times(ops: Iterable[Op]) -> list[float]:
     """Return the seconds from each partition of a primary until another node acknowledged a write that was invoked after it."""
     found: list[float] = []
-    begun: dict[int | str, Op] = {}
-    cut: Op | None = None
+    invocations: dict[int | str, Op] = {}
+    partition: Op | None = None
     for op in ops:
         if not op.is_client:
             if op.type == OK and op.f == "partition":
-                cut = op
+                partition = op
             elif op.type == INVOKE and op.f == "heal":
-                cut = None
+                partition = None
         elif op.type == INVOKE:
-            begun[op.process] = op
+            invocations[op.process] = op
         else:
-            call = begun.pop(op.process, None)
-            if call and cut and op.type == OK and call.time >= cut.time and op.node not in cut.value["nodes"] and _writes(op):
-                found.append((op.time - cut.time) / 1e9)
-                cut = None
+            call = invocations.pop(op.process, None)
+            if (
+                call
+                and partition
+                and op.type == OK
+                and call.time >= partition.time
+                and op.node not in partition.value["nodes"]
+                and _writes(op)
+            ):
+                found.append((op.time - partition.time) / 1e9)
+                partition = None
     return found
 
 

@@ -43,7 +43,7 @@ class Facts(msgspec.Struct, forbid_unknown_fields=True):
         if self.lost is not None and self.lost[0] > self.lost[1]:
             raise ValueError("lost is [least, most]")
 
-    def missed(self, lost: int, of: int, where: Sequence[str]) -> str:
+    def describe_mismatch(self, lost: int, of: int, where: Sequence[str]) -> str:
         """Describe the fact that a run does not match, or return "". The run lost `lost` out of `of` items, at the locations `where`."""
         if self.lost is not None and not (of and self.lost[0] <= lost / of <= self.lost[1]):
             return f"{lost:,} of {of:,} were lost, not {100 * self.lost[0]:g} to {100 * self.lost[1]:g} %"
@@ -64,17 +64,19 @@ def place_of(folder: Path, results: Results, finds: Sequence[str]) -> Place:
         return Place("", [])
     if ends := [end for end in results.at_end if end.on_no_node or end.on_some_nodes]:
         node = _forgot_most(ends[0])
-        true = {"all": ends[0].on_no_node, "some": ends[0].on_some_nodes, "struck": node in _struck(folder)}
-        return Place(node, [word for word in true if true[word]])
+        applies = {"all": ends[0].on_no_node, "some": ends[0].on_some_nodes, "struck": node in _struck(folder)}
+        return Place(node, [word for word in applies if applies[word]])
     named = set(anomaly.ops)  # of several reads that contradict each other, any may be the wrong one
     ops = read_history(folder / "history.jsonl").ops
     reads = [(op.node, op.time) for op in ops if op.index in named and (op.type, op.f) == (OK, "read") and op.node]
-    events, struck = read_events(folder / "events.jsonl"), _struck(folder)
+    events, faulted = read_events(folder / "events.jsonl"), _struck(folder)
     nodes = {
         "replica": [node for node, time in reads if _primaries(events, time) not in ([], [node])],
-        "struck": [node for node, _ in reads if node in struck],
+        "struck": [node for node, _ in reads if node in faulted],
     }
-    return Place(next((node for some in nodes.values() for node in some), ""), [word for word, some in nodes.items() if some])
+    return Place(
+        next((node for candidates in nodes.values() for node in candidates), ""), [word for word, candidates in nodes.items() if candidates]
+    )
 
 
 def _forgot_most(end: AtEnd) -> str:
@@ -93,5 +95,5 @@ def _struck(folder: Path) -> set[str]:
 
 def _primaries(events: Sequence[Mapping[str, Any]], time: int) -> list[str]:
     """Return the nodes that most recently claimed to be primary at this time."""
-    said = [event["primaries"] for event in events if event["event"] == "primary-changed" and event["time"] <= time]
-    return list(said[-1]) if said else []
+    changes = [event["primaries"] for event in events if event["event"] == "primary-changed" and event["time"] <= time]
+    return list(changes[-1]) if changes else []

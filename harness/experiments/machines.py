@@ -79,8 +79,8 @@ def on_scheduler(address: str, jobs: int = 1) -> Iterator[int]:
         try:
             client.run(_is_there)
         except Exception as error:  # raised on a worker, or while decoding its answer
-            seen = f"a worker has no Splitbrain: {type(error).__name__}: {error}"
-            raise UsageError(seen, way_out="install Splitbrain on each, in the Python that runs `dask worker`") from error
+            message = f"a worker has no Splitbrain: {type(error).__name__}: {error}"
+            raise UsageError(message, way_out="install Splitbrain on each, in the Python that runs `dask worker`") from error
         with batch.elsewhere(_Workers(client, address).run):
             yield threads
 
@@ -99,21 +99,21 @@ class _Workers:
     """Submits runs to a remote Dask cluster. Usable from any thread."""
 
     def __init__(self, client: Any, address: str) -> None:
-        self.client, self.address, self.deserted = client, address, False
+        self.client, self.address, self.has_no_workers = client, address, False
 
     def run(self, words: Sequence[str], limit_s: float) -> Ended:
         """Execute one run. Raise SetupError if the scheduler is gone or a worker cannot execute runs."""
         from distributed.scheduler import KilledWorker
 
-        files, told, store = _packed(words)
+        files, remote_words, store = _packed(words)
         try:
-            returned = self._wait(self.client.submit(run_here, told, files, limit_s, pure=False))
+            returned = self._wait(self.client.submit(run_here, remote_words, files, limit_s, pure=False))
         except KilledWorker as error:
             return Ended(EXIT_UNKNOWN, {}, f"the workers that began this run died: {error}")
         except Exception as error:  # raised on a worker, or by Dask when the scheduler is lost
             first = str(error).partition("\n")[0]
-            seen = f"a run did not come back from the cluster at {self.address}: {type(error).__name__}: {first}"
-            raise SetupError(seen, way_out="look at its scheduler and workers; the same command then goes on from here") from error
+            message = f"a run did not come back from the cluster at {self.address}: {type(error).__name__}: {first}"
+            raise SetupError(message, way_out="look at its scheduler and workers; the same command then goes on from here") from error
         if returned is None:
             return Ended(EXIT_INTERRUPTED, {}, "interrupted; a run that a worker had begun ends there by itself")
         ended = _unpacked(returned, store)
@@ -121,16 +121,16 @@ class _Workers:
             adopt_run(ended.folder, {_shipped(name, {}): name for name in _local_names(words)})
         return ended
 
-    def _wait(self, running: Any) -> Returned | None:
+    def _wait(self, future: Any) -> Returned | None:
         """Wait for a run's result. Return None if the series is stopped first."""
         while not batch.is_over():
             try:
-                return Returned(*running.result(timeout=LOOK_S))
+                return Returned(*future.result(timeout=LOOK_S))
             except TimeoutError:
-                before, self.deserted = self.deserted, not self.client.nthreads()
-                if self.deserted and not before:
+                before, self.has_no_workers = self.has_no_workers, not self.client.nthreads()
+                if self.has_no_workers and not before:
                     print(f"no worker is left: waiting for `{WORKER} {self.address}`, or Ctrl-C", file=sys.stderr, flush=True)
-        running.cancel()
+        future.cancel()
         return None
 
 
@@ -142,18 +142,18 @@ def _is_there() -> str:
 def _packed(words: Sequence[str]) -> tuple[dict[str, bytes], list[str], Path]:
     """Prepare a command line for a worker. Return the files to send, the arguments with remote file names, and the local store."""
     files: dict[str, bytes] = {}
-    told, store = [], Path("store")
-    waiting = iter(words)
-    for word in waiting:
+    remote_words, store = [], Path("store")
+    remaining = iter(words)
+    for word in remaining:
         if word == "--store":
-            store = Path(next(waiting))
+            store = Path(next(remaining))
             continue
         if word.endswith("plan.toml") and Path(word).is_file():
             plan, store = _packed_plan(Path(word), files)
             files["plan.toml"] = plan
             word = "plan.toml"
-        told.append(_shipped(word, files))
-    return files, told, store
+        remote_words.append(_shipped(word, files))
+    return files, remote_words, store
 
 
 def _packed_plan(path: Path, files: dict[str, bytes]) -> tuple[bytes, Path]:
@@ -180,8 +180,8 @@ def _shipped(word: str, files: dict[str, bytes]) -> str:
     if not ending or rest[:1] not in ("", ":") or not path.is_file() or word == "plan.toml":
         return word
     place = hashlib.sha256(str(path.parent.resolve()).encode()).hexdigest()[:6]
-    beside = list(islice(_code_below(path.parent), MOST_FILES)) if ending == ".py" else []
-    for each in {path, *(beside if len(beside) < MOST_FILES else ())}:
+    siblings = list(islice(_code_below(path.parent), MOST_FILES)) if ending == ".py" else []
+    for each in {path, *(siblings if len(siblings) < MOST_FILES else ())}:
         files[f"{place}/{each.relative_to(path.parent)}"] = each.read_bytes()
     return f"{place}/{path.name}{rest}"
 

@@ -63,28 +63,28 @@ class Row(msgspec.Struct, forbid_unknown_fields=True):
         """The pattern's name as part of a file's."""
         return re.sub(r"[^a-z0-9]+", "-", self.pattern.lower()).strip("-")
 
-    def side(self, side: str, seed: int, store: str, cluster: str) -> Plan:
+    def build_plan(self, side: str, seed: int, store: str, cluster: str) -> Plan:
         """Return the plan of one side. For the broken side, also write the mutated target into the store."""
-        laid = overlaid(self.plan, self.on if side == "broken" else getattr(self, side))
+        merged = overlaid(self.plan, self.on if side == "broken" else getattr(self, side))
         if side == "broken":
             assert self.broken is not None, "the row has no such side"
             folder = Path(store) / "broken" / self.slug
-            laid["target"] = broken_target(laid["target"], self.broken.file, self.broken.line, self.broken.into, folder)
-        return plan_from_mapping({**laid, "seed": seed, "store": store, "cluster": cluster}, f"matrix row {self.pattern!r}, {side}")
+            merged["target"] = broken_target(merged["target"], self.broken.file, self.broken.line, self.broken.into, folder)
+        return plan_from_mapping({**merged, "seed": seed, "store": store, "cluster": cluster}, f"matrix row {self.pattern!r}, {side}")
 
-    def mark(self, side: str) -> str:
+    def fingerprint(self, side: str) -> str:
         """Return a hash of everything that a run of this side depends on. Results with another hash are outdated."""
         schedule = Path(self.plan.get("schedule", ""))
         plan = {**self.plan, "schedule": schedule.read_text()} if schedule.is_file() else self.plan  # its content, not its path
         parts = [plan, self.on if side == "broken" else getattr(self, side), self.expect, self.broken if side == "broken" else None]
         return hashlib.sha256(msgspec.json.encode(parts, order="deterministic")).hexdigest()[:8]
 
-    def promised(self, side: str, results: Mapping[str, Any]) -> bool:
+    def is_expected(self, side: str, results: Mapping[str, Any]) -> bool:
         """Return whether a run's results are what this side expects."""
-        apart = bool(self.divergence and (results.get("convergence") or {}).get("still"))
+        diverged = bool(self.divergence and (results.get("convergence") or {}).get("still"))
         if side == "on":
-            return results["valid"] is True and not apart
-        if apart:
+            return results["valid"] is True and not diverged
+        if diverged:
             return True
         return results["valid"] is False and bool(set(results["counts"]) & set(self.expect))
 
@@ -102,6 +102,6 @@ def rows_of(folder: Path, wanted: str = "") -> list[Row]:
         rows.append(row)
     chosen = [row for row in rows if not wanted or row.pattern == wanted]
     if not chosen:
-        there = ", ".join(repr(row.pattern) for row in rows) or "none"
-        raise UsageError(f"there is no pattern {wanted!r}" if wanted else f"{folder} has no rows", way_out=f"there are: {there}")
+        available = ", ".join(repr(row.pattern) for row in rows) or "none"
+        raise UsageError(f"there is no pattern {wanted!r}" if wanted else f"{folder} has no rows", way_out=f"there are: {available}")
     return chosen

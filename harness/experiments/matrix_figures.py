@@ -54,21 +54,21 @@ class Figure(msgspec.Struct):
 
 def measure(row: Row, side: str, seed: int, store: str, cluster: str, at_once: int = 1) -> Figure:
     """Run one side and return its measurements. If the run has no verdict, `valid` is None and `says` holds the reason."""
-    ended = run_apart(row.side(side, seed, store, cluster))
-    figure = Figure(row.pattern, side, seed, cluster, ended.exit_code, False, says=ended.says, at_once=at_once, mark=row.mark(side))
+    ended = run_apart(row.build_plan(side, seed, store, cluster))
+    figure = Figure(row.pattern, side, seed, cluster, ended.exit_code, False, says=ended.says, at_once=at_once, mark=row.fingerprint(side))
     if ended.folder is None:
         return figure
     results = ended.results
     figure.valid, figure.anomalies, figure.run = results["valid"], results["counts"], ended.folder.name
-    figure.promised, figure.says = row.promised(side, results), results["reason"]
+    figure.promised, figure.says = row.is_expected(side, results), results["reason"]
     _from_convergence(figure, results.get("convergence") or {})
     _from_history(figure, ended.folder, [anomaly for anomaly in results["anomalies"] if anomaly["type"] in row.expect])
     return figure
 
 
-def _from_convergence(figure: Figure, told: Mapping[str, Any]) -> None:
-    figure.still_apart = told.get("still")
-    after = [heal["equal_after_s"] for heal in told.get("heals", ()) if heal["apart"] and heal["equal_after_s"] is not None]
+def _from_convergence(figure: Figure, convergence: Mapping[str, Any]) -> None:
+    figure.still_apart = convergence.get("still")
+    after = [heal["equal_after_s"] for heal in convergence.get("heals", ()) if heal["apart"] and heal["equal_after_s"] is not None]
     if after:
         figure.together_s = round(statistics.median(after), 2)
 
@@ -83,29 +83,29 @@ def _from_history(figure: Figure, folder: Path, expected: Sequence[Mapping[str, 
     if not times:
         return
     first, last = min(times.values()), max(times.values())
-    begun: dict[int | str, int] = {}
-    taken: list[float] = []
+    invoked_at: dict[int | str, int] = {}
+    latencies_ms: list[float] = []
     for op in history.ops:
         if op.is_client and op.type == INVOKE:
-            begun[op.process] = op.time
+            invoked_at[op.process] = op.time
         elif op.is_client and op.type == OK and (final_ns is None or op.time < final_ns):
-            taken.append((op.time - begun[op.process]) / 1e6)
-    if len(taken) > 1:
-        cuts = statistics.quantiles(taken, n=100, method="inclusive")
-        figure.p50_ms, figure.p99_ms = round(cuts[49], 2), round(cuts[98], 2)
-    figure.ok_per_s = round(len(taken) / max(1e-9, ((final_ns or last) - first) / 1e9), 1)
+            latencies_ms.append((op.time - invoked_at[op.process]) / 1e6)
+    if len(latencies_ms) > 1:
+        percentiles = statistics.quantiles(latencies_ms, n=100, method="inclusive")
+        figure.p50_ms, figure.p99_ms = round(percentiles[49], 2), round(percentiles[98], 2)
+    figure.ok_per_s = round(len(latencies_ms) / max(1e-9, ((final_ns or last) - first) / 1e9), 1)
     ended = [(max(times[i] for i in anomaly["ops"] if i in times), anomaly) for anomaly in expected if set(anomaly["ops"]) & times.keys()]
     if ended:
         when, earliest = min(ended, key=lambda each: each[0])
         figure.first_s, figure.witness = round((when - first) / 1e9, 2), earliest["message"]
     figure.strikes = strikes(history, first)
-    _from_events(figure, events, len(taken))
+    _from_events(figure, events, len(latencies_ms))
 
 
 def _from_events(figure: Figure, events: Sequence[Mapping[str, Any]], ops: int) -> None:
-    said = [event["figures"] for event in events if event["event"] == "figures"]
-    figure.files = sorted({name for figures in said for name in figures.get("files", ())})
-    messages = sum(figures.get("messages", 0) for figures in said)
+    reports = [event["figures"] for event in events if event["event"] == "figures"]
+    figure.files = sorted({name for figures in reports for name in figures.get("files", ())})
+    messages = sum(figures.get("messages", 0) for figures in reports)
     figure.messages_per_op = round(messages / max(1, ops), 1) if messages else None
     lag = next((event for event in events if event["event"] == "lag"), None)
     figure.lag_ms = round(lag["lag_p99_ns"] / 1e6, 1) if lag else 0.0
@@ -113,6 +113,6 @@ def _from_events(figure: Figure, events: Sequence[Mapping[str, Any]], ops: int) 
 
 def stored(path: Path, rows: Sequence[Row]) -> list[Figure]:
     """Read the stored measurements, skipping those of rows that have changed since."""
-    marks = {(row.pattern, side): (mark := row.mark(side), row.same_runs.get(mark)) for row in rows for side in row.sides}
+    marks = {(row.pattern, side): (mark := row.fingerprint(side), row.same_runs.get(mark)) for row in rows for side in row.sides}
     figures = read_rows(path, Figure)
     return [figure for figure in figures if figure.valid is not None and figure.mark in marks.get((figure.pattern, figure.side), ())]

@@ -57,12 +57,12 @@ def _found(row: Row, figures: Sequence[Figure]) -> str:
 
 def _together(row: Row, figures: Sequence[Figure]) -> str:
     """Describe whether the replicas converged, if the row is about divergence."""
-    asked = [figure for figure in figures if figure.still_apart is not None]
-    if not row.divergence or not asked:
+    compared = [figure for figure in figures if figure.still_apart is not None]
+    if not row.divergence or not compared:
         return ""
-    if apart := sum(bool(figure.still_apart) for figure in asked):
-        return f"; replicas different for good in {apart} of {len(asked)}"
-    took = [figure.together_s for figure in asked if figure.together_s is not None]
+    if diverged := sum(bool(figure.still_apart) for figure in compared):
+        return f"; replicas different for good in {diverged} of {len(compared)}"
+    took = [figure.together_s for figure in compared if figure.together_s is not None]
     return f"; replicas equal {statistics.median(took):.2g} s after a heal" if took else "; replicas equal"
 
 
@@ -70,13 +70,13 @@ def _cost(off: Sequence[Figure], on: Sequence[Figure]) -> str:
     if not off or not on:
         return "-"
 
-    def middle(figures: Sequence[Figure], name: str) -> float:
+    def median_of(figures: Sequence[Figure], name: str) -> float:
         return statistics.median(getattr(figure, name) or 0.0 for figure in figures)
 
-    shown = [f"{name[:3]} {middle(off, name):.1f} → {middle(on, name):.1f} ms" for name in ("p50_ms", "p99_ms")]
-    shown.append(f"{middle(off, 'ok_per_s'):.0f} → {middle(on, 'ok_per_s'):.0f} ok/s")
+    shown = [f"{name[:3]} {median_of(off, name):.1f} → {median_of(on, name):.1f} ms" for name in ("p50_ms", "p99_ms")]
+    shown.append(f"{median_of(off, 'ok_per_s'):.0f} → {median_of(on, 'ok_per_s'):.0f} ok/s")
     if any(figure.messages_per_op for figure in [*off, *on]):
-        shown.append(f"{middle(off, 'messages_per_op'):.1f} → {middle(on, 'messages_per_op'):.1f} messages an op")
+        shown.append(f"{median_of(off, 'messages_per_op'):.1f} → {median_of(on, 'messages_per_op'):.1f} messages an op")
     elif any(figure.files for figure in [*off, *on]):  # the nodes had sent no messages: a single node has no peers
         shown.append("no messages")
     return ", ".join(shown)
@@ -94,20 +94,24 @@ def as_promised(rows: Sequence[Row], figures: Sequence[Figure], sides: Collectio
 
     Return None if a side has no verdict, or a pair of `off` and `on` runs was not a fair comparison.
     """
-    kept: bool | None = True
+    as_expected: bool | None = True
     for row in rows:
         if {"off", "on"} <= {*sides} and unfair(row, figures):
-            kept = None
+            as_expected = None
         for side in [side for side in row.sides if side in sides]:
-            mine = _of(row, side, figures)
-            if side == "on" and any(figure.valid is False for figure in mine):
+            matching = _of(row, side, figures)
+            if side == "on" and any(figure.valid is False for figure in matching):
                 return False
-            good = any(figure.promised for figure in mine) if side != "on" else bool(mine) and all(figure.promised for figure in mine)
+            good = (
+                any(figure.promised for figure in matching)
+                if side != "on"
+                else bool(matching) and all(figure.promised for figure in matching)
+            )
             if not good:
-                if mine and all(figure.valid in (True, False) for figure in mine):
+                if matching and all(figure.valid in (True, False) for figure in matching):
                     return False
-                kept = None
-    return kept
+                as_expected = None
+    return as_expected
 
 
 def table(rows: Sequence[Row], figures: Sequence[Figure], named: Callable[[str], str] = str) -> Iterator[str]:
@@ -129,16 +133,16 @@ def conditions(figures: Sequence[Figure]) -> str:
     if not figures:
         return "No run yet."
     at_once, lag_ms = max(figure.at_once for figure in figures), statistics.median(figure.lag_ms for figure in figures)
-    beside = f"up to {at_once} at once on one machine" if at_once > 1 else "one after the other"
+    parallelism = f"up to {at_once} at once on one machine" if at_once > 1 else "one after the other"
     clusters = " and ".join(sorted({figure.cluster for figure in figures}))
-    return f"{len(figures)} runs on {clusters}, {beside}; the harness itself was {lag_ms:.1f} ms late at most in 99 of 100 ops."
+    return f"{len(figures)} runs on {clusters}, {parallelism}; the harness itself was {lag_ms:.1f} ms late at most in 99 of 100 ops."
 
 
 def of_pattern(row: Row, figures: Sequence[Figure]) -> list[Figure]:
     """Return the pattern's measurements from one cluster, preferring local: latencies of different clusters cannot be pooled."""
-    mine = [figure for figure in figures if figure.pattern == row.pattern]
-    where = min((figure.cluster for figure in mine), key=_local_first, default="")
-    return [figure for figure in mine if figure.cluster == where]
+    matching = [figure for figure in figures if figure.pattern == row.pattern]
+    where = min((figure.cluster for figure in matching), key=_local_first, default="")
+    return [figure for figure in matching if figure.cluster == where]
 
 
 def _local_first(cluster: str) -> tuple[bool, str]:
@@ -149,8 +153,8 @@ def shown(row: Row, figures: Sequence[Figure]) -> Iterator[str]:
     """Yield the results of one pattern as a Markdown list, with a witness."""
     text, off, on = told(row, figures), _of(row, "off", figures), _of(row, "on", figures)
     yield f"- **Off**: {text['off']}."
-    if seen := witness(row, figures):
-        yield f"  Seed {seen.seed}: {seen.witness.rstrip('.')}."
+    if example := witness(row, figures):
+        yield f"  Seed {example.seed}: {example.witness.rstrip('.')}."
     yield f"- **On**, under the same faults{_faults(off)}: {text['on']}."
     loaded, always = ({name for figure in side for name in figure.files} for side in (on, off))
     if loaded and always:
@@ -179,10 +183,10 @@ def page(target: str, rows: Sequence[Row], figures: Sequence[Figure]) -> str:
     """Format the whole matrix as Markdown: a table for each cluster, then each pattern with its witness."""
     lines = [f"# The patterns of {target}", ""]
     for cluster in sorted({figure.cluster for figure in figures}, key=_local_first):
-        mine = [figure for figure in figures if figure.cluster == cluster]
-        lines += [*table([row for row in rows if any(figure.pattern == row.pattern for figure in mine)], mine), ""]
+        matching = [figure for figure in figures if figure.cluster == cluster]
+        lines += [*table([row for row in rows if any(figure.pattern == row.pattern for figure in matching)], matching), ""]
     for row in rows:
-        if mine := of_pattern(row, figures):
-            lines += [f"## {row.pattern}", "", row.why, "", *shown(row, mine), ""]
-            lines += [f"[The run]({seen.run}/report.md). Source: {row.source}", ""] if (seen := witness(row, mine)) else []
+        if matching := of_pattern(row, figures):
+            lines += [f"## {row.pattern}", "", row.why, "", *shown(row, matching), ""]
+            lines += [f"[The run]({example.run}/report.md). Source: {row.source}", ""] if (example := witness(row, matching)) else []
     return "\n".join(lines)

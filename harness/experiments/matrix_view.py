@@ -28,7 +28,7 @@ class MatrixView:
         self.done, self.since = 0, time.monotonic()
 
     @contextlib.contextmanager
-    def shown(self) -> Iterator[None]:
+    def display(self) -> Iterator[None]:
         """Display the view while the context is active."""
         if not self.console.is_terminal or not self.todo:
             yield
@@ -38,19 +38,19 @@ class MatrixView:
         with Live(get_renderable=self.render, console=self.console, transient=True, refresh_per_second=2):
             yield
 
-    def begins(self, row: Row, side: str) -> None:
+    def on_start(self, row: Row, side: str) -> None:
         """Record that a run of this side has started."""
         self.running.add((row.pattern, side))
 
-    def ends(self, row: Row, side: str, figure: Figure | None) -> None:
+    def on_end(self, row: Row, side: str, figure: Figure | None) -> None:
         """Record that a run has ended. `figure` is None if the run was no longer needed."""
         self.running.discard((row.pattern, side))
         self.done += 1
         if figure is not None and (figure.valid is None or not self.console.is_terminal):  # a run that could not begin is not in the table
             found = ", ".join(f"{name} {count}" for name, count in figure.anomalies.items()) or figure.says
-            kept = "as promised" if figure.promised else "NOT as promised"
+            expectation = "as promised" if figure.promised else "NOT as promised"
             word = WORDS.get(figure.valid, "unknown")  # type: ignore[arg-type]
-            self.console.print(f"{row.pattern}, {side}, seed {figure.seed}: {kept}: {word} {found}".rstrip(), highlight=False)
+            self.console.print(f"{row.pattern}, {side}, seed {figure.seed}: {expectation}: {word} {found}".rstrip(), highlight=False)
 
     def render(self) -> Any:
         """Return the view as a rich renderable."""
@@ -62,16 +62,16 @@ class MatrixView:
         for name in ("pattern", *SIDES):
             lines.add_column(name, no_wrap=True)
         for row in self.rows:
-            lines.add_row(row.pattern, *(self._state(row, side) for side in SIDES))
+            lines.add_row(row.pattern, *(self._format_cell(row, side) for side in SIDES))
         took_s = time.monotonic() - self.since
         left = f", about {took_s / self.done * (self.todo - self.done) / 60:.0f} min left" if self.done else ""
         return Group(lines, Text(f"{self.done} of {self.todo} runs, {self.at_once} at once{left}", style="dim"))
 
-    def _state(self, row: Row, side: str) -> str:
+    def _format_cell(self, row: Row, side: str) -> str:
         if side not in row.sides:
             return "[dim]-[/]"
-        mine = [figure for figure in list(self.figures) if (figure.pattern, figure.side) == (row.pattern, side)]
-        good = sum(figure.promised for figure in mine)
-        colour = "green" if good == len(mine) else "yellow"
-        counted = f"[{colour}]{good} of {len(mine)}[/]" if mine else ""
+        matching = [figure for figure in list(self.figures) if (figure.pattern, figure.side) == (row.pattern, side)]
+        good = sum(figure.promised for figure in matching)
+        colour = "green" if good == len(matching) else "yellow"
+        counted = f"[{colour}]{good} of {len(matching)}[/]" if matching else ""
         return f"{counted} [bold]…[/]".strip() if (row.pattern, side) in self.running else counted

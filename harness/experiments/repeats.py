@@ -21,12 +21,12 @@ def enough(shown: int, tried: int, usual: float) -> bool | None:
     example, with usual=1.0, three hits in a row give True and two misses in a row give False.
     """
     # The two hypotheses. The upper bound keeps a single miss from deciding; the lower bound keeps the test short.
-    good = min(0.95, max(0.3, usual))
-    bad = good / 3
+    high_rate = min(0.95, max(0.3, usual))
+    low_rate = high_rate / 3
     # Log-likelihood ratio of the two hypotheses. Stop once it is beyond either threshold.
-    odds = shown * math.log(good / bad) + (tried - shown) * math.log((1 - good) / (1 - bad))
-    if abs(odds) >= math.log((1 - DOUBT) / DOUBT):
-        return odds > 0
+    log_ratio = shown * math.log(high_rate / low_rate) + (tried - shown) * math.log((1 - high_rate) / (1 - low_rate))
+    if abs(log_ratio) >= math.log((1 - DOUBT) / DOUBT):
+        return log_ratio > 0
     # Still undecided at the limit: compare the observed rate with half the usual one.
     return shown / tried >= usual / 2 if tried >= MOST else None
 
@@ -38,7 +38,7 @@ class Rate(NamedTuple):
     tried: int
 
     @property
-    def least(self) -> float:
+    def lower_bound(self) -> float:
         """The lower bound of the rate at 95 % confidence (one-sided Wilson score interval)."""
         z, n = 1.645, self.tried
         if not n:

@@ -57,88 +57,88 @@ class Shrinking:
 
     def __init__(self, anomaly: str, store: Path, jobs: int, until: float, say: Callable[[str], None]) -> None:
         self.anomaly, self.store, self.jobs, self.until, self.say = anomaly, store, jobs, until, say
-        self.runs, self.usual = 0, 1.0
-        self.kept = Rate(0, 0)  # reproduction rate of the smallest case so far
+        self.runs, self.baseline_rate = 0, 1.0
+        self.best_rate = Rate(0, 0)  # reproduction rate of the smallest case so far
         self.steps: list[tuple[str, Small]] = []  # undo stack: each accepted reduction, with the case before it
 
     @property
-    def over(self) -> bool:
+    def is_out_of_time(self) -> bool:
         """Whether the deadline has passed."""
         return time.monotonic() >= self.until
 
-    def begin(self, case: Small, runs: int) -> Shown:
+    def measure_baseline(self, case: Small, runs: int) -> Shown:
         """Measure how often the original case reproduces the anomaly. Variants are compared with this rate."""
         before = self.measure(case, runs)
-        self.usual, self.kept = before.rate.shown / before.rate.tried, before.rate
+        self.baseline_rate, self.best_rate = before.rate.shown / before.rate.tried, before.rate
         return before
 
-    def smallest(self, case: Small, least_nodes: int) -> Small:
+    def minimize(self, case: Small, least_nodes: int) -> Small:
         """Apply each kind of reduction in turn, as far as possible, and return the smallest case."""
-        ways: list[Callable[[Small], Iterator[Variant]]] = [
+        reductions: list[Callable[[Small], Iterator[Variant]]] = [
             without_faults,
             earlier,  # makes all later tries shorter
             lambda now: fewer_nodes(now, least_nodes),
             shorter,
             lambda now: less_load(now, now.plan.nodes),
         ]
-        for way in ways:
-            case = self._while_possible(case, way)
+        for reduction in reductions:
+            case = self._reduce_repeatedly(case, reduction)
         return case
 
-    def _while_possible(self, case: Small, way: Callable[[Small], Iterator[Variant]]) -> Small:
+    def _reduce_repeatedly(self, case: Small, reduction: Callable[[Small], Iterator[Variant]]) -> Small:
         """Apply one kind of reduction until none of its variants reproduces the anomaly."""
         # Each test costs several runs, so a rejected reduction is not tried again on a smaller case.
-        refused: set[str] = set()
-        while not self.over:
-            for variant in way(case):
-                if variant.what in refused or self.over:
+        rejected: set[str] = set()
+        while not self.is_out_of_time:
+            for variant in reduction(case):
+                if variant.what in rejected or self.is_out_of_time:
                     continue
-                if self.shows(variant.case, variant.what):
+                if self.reproduces(variant.case, variant.what):
                     self.steps.append((variant.what, case))
                     case = variant.case
                     # Generate the variants anew from the smaller case.
                     break
-                refused.add(variant.what)
+                rejected.add(variant.what)
             else:
                 return case
         return case
 
-    def confirmed(self, case: Small) -> tuple[Small, Shown]:
+    def confirm(self, case: Small) -> tuple[Small, Shown]:
         """Measure the case again, and undo reductions until it reproduces: one of many steps may have passed by luck.
 
         Return the case and its measurement. After the deadline, at most one more step is undone.
         """
         shown, late = self.measure(case), False
-        while self.steps and not late and enough(*shown.rate, self.usual) is False:
-            (what, case), late = self.steps.pop(), self.over
+        while self.steps and not late and enough(*shown.rate, self.baseline_rate) is False:
+            (what, case), late = self.steps.pop(), self.is_out_of_time
             self.say(f"taken back (now {shown.rate.shown} of {shown.rate.tried}): {what}")
             shown = self.measure(case)
-        self.kept = shown.rate
+        self.best_rate = shown.rate
         return case, shown
 
-    def shows(self, case: Small, what: str) -> bool:
+    def reproduces(self, case: Small, what: str) -> bool:
         """Return whether a variant reproduces the anomaly about as often as the original, running it until that is decided."""
         shown = tried = 0
         answer: bool | None = None
-        while answer is None and not self.over:
-            tries = self.try_it(case, self.jobs, tried)
+        while answer is None and not self.is_out_of_time:
+            tries = self.run_attempts(case, self.jobs, tried)
             tried += len(tries)
             shown += sum(one.shows for one in tries)
-            answer = enough(shown, tried, self.usual)
+            answer = enough(shown, tried, self.baseline_rate)
         self.say(f"{'still shows' if answer else 'gone' if answer is False else 'out of time'} ({shown} of {tried}): {what}")
         if answer:
-            self.kept = Rate(shown, tried)
+            self.best_rate = Rate(shown, tried)
         return answer is True
 
     def measure(self, case: Small, at_least: int = AT_LEAST) -> Shown:
         """Run the case `at_least` times and return how often the anomaly appeared."""
         tries: list[Try] = []
         while len(tries) < at_least:
-            tries += self.try_it(case, min(self.jobs, at_least - len(tries)), len(tries))
+            tries += self.run_attempts(case, min(self.jobs, at_least - len(tries)), len(tries))
         after = [one.after_s for one in tries if one.shows and one.after_s is not None]
         return Shown(Rate(sum(one.shows for one in tries), len(tries)), after)
 
-    def try_it(self, case: Small, times: int, before: int) -> list[Try]:
+    def run_attempts(self, case: Small, times: int, before: int) -> list[Try]:
         """Run the case `times` times in parallel, with seeds offset by `before`. Raise SetupError if it cannot be run at all."""
         with tempfile.TemporaryDirectory(dir=self.store, prefix="shrink-") as folder:
             schedule = Path(folder) / "schedule.toml"
@@ -152,8 +152,8 @@ class Shrinking:
         if any(one.exit_code == EXIT_INTERRUPTED for one in ended):
             raise KeyboardInterrupt
         if not self.runs and not any(one.results for one in ended):
-            seen, _, way_out = ended[0].says.partition("\nWay out: ")
-            raise SetupError(f"the run cannot be repeated: {seen}", way_out=way_out)
+            message, _, way_out = ended[0].says.partition("\nWay out: ")
+            raise SetupError(f"the run cannot be repeated: {message}", way_out=way_out)
         self.runs += len(ended)
         return tries
 

@@ -25,7 +25,7 @@ class Small(NamedTuple):
     plan: Plan
     lines: Sequence[Line]
 
-    def but(self, lines: Sequence[Line] | None = None, **settings: Any) -> Small:
+    def with_changes(self, lines: Sequence[Line] | None = None, **settings: Any) -> Small:
         """Return a copy with other schedule lines or plan settings."""
         return Small(msgspec.structs.replace(self.plan, **settings), self.lines if lines is None else lines)
 
@@ -45,33 +45,33 @@ def seconds_of(text: Any) -> float:
 
 def roles_in(events: Iterable[Mapping[str, Any]]) -> dict[str, str]:
     """Return the role of each node of a run. A target may have more nodes than the plan counts."""
-    told = next((event for event in events if event["event"] == "nodes"), {})
-    return {node: (told.get("roles") or {}).get(node, "node") for node in told.get("nodes", ())}
+    nodes_event = next((event for event in events if event["event"] == "nodes"), {})
+    return {node: (nodes_event.get("roles") or {}).get(node, "node") for node in nodes_event.get("nodes", ())}
 
 
 def tidy(line: Line, nodes: Sequence[str]) -> dict[str, Any]:
     """Simplify a recorded line: round times to a tenth of a second, and drop a list of pairs that just isolates the selected nodes."""
-    told = dict(line)
+    simplified = dict(line)
     for key in ("at", "for"):
-        if key in told:
-            told[key] = f"{max(0.1 if key == 'for' else 0.0, round(seconds_of(told[key]), 1)):g}s"
-    here = told.get("target") or []
-    pairs = {(a, b) for a in here for b in nodes if b not in here} | {(b, a) for a in here for b in nodes if b not in here}
-    if told.get("shape") == "custom" and pairs and {(a, b) for a, b in told.get("pairs", ())} == pairs:
-        del told["shape"], told["pairs"]
-    if isinstance(here, list) and len(here) == 1:
-        told["target"] = here[0]
-    return told
+        if key in simplified:
+            simplified[key] = f"{max(0.1 if key == 'for' else 0.0, round(seconds_of(simplified[key]), 1)):g}s"
+    selected = simplified.get("target") or []
+    pairs = {(a, b) for a in selected for b in nodes if b not in selected} | {(b, a) for a in selected for b in nodes if b not in selected}
+    if simplified.get("shape") == "custom" and pairs and {(a, b) for a, b in simplified.get("pairs", ())} == pairs:
+        del simplified["shape"], simplified["pairs"]
+    if isinstance(selected, list) and len(selected) == 1:
+        simplified["target"] = selected[0]
+    return simplified
 
 
 def without_faults(case: Small) -> Iterator[Variant]:
     """Yield variants with each half of the faults, then variants without one fault, starting from the last."""
-    lines, many = list(case.lines), len(case.lines)
-    if many > 3:
-        yield Variant("the first half of the faults", case.but(lines[: many // 2]))
-        yield Variant("the second half of the faults", case.but(lines[many // 2 :]))
-    for at in reversed(range(many)):
-        yield Variant(f"no {told_line(lines[at])}", case.but([*lines[:at], *lines[at + 1 :]]))
+    lines, count = list(case.lines), len(case.lines)
+    if count > 3:
+        yield Variant("the first half of the faults", case.with_changes(lines[: count // 2]))
+        yield Variant("the second half of the faults", case.with_changes(lines[count // 2 :]))
+    for at in reversed(range(count)):
+        yield Variant(f"no {told_line(lines[at])}", case.with_changes([*lines[:at], *lines[at + 1 :]]))
 
 
 def shorter(case: Small) -> Iterator[Variant]:
@@ -79,8 +79,10 @@ def shorter(case: Small) -> Iterator[Variant]:
     for at, line in enumerate(case.lines):
         half = seconds_of(line.get("for", 0)) / 2
         if half >= SHORTEST_S:
-            less = {**line, "for": f"{half:.1f}s"}
-            yield Variant(f"{told_line(less)} instead of {2 * half:.1f} s", case.but([*case.lines[:at], less, *case.lines[at + 1 :]]))
+            halved = {**line, "for": f"{half:.1f}s"}
+            yield Variant(
+                f"{told_line(halved)} instead of {2 * half:.1f} s", case.with_changes([*case.lines[:at], halved, *case.lines[at + 1 :]])
+            )
 
 
 def earlier(case: Small) -> Iterator[Variant]:
@@ -88,21 +90,21 @@ def earlier(case: Small) -> Iterator[Variant]:
     first = min((seconds_of(line["at"]) for line in case.lines), default=0.0) - 1.0
     if first >= 1.0:
         moved = [{**line, "at": f"{seconds_of(line['at']) - first:.1f}s"} for line in case.lines]
-        yield Variant(f"all faults {first:.1f} s earlier", case.but(moved, time_limit=max(1.0, case.plan.time_limit - first)))
+        yield Variant(f"all faults {first:.1f} s earlier", case.with_changes(moved, time_limit=max(1.0, case.plan.time_limit - first)))
     last = max((seconds_of(line["at"]) + seconds_of(line.get("for", 0)) for line in case.lines), default=0.0) + 1.0
     if last + 1.0 < case.plan.time_limit:
-        yield Variant(f"{last:.1f} s instead of {case.plan.time_limit:g} s", case.but(time_limit=round(last, 1)))
+        yield Variant(f"{last:.1f} s instead of {case.plan.time_limit:g} s", case.with_changes(time_limit=round(last, 1)))
     if case.plan.healthy > 1.0:
-        yield Variant("1 s before the faults begin", case.but(healthy=1.0))
+        yield Variant("1 s before the faults begin", case.with_changes(healthy=1.0))
 
 
 def less_load(case: Small, nodes: int) -> Iterator[Variant]:
     """Yield a variant with half the clients, and one with half the operation rate."""
     threads = case.plan.threads(nodes)
     if threads > 2:
-        yield Variant(f"{counted(threads // 2, 'client')} instead of {threads}", case.but(concurrency=str(threads // 2)))
+        yield Variant(f"{counted(threads // 2, 'client')} instead of {threads}", case.with_changes(concurrency=str(threads // 2)))
     if case.plan.rate / 2 >= LEAST_RATE:
-        yield Variant(f"{case.plan.rate / 2:g} operations a second", case.but(rate=case.plan.rate / 2))
+        yield Variant(f"{case.plan.rate / 2:g} operations a second", case.with_changes(rate=case.plan.rate / 2))
 
 
 def fewer_nodes(case: Small, least: int) -> Iterator[Variant]:
@@ -114,7 +116,7 @@ def fewer_nodes(case: Small, least: int) -> Iterator[Variant]:
         kept = {f"n{number}" for number in range(1, count + 1)}
         if all(set(_named(line)) <= kept or len(_named(line)) == plan.nodes for line in case.lines):
             lines = [_within(line, kept) for line in case.lines]
-            yield Variant(f"{counted(count, 'node')} instead of {plan.nodes}", case.but(lines, nodes=count))
+            yield Variant(f"{counted(count, 'node')} instead of {plan.nodes}", case.with_changes(lines, nodes=count))
 
 
 def _named(line: Line) -> Sequence[str]:
@@ -127,15 +129,15 @@ def _within(line: Line, kept: set[str]) -> Line:
         line = {**line, "target": [node for node in line["target"] if node in kept]}
     if "pairs" not in line:
         return line
-    there = kept | {"all clients"} | {f"clients of {node}" for node in kept}
-    return {**line, "pairs": [pair for pair in line["pairs"] if there.issuperset(pair)]}
+    endpoints = kept | {"all clients"} | {f"clients of {node}" for node in kept}
+    return {**line, "pairs": [pair for pair in line["pairs"] if endpoints.issuperset(pair)]}
 
 
 def told_line(line: Line) -> str:
     """Describe a fault briefly, such as `partition of n1 at 1.9 s for 2.4 s`."""
-    whom = ", ".join(_named(line))
+    selected = ", ".join(_named(line))
     lasts = f" for {seconds_of(line['for']):.1f} s" if "for" in line else ""
-    return f"{line['fault']}{f' of {whom}' if whom else ''} at {seconds_of(line['at']):.1f} s{lasts}"
+    return f"{line['fault']}{f' of {selected}' if selected else ''} at {seconds_of(line['at']):.1f} s{lasts}"
 
 
 def told(case: Small) -> str:

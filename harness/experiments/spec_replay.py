@@ -43,21 +43,25 @@ def replay(spec: Spec, position: Position, given: Mapping[str, str], java: str, 
     if found.error:
         return ReplayResult([f"not decided: {found.error}"], 2)
     if not found.broken:
-        told = ", ".join(f"{name}={text}" for name, text in constants.items())
-        raise UsageError(f"with {told} {spec.name} holds: there is nothing to replay", way_out="give other constants")
+        assignments = ", ".join(f"{name}={text}" for name, text in constants.items())
+        raise UsageError(f"with {assignments} {spec.name} holds: there is nothing to replay", way_out="give other constants")
     steps = convert(table, constants, found.steps)
     lines = [f"TLC ({found.seconds:.1f} s): " + ", ".join(labels(table, constants, found.steps))]
-    bare = play(table, constants, steps, store)
-    shown = bare.valid is False and any(bare.anomalies.get(kind) for kind in table.expect) and not bare.undone
-    lines += _told("real nodes", bare)
+    without_pattern = play(table, constants, steps, store)
+    shown = (
+        without_pattern.valid is False and any(without_pattern.anomalies.get(kind) for kind in table.expect) and not without_pattern.undone
+    )
+    lines += _told("real nodes", without_pattern)
     fixed = next(each for each in spec.positions if not each.broken)
     with_pattern = play(table, constants_of(spec, fixed, {k: v for k, v in given.items() if k not in position.constants}), steps, store)
     lines += _told(f"the same steps with {fixed.name}", with_pattern)
-    if None in (bare.valid, with_pattern.valid) or "unknown" in (bare.valid, with_pattern.valid):
+    if None in (without_pattern.valid, with_pattern.valid) or "unknown" in (without_pattern.valid, with_pattern.valid):
         return ReplayResult(lines, 2)
-    good = shown and with_pattern.valid is True
-    lines.append("the store has the model's anomaly, and the pattern prevents it" if good else "the store does NOT behave like the model")
-    return ReplayResult(lines, 0 if good else 1)
+    matches_model = shown and with_pattern.valid is True
+    lines.append(
+        "the store has the model's anomaly, and the pattern prevents it" if matches_model else "the store does NOT behave like the model"
+    )
+    return ReplayResult(lines, 0 if matches_model else 1)
 
 
 def play(table: Replay, constants: Mapping[str, str], steps: Sequence[dict[str, Any]], store: str) -> Played:

@@ -192,14 +192,14 @@ def named(spec: Spec, module: str) -> str:
         name, given = found[1], found[2]
         return f'({found[0]} /\\ step_ = <<"{name}"{", " + given if given else ""}>>)'
 
-    then = re.sub(rf"\b({actions})\b(?:\(([^()]*)\))?", call, body[1]).replace("step_", "step'")
-    same = " \\cup ".join(f"Permutations({name})" for name in spec.symmetric) or "{}"
+    next_relation = re.sub(rf"\b({actions})\b(?:\(([^()]*)\))?", call, body[1]).replace("step_", "step'")
+    symmetry = " \\cup ".join(f"Permutations({name})" for name in spec.symmetric) or "{}"
     return f"""---- MODULE {NAMED} ----
 EXTENDS {spec.name}, TLC
 VARIABLE step
 NamedInit == Init /\\ step = <<>>
-NamedNext =={then}
-Same == {same}
+NamedNext =={next_relation}
+Same == {symmetry}
 ====
 """
 
@@ -222,8 +222,8 @@ def _read(spec: Spec, output: str, seconds: float, names: Mapping[str, Sequence[
         return Found(True, steps_of(output, names), count, seconds)
     if "Model checking completed. No error has been found" in output:
         return Found(False, [], count, seconds)
-    told = [line for line in output.splitlines() if "rror" in line or "xception" in line]
-    return Found(False, [], count, seconds, told[0] if told else f"TLC said: {output.strip()[-200:]}")
+    errors = [line for line in output.splitlines() if "rror" in line or "xception" in line]
+    return Found(False, [], count, seconds, errors[0] if errors else f"TLC said: {output.strip()[-200:]}")
 
 
 def steps_of(output: str, names: Mapping[str, Sequence[str]]) -> list[Step]:

@@ -98,7 +98,7 @@ def _covered(results: Results) -> bool:
 
 def missed(finding: Finding, row: Tried) -> str:
     """Describe the key fact that a run with the finding's anomalies fails to match, or return ""."""
-    return finding.facts.missed(row.lost, row.of, row.where or []) if row.side == RISKY and _shows(finding, row) else ""
+    return finding.facts.describe_mismatch(row.lost, row.of, row.where or []) if row.side == RISKY and _shows(finding, row) else ""
 
 
 def _shows(finding: Finding, row: Tried) -> bool:
@@ -119,8 +119,8 @@ def stored(path: Path, findings: Sequence[Finding]) -> list[Tried]:
         if row.valid is None or (row.finding, row.side) not in sides:
             continue
         finding, mark, schedule = sides[row.finding, row.side]
-        unplaced = row.side == RISKY and finding.facts.node and row.where is None
-        if row.mark in (mark, finding.same_runs.get(mark)) and row.schedule in ("", schedule) and not unplaced:
+        lacks_location = row.side == RISKY and finding.facts.node and row.where is None
+        if row.mark in (mark, finding.same_runs.get(mark)) and row.schedule in ("", schedule) and not lacks_location:
             row.right = _shows(finding, row) and not missed(finding, row) if row.side == RISKY else row.right
             rows.append(row)
     return rows

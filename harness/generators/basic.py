@@ -51,7 +51,7 @@ class Remembered:
     def __init__(self, source: Iterable[Any]) -> None:
         self.source, self.drawn = iter(source), list[Any]()
 
-    def from_(self, at: int) -> Any:
+    def element_at(self, at: int) -> Any:
         """Return element `at`, reading it from the iterator if it is the next one. Raise IndexError after the last."""
         if at == len(self.drawn):
             try:
@@ -104,12 +104,12 @@ class Fn(Generator):
                 return op, Fn(self.call, following)
         if not ctx.free:
             return PENDING, self  # call the function only when its op can be sent
-        made = self.call(ctx)
-        if made is None:
+        result = self.call(ctx)
+        if result is None:
             return None, None
-        if type(made) is dict:  # the most frequent case
-            return make_op(ctx, made), Fn(self.call)
-        op, following = lift(made).op(ctx)
+        if type(result) is dict:  # the most frequent case
+            return make_op(ctx, result), Fn(self.call)
+        op, following = lift(result).op(ctx)
         return (op, Fn(self.call, following)) if op is not None else (None, None)
 
     def update(self, ctx: Context, event: Op) -> Generator:
@@ -174,5 +174,5 @@ def lift(thing: Any) -> Generator:
     if isinstance(thing, list | tuple):
         return Chain(None, tuple(thing).__getitem__)
     if isinstance(thing, Iterable) and not isinstance(thing, str | bytes):
-        return Chain(None, Remembered(thing).from_)
+        return Chain(None, Remembered(thing).element_at)
     raise TypeError(f"{thing!r} is not a generator: give a mapping, a function, an iterable or a generator")

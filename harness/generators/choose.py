@@ -105,7 +105,7 @@ class Mix(Generator):
             elif op is PENDING:
                 pending = True
             else:
-                return op, self._without(ended, i, following)
+                return op, self._successor(ended, i, following)
         return (PENDING, self) if pending else (None, None)
 
     def _order(self) -> list[int]:
@@ -120,7 +120,7 @@ class Mix(Generator):
             first += 1
         return [(first + k) % n for k in range(n)]
 
-    def _without(self, ended: set[int], taken: int, following: Generator | None) -> Generator:
+    def _successor(self, ended: set[int], taken: int, following: Generator | None) -> Generator:
         """Return the successor: child `taken` is replaced by `following`, and exhausted children are removed."""
         if not ended and following is not None:
             children = (*self.children[:taken], following, *self.children[taken + 1 :])

@@ -67,9 +67,9 @@ class Context:
 
     def only(self, threads: frozenset[Thread]) -> Context:
         """Return the context restricted to these threads."""
-        seen = Context(self.time, threads, self._all, self.process_of, self.clients, self.idled)
-        seen._free = None
-        return seen
+        restricted = Context(self.time, threads, self._all, self.process_of, self.clients, self.idled)
+        restricted._free = None
+        return restricted
 
     def at(self, time: int) -> Context:
         """Return a copy of the context at another time."""

@@ -82,7 +82,7 @@ class Concurrent(Generator):
         self.of_thread: dict[Thread, int] = of_thread
         self.turn = turn
 
-    def _begin(self, ctx: Context) -> None:
+    def _create_groups(self, ctx: Context) -> None:
         """Split the client threads into groups, and give each its first key."""
         threads = sorted(t for t in ctx.threads if isinstance(t, int))
         assert len(threads) % self.per_key == 0, f"{len(threads)} threads cannot be split into groups of {self.per_key}"
@@ -96,7 +96,7 @@ class Concurrent(Generator):
 
     def op(self, ctx: Context) -> Answer:
         if not self.groups:
-            self._begin(ctx)
+            self._create_groups(ctx)
         n, taken, ties = self.n, -1, 0
         groups: list[Group] | None = None
         best: Any = None  # the soonest rule of choose.py, inlined, since this loop dominates the cost of keyed loads
@@ -105,7 +105,7 @@ class Concurrent(Generator):
                 continue
             answer = group.answer
             if answer is None or group.idled != ctx.idled:
-                answer, group, n = self._ask(ctx, group, n)
+                answer, group, n = self._ask_group(ctx, group, n)
                 if groups is None:
                     groups = list(self.groups)
                 groups[i] = group
@@ -119,19 +119,23 @@ class Concurrent(Generator):
                 # Reservoir sampling: the k-th of several simultaneous ops replaces the choice with probability 1/k.
                 if mix64(self.turn * 31 + op.time + ties) % ties == 0:
                     best, taken = op, i
-        shown = self.groups if groups is None else tuple(groups)
+        current_groups = self.groups if groups is None else tuple(groups)
         if best is None:
-            busy = any(group.child is not None for group in shown)
-            return (PENDING, self._with(shown, n, 0)) if busy else (None, None)
-        group = shown[taken]
+            busy = any(group.child is not None for group in current_groups)
+            return (PENDING, self._with(current_groups, n, 0)) if busy else (None, None)
+        group = current_groups[taken]
         assert group.answer is not None
         following = group.answer[1]
-        after = (*shown[:taken], Group(group.threads, group.key, following if following is not None else NOTHING), *shown[taken + 1 :])
+        after = (
+            *current_groups[:taken],
+            Group(group.threads, group.key, following if following is not None else NOTHING),
+            *current_groups[taken + 1 :],
+        )
         time = best.time if best.time > ctx.time else ctx.time  # a copy, since the answer stays cached if this op is not taken
         value = best.value if best.type in (SLEEP, LOG) else {"key": group.key, "value": best.value}
         return Op(-1, time, best.process, best.type, best.f, value, None, best.node, best.ext), self._with(after, n, 1)
 
-    def _ask(self, ctx: Context, group: Group, n: int) -> tuple[Answer, Group, int]:
+    def _ask_group(self, ctx: Context, group: Group, n: int) -> tuple[Answer, Group, int]:
         """Ask a group's generator for an op, moving on to new keys while it is exhausted.
 
         Return its answer, the updated group, and the number of keys used so far.
@@ -141,8 +145,8 @@ class Concurrent(Generator):
         while child is not None:
             op, following = child.op(own)
             if op is not None:
-                kept = (op, following)
-                return kept, Group(group.threads, key, child, None if op is PENDING and own.free else kept, ctx.idled), n
+                answer = (op, following)
+                return answer, Group(group.threads, key, child, None if op is PENDING and own.free else answer, ctx.idled), n
             key = self.key_of(n)
             if key is None:
                 child = None

@@ -66,23 +66,23 @@ def simulate(
     process_of: dict[Thread, int | str] = {thread: thread for thread in threads}
     ctx = Context(0, frozenset(threads), threads, process_of, clients)
     current = lift(generator)
-    flying: list[tuple[int, int, Op, Thread]] = []  # a heap of (time, tie-breaker, completion, thread)
+    in_flight: list[tuple[int, int, Op, Thread]] = []  # a heap of (time, tie-breaker, completion, thread)
     for number, (time, f, value) in enumerate(facts):
-        heapq.heappush(flying, (time, number - len(facts), Op(-1, time, FACT, INVOKE, f, value), FACT))
+        heapq.heappush(in_flight, (time, number - len(facts), Op(-1, time, FACT, INVOKE, f, value), FACT))
     history: list[Op] = []
-    taken = 0
+    started = 0
     while True:
-        op, following = current.op(ctx) if taken < limit else (None, None)
-        if op is not None and op is not PENDING and (not flying or op.time <= flying[0][0]):
-            taken += 1
-            current = _take(op, following, ctx, history, complete, flying, taken)
+        op, following = current.op(ctx) if started < limit else (None, None)
+        if op is not None and op is not PENDING and (not in_flight or op.time <= in_flight[0][0]):
+            started += 1
+            current = _take(op, following, ctx, history, complete, in_flight, started)
             continue
-        if not flying:
+        if not in_flight:
             assert op is None, "the generator is pending, but no op is in flight that could change that"
             return history
         if op is PENDING and following is not None:
             current = following
-        time, _, done, thread = heapq.heappop(flying)
+        time, _, done, thread = heapq.heappop(in_flight)
         ctx.time = max(ctx.time, time)
         if thread == FACT:
             current = current.update(ctx, done)
@@ -99,7 +99,7 @@ def simulate(
 
 
 def _take(
-    op: Op, following: Any, ctx: Context, history: list[Op], complete: Complete, flying: list[tuple[int, int, Op, Thread]], taken: int
+    op: Op, following: Any, ctx: Context, history: list[Op], complete: Complete, in_flight: list[tuple[int, int, Op, Thread]], started: int
 ) -> Generator:
     """Start an op that is due, and return the generator's successor."""
     ctx.time = op.time = max(ctx.time, op.time)
@@ -110,11 +110,11 @@ def _take(
     current = lift(following)
     if op.type in (SLEEP, LOG):
         ctx.idled += 1
-        heapq.heappush(flying, (op.time + (round(op.value * SECOND) if op.type == SLEEP else 0), taken, op, thread))
+        heapq.heappush(in_flight, (op.time + (round(op.value * SECOND) if op.type == SLEEP else 0), started, op, thread))
         return current
     op.index = len(history)
     history.append(op)
     current = current.update(ctx, op)
     done = complete(op)
-    heapq.heappush(flying, (done.time, taken, done, thread))
+    heapq.heappush(in_flight, (done.time, started, done, thread))
     return current

@@ -23,20 +23,20 @@ class OnThreads(Generator):
     def __init__(self, passes: Callable[[Thread], bool], child: Any, seen: Any = None, threads: Any = None) -> None:
         self.passes, self.child, self.seen, self.threads = passes, lift(child), seen, threads
 
-    def _own(self, ctx: Context) -> frozenset[Thread]:
+    def _select_threads(self, ctx: Context) -> frozenset[Thread]:
         if ctx.threads is not self.seen:  # filtered once for each set of threads
             self.seen, self.threads = ctx.threads, frozenset(filter(self.passes, ctx.threads))
         own: frozenset[Thread] = self.threads
         return own
 
     def op(self, ctx: Context) -> Answer:
-        op, following = self.child.op(ctx.only(self._own(ctx)))
+        op, following = self.child.op(ctx.only(self._select_threads(ctx)))
         return op, (None if following is None else OnThreads(self.passes, following, self.seen, self.threads))
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        if ctx.thread_of(event) not in self._own(ctx):
+        if ctx.thread_of(event) not in self._select_threads(ctx):
             return self
-        updated = self.child.update(ctx.only(self._own(ctx)), event)
+        updated = self.child.update(ctx.only(self._select_threads(ctx)), event)
         return self if updated is self.child else OnThreads(self.passes, updated, self.seen, self.threads)
 
 
@@ -160,7 +160,7 @@ class Reserve(Generator):
     ) -> None:
         self.counts, self.children, self.turn, self.seen, self.sets = counts, children, turn, seen, sets
 
-    def _sets(self, ctx: Context) -> tuple[frozenset[Thread], ...]:
+    def _split_threads(self, ctx: Context) -> tuple[frozenset[Thread], ...]:
         if ctx.threads is not self.seen:
             ordered = sorted(t for t in ctx.threads if isinstance(t, int))
             assert sum(self.counts) <= len(ordered), f"{len(ordered)} client threads are too few to reserve {self.counts} of them"
@@ -175,7 +175,7 @@ class Reserve(Generator):
 
     def op(self, ctx: Context) -> Answer:
         best: Candidate | None = None
-        for i, (threads, child) in enumerate(zip(self._sets(ctx), self.children, strict=True)):
+        for i, (threads, child) in enumerate(zip(self._split_threads(ctx), self.children, strict=True)):
             if child is not None:
                 op, following = child.op(ctx.only(threads))
                 best = soonest(best, Candidate(op, (i, following), len(threads), self.turn))
@@ -189,7 +189,7 @@ class Reserve(Generator):
 
     def update(self, ctx: Context, event: Op) -> Generator:
         thread = ctx.thread_of(event)
-        for i, threads in enumerate(self._sets(ctx)):
+        for i, threads in enumerate(self._split_threads(ctx)):
             child = self.children[i]
             if thread in threads and child is not None:
                 updated = child.update(ctx.only(threads), event)

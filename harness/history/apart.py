@@ -20,13 +20,13 @@ NAMES = frozenset(
 
 def hidden(strings: Set[bytes], text: bytes) -> Set[bytes]:
     """Return those of `strings` that also occur as keywords in the text."""
-    mattering = strings - NAMES
-    if len(mattering) <= FEW:
-        mattering = {string for string in mattering if b":" + string in text}
-    return mattering & set(_KEYWORD.findall(text)) if mattering else frozenset()
+    candidates = strings - NAMES
+    if len(candidates) <= FEW:
+        candidates = {string for string in candidates if b":" + string in text}
+    return candidates & set(_KEYWORD.findall(text)) if candidates else frozenset()
 
 
 def marked(data: bytes) -> bytes:
     """Return the EDN with quotes added inside strings that also occur as keywords; the same object if there are none."""
-    both = hidden(set(_STRING.findall(data)), data) if b'"' in data else frozenset[bytes]()
-    return _STRING.sub(lambda match: b'"\\"%s\\""' % match[1] if match[1] in both else match[0], data) if both else data
+    ambiguous = hidden(set(_STRING.findall(data)), data) if b'"' in data else frozenset[bytes]()
+    return _STRING.sub(lambda match: b'"\\"%s\\""' % match[1] if match[1] in ambiguous else match[0], data) if ambiguous else data

@@ -113,11 +113,11 @@ class Columns(NamedTuple):
         odd = np.fromiter(self.odd, np.int64)
         # Rows to positions: the j-th nemesis line has odd[j] - j rows before it, so this counts the nemesis lines that
         # precede each row.
-        places = numbers + np.searchsorted(odd - np.arange(len(odd)), numbers, side="right")
-        lines = [self.data[begin:end] for begin, end in zip(self.line[places].tolist(), self.line[places + 1].tolist(), strict=True)]
+        positions = numbers + np.searchsorted(odd - np.arange(len(odd)), numbers, side="right")
+        lines = [self.data[begin:end] for begin, end in zip(self.line[positions].tolist(), self.line[positions + 1].tolist(), strict=True)]
         if self.plain and not self.edn:
             return list(map(_DECODER.decode, lines))
-        return client_ops(lines, places.tolist(), edn=self.edn, clock=self.clock)
+        return client_ops(lines, positions.tolist(), edn=self.edn, clock=self.clock)
 
     def rows(self, places: Any) -> NDArray[np.int64]:
         """Return the rows of the client ops at these positions."""
@@ -139,12 +139,12 @@ class Columns(NamedTuple):
 
         from splitbrain.harness.history.kernels import match
 
-        count, most = len(self.kind), int(self.process.max(initial=0))
+        count, max_process = len(self.kind), int(self.process.max(initial=0))
         # The kernel needs a table indexed by process, which sparse process numbers would make too large.
-        if most >= 4 * count + 1024:
+        if max_process >= 4 * count + 1024:
             return None
         partner = np.empty(count, np.int64)
-        paired = match(self.kind, self.process, self.key, np.full(most + 1, -1, np.int64), partner)
+        paired = match(self.kind, self.process, self.key, np.full(max_process + 1, -1, np.int64), partner)
         return partner if paired >= 0 else None
 
 
@@ -164,9 +164,9 @@ class AllLines:
 
     def ops(self, numbers: NDArray[np.int64]) -> list[Op]:
         """Decode the ops at these positions."""
-        odd, places = self.columns.odd, numbers.tolist()
-        of_clients = iter(self.columns.ops(self.columns.rows([at for at in places if at not in odd])))
-        return [odd[at] if at in odd else next(of_clients) for at in places]
+        odd, positions = self.columns.odd, numbers.tolist()
+        of_clients = iter(self.columns.ops(self.columns.rows([at for at in positions if at not in odd])))
+        return [odd[at] if at in odd else next(of_clients) for at in positions]
 
 
 class Decodable(Protocol):
@@ -188,7 +188,7 @@ class LazyOps(Sequence[Op]):
     def __len__(self) -> int:
         return len(self.columns.kind)
 
-    def _whole(self) -> Sequence[Op]:
+    def _read_all(self) -> Sequence[Op]:
         if self.all is None:
             collecting = gc.isenabled()
             gc.disable()  # millions of new objects, none of them garbage: see read.py
@@ -201,7 +201,7 @@ class LazyOps(Sequence[Op]):
         return self.all
 
     def __iter__(self) -> Iterator[Op]:
-        return iter(self._whole())
+        return iter(self._read_all())
 
     @overload
     def __getitem__(self, at: int) -> Op: ...
@@ -216,7 +216,7 @@ class LazyOps(Sequence[Op]):
             if isinstance(at, slice):
                 return self.columns.ops(np.arange(*at.indices(len(self))))
             return self.columns.ops(np.array([range(len(self))[at]]))[0]
-        return self._whole()[at]
+        return self._read_all()[at]
 
 
 def times(data: Any, begin: int, count: int) -> NDArray[np.float64]:
@@ -245,8 +245,10 @@ def clock_of(fields: int, kind: NDArray[np.int8], process: NDArray[np.int64], ti
     if timed and not fields >> INDEX & 1:
         if len(time) < len(kind):
             return None  # the times were not kept: "index" in the first line was part of a value
-        most = int(process.max(initial=0)) + 1
-        if most > 4 * len(kind) + 1024 or is_reversed(kind, process, time, np.full(most, -1, np.int64), np.empty(most, np.int64)):
+        max_process = int(process.max(initial=0)) + 1
+        if max_process > 4 * len(kind) + 1024 or is_reversed(
+            kind, process, time, np.full(max_process, -1, np.int64), np.empty(max_process, np.int64)
+        ):
             return None
     if whole and fields >> INDEX & 1:
         return OURS
@@ -264,14 +266,14 @@ def with_nemesis(
     """
     from splitbrain.harness.history.field_kernels import FLOAT_TIME, FRACTION, INDEX, TIME, WHOLE_TIME
 
-    places = (process < 0).nonzero()[0].tolist()
-    raws = nemesis_raws((data[line[at] : line[at + 1]] for at in places), edn=edn, ours=ours)
+    positions = (process < 0).nonzero()[0].tolist()
+    raws = nemesis_raws((data[line[at] : line[at + 1]] for at in positions), edn=edn, ours=ours)
     if raws is None:
         return None
     # The order check needs process numbers, so each nemesis process gets one above those of the clients.
     numbered, numbers = process.copy() if raws and len(time) else process, dict[str, int]()
     first = int(process.max()) + 1 if numbered is not process else 0
-    for at, raw in zip(places, raws, strict=True):
+    for at, raw in zip(positions, raws, strict=True):
         # The line must have an index and a time exactly if the clients' lines do.
         if raw.index != (at if fields >> INDEX & 1 else None) or (raw.time is None) == bool(fields >> TIME & 1):
             return None
@@ -283,7 +285,7 @@ def with_nemesis(
             if len(time):  # their times must fit the order of the lines, too
                 time[at], numbered[at] = raw.time, numbers.setdefault(raw.process, first + len(numbers))
     clock = clock_of(fields, kind, numbered, time)
-    ops = None if clock is None else nemesis_ops(raws, places, ours=ours, clock=clock)
+    ops = None if clock is None else nemesis_ops(raws, positions, ours=ours, clock=clock)
     return None if clock is None or ops is None else (clock, ops)
 
 
@@ -307,47 +309,51 @@ def read_columns(data: bytes, begin: int, end: int | None = None, *, ours: bool 
     announce(parse, "reading a large history of objects")
     bounds, edn = pieces(data, begin, end), data[begin : begin + 2] in (b"{:", b"#j")
     # Counting lines first tells each thread where its rows begin, so that all can write to the same arrays.
-    firsts = [0, *accumulate(lines_of(data, bounds))]
-    count = firsts[-1]
+    first_lines = [0, *accumulate(lines_of(data, bounds))]
+    count = first_lines[-1]
     kind, f, result = np.empty(count, np.int8), np.empty(count, np.int8), np.empty(count, np.int8)
     process, key, value = np.empty(count, np.int64), np.empty(count, np.int64), np.empty(count, np.int64)
     null, line, time = np.empty(count, np.bool_), np.empty(count + 1, np.int64), times(data, begin, count)
 
-    line[firsts] = bounds
+    line[first_lines] = bounds
 
-    def parsed(number: int) -> _Piece | None:
-        here = slice(firsts[number], firsts[number + 1])
+    def parse_piece(number: int) -> _Piece | None:
+        here = slice(first_lines[number], first_lines[number + 1])
         errors, names = np.empty((here.stop - here.start, 3), np.int64), np.zeros((MOST_FS, 2), np.int64)
         rows, counts = tuple(column[here] for column in (kind, f, process, key, value, null, result)), np.zeros(FIELDS + 1, np.int64)
         text, lines = np.frombuffer(data, np.uint8)[: bounds[number + 1]], line[here.start : here.stop + 1]
-        usual, *texts = parse(text, edn, here.start, rows, lines, errors, names, time[here], counts)
-        called = [data[a:b].decode() for a, b in names[: counts[FS]].tolist()]
-        return _Piece(here, (texts[0], texts[1]), errors[: counts[ERRORS]], called, *counts[[SHAPES, FIELDS]].tolist()) if usual else None
+        in_grammar, *texts = parse(text, edn, here.start, rows, lines, errors, names, time[here], counts)
+        f_names = [data[a:b].decode() for a, b in names[: counts[FS]].tolist()]
+        return (
+            _Piece(here, (texts[0], texts[1]), errors[: counts[ERRORS]], f_names, *counts[[SHAPES, FIELDS]].tolist())
+            if in_grammar
+            else None
+        )
 
-    every = side_by_side(parsed, len(bounds) - 1)
-    found = [one for one in every if one is not None and one.fields]  # without fields: only the nemesis's lines
+    results = side_by_side(parse_piece, len(bounds) - 1)
+    found = [one for one in results if one is not None and one.fields]  # without fields: only the nemesis's lines
     shape, fields = reduce(or_, (one.shapes for one in found), 0), reduce(or_, (one.fields for one in found), 0)
     # All values must have one shape, and the pieces must agree on the fields that are in all lines or none.
-    if None in every or shape not in (PLAIN, KEYED, PAIR) or any((one.fields ^ fields) & ONCE for one in found):
+    if None in results or shape not in (PLAIN, KEYED, PAIR) or any((one.fields ^ fields) & ONCE for one in found):
         return None
-    if (told := with_nemesis(data, line, kind, process, time, fields, edn=edn, ours=ours)) is None:
+    if (decoded := with_nemesis(data, line, kind, process, time, fields, edn=edn, ours=ours)) is None:
         return None
-    clock, odd = told
-    keys, called = _numbered_anew(data, found, key, f)
+    clock, odd = decoded
+    keys, f_names = _numbered_anew(data, found, key, f)
     plain, errors = clock == OURS and not fields >> KEY & 1, np.concatenate([one.errors for one in found])
     # So far everything is indexed by position. Drop the nemesis's lines to get rows.
     errors[:, 0] -= np.searchsorted(np.fromiter(odd, np.int64), errors[:, 0])
     rows = _without(list(odd), [kind, f, process, key, value, null, result])
-    return Columns(data, *rows, line, errors, keys, called, shape == PAIR, edn, clock, plain, odd)  # type: ignore[call-arg]
+    return Columns(data, *rows, line, errors, keys, f_names, shape == PAIR, edn, clock, plain, odd)  # type: ignore[call-arg]
 
 
-def _without(places: Sequence[int], columns: list[Any]) -> list[Any]:
+def _without(positions: Sequence[int], columns: list[Any]) -> list[Any]:
     """Remove the entries at these ascending positions from each column, in place, and return the shortened columns."""
     # Shift each run between two removed entries left by the number removed so far.
-    for gone, (at, end) in enumerate(pairwise([*places, len(columns[0])]), 1):
+    for removed, (at, end) in enumerate(pairwise([*positions, len(columns[0])]), 1):
         for column in columns if end > at + 1 else ():
-            column[at + 1 - gone : end - gone] = column[at + 1 : end]
-    return [column[: len(column) - len(places)] for column in columns]
+            column[at + 1 - removed : end - removed] = column[at + 1 : end]
+    return [column[: len(column) - len(positions)] for column in columns]
 
 
 def _numbered_anew(data: bytes, found: Sequence[_Piece], key: NDArray[np.int64], f: NDArray[np.int8]) -> tuple[int, tuple[str, ...]]:
@@ -356,11 +362,11 @@ def _numbered_anew(data: bytes, found: Sequence[_Piece], key: NDArray[np.int64],
 
     from splitbrain.harness.history.scan import join_texts
 
-    called, texts = list(found[0].fs), found[0].keys
+    f_names, texts = list(found[0].fs), found[0].keys
     for one in found[1:]:
-        called += [name for name in one.fs if name not in called]
+        f_names += [name for name in one.fs if name not in f_names]
         *joined, number = join_texts(np.frombuffer(data, np.uint8), *texts, *one.keys)
         texts = (joined[0], joined[1])
         key[one.lines] = number[key[one.lines]]
-        f[one.lines] = np.array([called.index(name) for name in one.fs], np.int8)[f[one.lines]]
-    return len(texts[0]), tuple(called)
+        f[one.lines] = np.array([f_names.index(name) for name in one.fs], np.int8)[f[one.lines]]
+    return len(texts[0]), tuple(f_names)

@@ -127,16 +127,16 @@ def map_of(items: list[Any], start: int) -> dict[str, Any]:
     if len(items) % 2:
         raise EdnError("a map with a key but no value", start)
     names = items[::2]
-    read: dict[str, Any] = dict(zip(names, items[1::2], strict=True)) if set(map(type, names)) == {str} else {}
-    if 2 * len(read) == len(items):
-        return read
-    read = {}
+    mapping: dict[str, Any] = dict(zip(names, items[1::2], strict=True)) if set(map(type, names)) == {str} else {}
+    if 2 * len(mapping) == len(items):
+        return mapping
+    mapping = {}
     for i in range(0, len(items), 2):
         name = _key(items[i])
-        if name in read:
+        if name in mapping:
             raise EdnError(f"a map that has the key {name[:40]} twice (names of JSON are strings)", start)
-        read[name] = items[i + 1]
-    return read
+        mapping[name] = items[i + 1]
+    return mapping
 
 
 def _key(value: Any) -> str:
@@ -235,13 +235,13 @@ def plain_to_json(data: bytes) -> bytes | None:
         return None
     sample = data[:SAMPLE] + data[len(data) // 2 : len(data) // 2 + SAMPLE] + data[-SAMPLE:]
     found = set(_PIECE.findall(sample))
-    pieces = found | {_TYPE.sub(type_, piece) for piece in found for type_ in _TYPES}  # a sample may lack the rare ones
-    if len(pieces) > MOST_PIECES:
+    fragments = found | {_TYPE.sub(type_, fragment) for fragment in found for type_ in _TYPES}  # a sample may lack the rare ones
+    if len(fragments) > MOST_PIECES:
         return None
-    if words and hidden({word[1:-1] for word in words}, b"\n".join(pieces)):
+    if words and hidden({word[1:-1] for word in words}, b"\n".join(fragments)):
         return None
-    for piece in sorted(pieces, key=len, reverse=True):
-        data = data.replace(piece, _KEYWORD.sub(rb'"\1"', _KEY.sub(rb'\1"\2":', piece)).replace(b", ", b","))
+    for fragment in sorted(fragments, key=len, reverse=True):
+        data = data.replace(fragment, _KEYWORD.sub(rb'"\1"', _KEY.sub(rb'\1"\2":', fragment)).replace(b", ", b","))
     data = data.replace(b" ", b",")
     for before, after in ((b",", b"]"), (b":", b","), (b":", b"}")):
         data = data.replace(before + b"nil" + after, before + b"null" + after)

@@ -62,26 +62,26 @@ def _value(d, at, end, out, to):  # type: ignore[no-untyped-def]
     """Write the value d[at:end] as JSON. Return the new output position, or -1 if it is not supported."""
     # Two stacks with one bit per open form, the innermost lowest: whether it is a map, and whether its last item was a
     # key.
-    maps = keyed = 0
+    maps = after_key = 0
     first = True
     while at < end and to >= 0:
         byte, past = d[at], at + 1
         if byte in (CLOSE, PAREN_END, BRACE_END):
             out[to] = BRACE_END if maps & 1 else CLOSE
-            to, maps, keyed, first = to + 1, maps >> 1, keyed >> 1, False
+            to, maps, after_key, first = to + 1, maps >> 1, after_key >> 1, False
         elif byte == HASH:
             return -1
         elif byte != BLANK and byte != COMMA:
             # A new item. Its separator is overwritten if it is the first of its form; in a map, keys and values alternate.
-            out[to] = COLON if keyed & 1 else COMMA
-            to, keyed = to + (0 if first else 1), keyed ^ (maps & 1)
+            out[to] = COLON if after_key & 1 else COMMA
+            to, after_key = to + (0 if first else 1), after_key ^ (maps & 1)
             first = byte in (OPEN, PAREN, BRACE)
             if first:
                 out[to] = BRACE if byte == BRACE else OPEN
-                to, maps, keyed = to + 1, maps << 1 | (1 if byte == BRACE else 0), keyed << 1
+                to, maps, after_key = to + 1, maps << 1 | (1 if byte == BRACE else 0), after_key << 1
             else:
                 past = edn_end(d, at)
-                to = _scalar(d, at, past, out, to, keyed & 1)
+                to = _scalar(d, at, past, out, to, after_key & 1)
         at = past
     return to
 
@@ -92,19 +92,19 @@ def rewrite(d, out, left):  # type: ignore[no-untyped-def]
 
     Each other line gets a row in `left`: (number of translated lines before it, begin, end).
     """
-    at = to = usual = others = 0
+    at = to = translated = others = 0
     while at < len(d):
         end = edn_end(d, at) if d[at] == BRACE else -1
         past = line_end(d, end)
         written = _value(d, at, end, out, to) if past >= 0 else -1
         if written >= 0:
             out[written] = NEWLINE
-            to, usual = written + 1, usual + 1
+            to, translated = written + 1, translated + 1
         else:
             past = at
             while past < len(d) and d[past] != NEWLINE:
                 past += 1
-            left[others, 0], left[others, 1], left[others, 2] = usual, at, past
+            left[others, 0], left[others, 1], left[others, 2] = translated, at, past
             others, past = others + 1, past + 1
         at = past
     return to, others

@@ -26,14 +26,14 @@ def raws_of_lines(data: bytes) -> list[Raw] | None:
     except RuntimeError:  # no writable folder for compiled code
         return None
     announce(rewrite, "reading a large history in EDN")
-    out, left = room(2 * len(data) + 2, "u1"), np.empty((newlines(data, 0), 3), np.int64)
-    size, others = rewrite(np.frombuffer(data, np.uint8), out, left)
+    out, untranslated = room(2 * len(data) + 2, "u1"), np.empty((newlines(data, 0), 3), np.int64)
+    size, others = rewrite(np.frombuffer(data, np.uint8), out, untranslated)
     raws: list[Raw] = []
     try:
-        usual, taken = LOOSE.decode_lines(out[:size].data), 0
+        translated, taken = LOOSE.decode_lines(out[:size].data), 0
         # Merge the untranslated lines back in at their places.
-        for before, begin, end in left[:others].tolist():
-            raws += usual[taken:before]
+        for before, begin, end in untranslated[:others].tolist():
+            raws += translated[taken:before]
             taken = before
             if line := data[begin:end].strip():
                 (fields,) = values(line if line.endswith(b"}") else b"")  # a trailing `#_` would discard the next line
@@ -41,4 +41,4 @@ def raws_of_lines(data: bytes) -> list[Raw] | None:
         (first,) = values(data[: data.find(b"\n") + 1 or None])
     except (EdnError, ValueError, msgspec.MsgspecError, RecursionError):
         return None
-    return raws + usual[taken:] if is_spelled_usually(first) and marked(data) is data else None
+    return raws + translated[taken:] if is_spelled_usually(first) and marked(data) is data else None

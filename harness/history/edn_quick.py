@@ -23,21 +23,21 @@ _BLOCK = 1 << 20  # bytes that are tokenized at once
 
 def values(data: bytes) -> list[Any]:
     """Return all top-level values. Raise EdnError for invalid EDN."""
-    read = _quick(data)
-    return read if read is not None else [value for _, _, value in each_form(data)]
+    parsed = _quick(data)
+    return parsed if parsed is not None else [value for _, _, value in each_form(data)]
 
 
 def _quick(data: bytes) -> list[Any] | None:
     """Return all top-level values, or None if anything is unsupported or invalid."""
-    known: dict[bytes, Any] = {}
+    atom_cache: dict[bytes, Any] = {}
     stack: list[tuple[bytes, list[Any]]] = []  # for each open form: its opening token, and the values before it
     items: list[Any] = []
     begin = 0
     while begin < len(data):
         end = len(data) if begin + _BLOCK >= len(data) else data.find(b"\n", begin + _BLOCK) + 1 or len(data)
         for text in _TOKEN.findall(data, begin, end):
-            if text in known:
-                items.append(known[text])
+            if text in atom_cache:
+                items.append(atom_cache[text])
             elif text in _OPENS:
                 stack.append((text, items))
                 items = []
@@ -59,9 +59,9 @@ def _quick(data: bytes) -> list[Any] | None:
                     value = atom_of("string" if text[:1] == b'"' else "atom", text, 0)
                 except EdnError:
                     return None
-                if len(known) == _MOST_KNOWN:
-                    known.clear()
-                known[text] = value
+                if len(atom_cache) == _MOST_KNOWN:
+                    atom_cache.clear()
+                atom_cache[text] = value
                 items.append(value)
             elif _TAG.fullmatch(text) is None:
                 return None

@@ -131,9 +131,9 @@ def is_reversed(kind, process, time, opened, latest):  # type: ignore[no-untyped
 
     `opened` and `latest` are scratch arrays indexed by process; `opened` must be filled with -1.
     """
-    least, most = time[0], time[0]
+    first_time, last_time = time[0], time[0]
     for one in time:
-        least, most = min(least, one), max(most, one)
+        first_time, last_time = min(first_time, one), max(last_time, one)
     # `newest` is the invocation with the latest time among the ops completed so far. opened[p] is the pending invocation
     # of process p, and latest[p] is what `newest` was when it began.
     newest = -1
@@ -147,7 +147,7 @@ def is_reversed(kind, process, time, opened, latest):  # type: ignore[no-untyped
             begun, before = opened[p], latest[p]
             opened[p] = -1
             # By file order `before` ended before this op began, yet by time it began well after this op ended.
-            if before >= 0 and time[before] - time[i] > (most - least) / 10:
+            if before >= 0 and time[before] - time[i] > (last_time - first_time) / 10:
                 return True
             if newest < 0 or time[begun] > time[newest]:
                 newest = begun

@@ -51,16 +51,16 @@ class Format:
             raise
         except Exception as error:  # an unexpected line may raise anything
             where = f" ({line})" if (line := own_line(error)) else ""
-            seen = f"{path}, operation {len(raws)} cannot be read: {type(error).__name__}: {error}{where}"
-            raise HistoryError(seen, way_out=f"correct the file, or {type(self).__name__}.operations") from error
+            message = f"{path}, operation {len(raws)} cannot be read: {type(error).__name__}: {error}{where}"
+            raise HistoryError(message, way_out=f"correct the file, or {type(self).__name__}.operations") from error
         return History(ops_of(path, raws, 0))
 
 
 def _with_names(operations: Iterable[Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
     """Yield the operations, giving each completion without an `f` that of its invocation."""
-    asked: dict[Any, Any] = {}
+    pending_f: dict[Any, Any] = {}
     for operation in operations:
         process = operation.get("process")
         if operation.get("type") == "invoke":
-            asked[process] = operation.get("f")
-        yield {"f": asked.get(process), **operation}
+            pending_f[process] = operation.get("f")
+        yield {"f": pending_f.get(process), **operation}

@@ -56,22 +56,22 @@ class Reader:
             zero, size = next((zero, size) for past, zero, size in _PACKED if code < past)
             return (code - zero) << 8 * size | int.from_bytes(self.take(size))
         if code < 0xA0:
-            return self.of_cache(code - 0x80)
+            return self.get_cached(code - 0x80)
         if code < 0xB0:
-            return self.tagged(*self.tag(code - 0xA0))
+            return self.read_tagged(*self.get_tag(code - 0xA0))
         if code in _SHORT:
-            return self.tagged(_SHORT[code], _PARTS.get(_SHORT[code], 1))
+            return self.read_tagged(_SHORT[code], _PARTS.get(_SHORT[code], 1))
         if code in _PLAIN:
             return _PLAIN[code]
         if 0xD0 <= code <= 0xD9:
-            return self.chunked(code, 0xD0)
+            return self.read_chunked(code, 0xD0)
         if 0xDA <= code <= 0xE3:
-            return self.chunked(code, 0xDA).decode("utf-8", "surrogatepass")
+            return self.read_chunked(code, 0xDA).decode("utf-8", "surrogatepass")
         if 0xE4 <= code <= 0xEC:
-            return self.several(code - 0xE4 if code < 0xEC else self.count())
-        return self.rare(code)
+            return self.read_objects(code - 0xE4 if code < 0xEC else self.read_count())
+        return self.read_rare(code)
 
-    def rare(self, code: int) -> Any:
+    def read_rare(self, code: int) -> Any:
         """Read an object with one of the less common codes."""
         if code in (0xED, 0xEE):  # a list with an end mark
             items = []
@@ -81,12 +81,12 @@ class Reader:
         if code == 0xFD:
             return END
         if code == 0xEF:
-            self.tags.append((self.read(), self.count()))
-            return self.tagged(*self.tags[-1])
+            self.tags.append((self.read(), self.read_count()))
+            return self.read_tagged(*self.tags[-1])
         if code == 0xF0:
-            return self.tagged(*self.tag(self.count()))
+            return self.read_tagged(*self.get_tag(self.read_count()))
         if code == 0xCC:
-            return self.of_cache(self.count())
+            return self.get_cached(self.read_count())
         if code == 0xCD:
             number = len(self.cached)
             self.cached.append(END)  # reserve the cache slot before nested objects take theirs
@@ -109,18 +109,18 @@ class Reader:
         self.at += size
         return self.data[self.at - size : self.at]
 
-    def count(self) -> int:
+    def read_count(self) -> int:
         """Read the number of elements that follow."""
         count = self.read()
         if type(count) is not int or not 0 <= count <= self.end:
             raise FressianError(f"byte {self.at}: a count was expected, not {str(count)[:40]!r}")
         return count
 
-    def several(self, count: int) -> list[Any]:
+    def read_objects(self, count: int) -> list[Any]:
         """Read `count` objects."""
         return [self.read() for _ in range(count)]
 
-    def chunked(self, code: int, first: int) -> bytes:
+    def read_chunked(self, code: int, first: int) -> bytes:
         """Read a byte array or the bytes of a string.
 
         The codes `first` to `first + 7` give the length directly, `first + 8` starts a chunk that others follow, and `first + 9` has a
@@ -128,36 +128,36 @@ class Reader:
         """
         parts = []
         while code == first + 8:
-            parts.append(self.take(self.count()))
+            parts.append(self.take(self.read_count()))
             code = self.take(1)[0]
         if not first <= code <= first + 9:
             raise FressianError(f"byte {self.at}: the rest of a long text was expected")
-        parts.append(self.take(code - first if code < first + 8 else self.count()))
+        parts.append(self.take(code - first if code < first + 8 else self.read_count()))
         return b"".join(parts)
 
-    def of_cache(self, number: int) -> Any:
+    def get_cached(self, number: int) -> Any:
         """Return an earlier object from the cache."""
         if number >= len(self.cached) or self.cached[number] is END:
             raise FressianError(f"byte {self.at}: a reference to an unknown object")
         return self.cached[number]
 
-    def tag(self, number: int) -> tuple[Any, int]:
+    def get_tag(self, number: int) -> tuple[Any, int]:
         """Return an earlier (tag, number of parts)."""
         if number >= len(self.tags):
             raise FressianError(f"byte {self.at}: a reference to an unknown tag")
         return self.tags[number]
 
-    def tagged(self, tag: Any, parts: int) -> Any:
+    def read_tagged(self, tag: Any, parts: int) -> Any:
         """Read the parts of a tagged object and construct it."""
         if tag == OP:
-            op = dict(zip(OP_FIELDS, self.several(len(OP_FIELDS)), strict=True))
+            op = dict(zip(OP_FIELDS, self.read_objects(len(OP_FIELDS)), strict=True))
             return op | (self.read() or {})
         if isinstance(tag, str) and tag.endswith("[]"):
-            return self.several(self.count())
-        given = self.several(parts)
+            return self.read_objects(self.read_count())
+        values = self.read_objects(parts)
         make = _MADE.get(tag) if isinstance(tag, str) else None
         try:
-            return make(*given) if make is not None else given
+            return make(*values) if make is not None else values
         except (TypeError, ValueError, OverflowError, OSError, ZeroDivisionError) as error:
             raise FressianError(f"byte {self.at}: not a valid {tag}: {error}") from error
 
@@ -170,8 +170,8 @@ def _integer(data: bytes) -> int:
     return int.from_bytes(data, signed=True)
 
 
-def _ratio(above: int, below: int) -> Any:
-    ratio = Fraction(above, below)
+def _ratio(numerator: int, denominator: int) -> Any:
+    ratio = Fraction(numerator, denominator)
     return ratio.numerator if ratio.denominator == 1 else str(ratio)
 
 

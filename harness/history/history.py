@@ -70,8 +70,8 @@ class History:
         """Yield the ops that a mask over the outline selects. For a long run they are decoded in small batches."""
         numbers = chosen.nonzero()[0]
         for at in range(0, len(numbers), AT_A_TIME):
-            some = numbers[at : at + AT_A_TIME]
-            yield from (self.ops[number] for number in some.tolist()) if self.lines is None else self.lines.ops(some)
+            batch = numbers[at : at + AT_A_TIME]
+            yield from (self.ops[number] for number in batch.tolist()) if self.lines is None else self.lines.ops(batch)
 
     def of_nemesis(self) -> list[Op]:
         """Return the nemesis's ops, without decoding the others of a large history."""

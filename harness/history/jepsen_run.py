@@ -41,7 +41,7 @@ def read(path: Path, data: bytes) -> History:
     notes: list[str] = []
     try:
         if data.startswith(MAGIC):
-            found = list(_Run(data).operations(notes))
+            found = list(_Run(data).iter_operations(notes))
         else:
             whole = Reader(data, 0, len(data)).read()
             found = whole.get("history") or [] if isinstance(whole, dict) else []
@@ -70,32 +70,32 @@ class _Run:
         _, version, self.index_at = _FILE.unpack_from(data)
         if version > 1:
             raise FressianError(f"byte 6: version {version} of Jepsen's format is not supported, only 0 and 1")
-        self.places: dict[int, int] = {}
+        self.block_offsets: dict[int, int] = {}
 
-    def operations(self, notes: list[str]) -> Iterator[Any]:
+    def iter_operations(self, notes: list[str]) -> Iterator[Any]:
         """Yield the objects of the history: those in the index, then those written after it."""
         after = _FILE.size
         if self.index_at:
-            index = self.block(self.index_at)
+            index = self.read_block(self.index_at)
             (root,) = Struct(">I").unpack_from(self.data, index.begin)
-            self.places = dict(_INDEX.iter_unpack(self.data[index.begin + 4 : index.end]))
+            self.block_offsets = dict(_INDEX.iter_unpack(self.data[index.begin + 4 : index.end]))
             after = index.end
             if root:
-                yield from self.of_history(self.named(root))
-        yield from self.unfinished(after, notes)
+                yield from self.iter_history(self.get_block(root))
+        yield from self.iter_unindexed(after, notes)
 
-    def of_history(self, root: _Block) -> Iterator[Any]:
+    def iter_history(self, root: _Block) -> Iterator[Any]:
         """Yield the objects of the history that the test's map refers to."""
         begin = root.begin + (4 if root.kind == PARTIAL_MAP else 0)
         test = Reader(self.data, begin, root.end).read()
         history = test.get("history") if isinstance(test, dict) else None
-        yield from self.objects(self.named(history.block)) if isinstance(history, Ref) else history or []
+        yield from self.iter_elements(self.get_block(history.block)) if isinstance(history, Ref) else history or []
 
-    def objects(self, block: _Block) -> Iterator[Any]:
+    def iter_elements(self, block: _Block) -> Iterator[Any]:
         """Yield the elements of a vector that is stored in one block, in a stream, or in several referenced blocks."""
         if block.kind == BIG_VECTOR:
             for _, chunk in _CHUNK.iter_unpack(self.data[block.begin + _COUNT.size : block.end]):
-                yield from self.objects(self.named(chunk))
+                yield from self.iter_elements(self.get_block(chunk))
             return
         reader = Reader(self.data, block.begin, block.end)
         if block.kind == FRESSIAN:
@@ -103,14 +103,14 @@ class _Run:
         while block.kind == STREAM and reader.at < reader.end:
             yield reader.read()
 
-    def unfinished(self, at: int, notes: list[str]) -> Iterator[Any]:
+    def iter_unindexed(self, at: int, notes: list[str]) -> Iterator[Any]:
         """Yield the operations after the last index, which only a crashed run has."""
-        count, known = 0, set(self.places.values())
+        count, known = 0, set(self.block_offsets.values())
         while at + _HEADER.size < len(self.data):
             length, _, kind = _HEADER.unpack_from(self.data, at)
             if length:
-                block = self.block(at)
-                for item in self.objects(block) if kind == STREAM and at not in known else ():
+                block = self.read_block(at)
+                for item in self.iter_elements(block) if kind == STREAM and at not in known else ():
                     count += 1
                     yield item
                 at = block.end
@@ -124,13 +124,13 @@ class _Run:
         if count:
             notes.append(f"the run crashed: its last {count} operations are not in the file's index, and others may be missing")
 
-    def named(self, number: int) -> _Block:
+    def get_block(self, number: int) -> _Block:
         """Return the block with this number."""
-        if number not in self.places:
+        if number not in self.block_offsets:
             raise FressianError(f"byte {self.index_at}: the index has no block {number}")
-        return self.block(self.places[number])
+        return self.read_block(self.block_offsets[number])
 
-    def block(self, at: int) -> _Block:
+    def read_block(self, at: int) -> _Block:
         """Return the block at this position, after checking its checksum, which covers its content and then its header."""
         length, checksum, kind = _HEADER.unpack_from(self.data, at) if at + _HEADER.size <= len(self.data) else (0, 0, 0)
         if length < _HEADER.size or at + length > len(self.data):

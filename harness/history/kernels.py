@@ -157,13 +157,13 @@ def _answer(d, at, edn):  # type: ignore[no-untyped-def]
         past, number, null, result = _atom(d, at, edn)
         return past, number, null, result, 0
     past, number = integer_at(d, at + 1 if edn else past_blanks(d, at + 1))
-    second = byte_at(d, past, BLANK) if edn else past_blanks(d, byte_at(d, past_blanks(d, past), COMMA))
-    past, _, _, result = _atom(d, second, edn)
+    second_at = byte_at(d, past, BLANK) if edn else past_blanks(d, byte_at(d, past_blanks(d, past), COMMA))
+    past, _, _, result = _atom(d, second_at, edn)
     past = past if edn else past_blanks(d, past)
     if past < 0 or past >= len(d) or d[past] != CLOSE:
         return -1, 0, False, 0, 0
     if result == NO_RESULT:
-        return past + 1, number, False, NO_RESULT, second
+        return past + 1, number, False, NO_RESULT, second_at
     return past + 1, number, False, result + PAIRED - 1, 0
 
 
@@ -194,14 +194,14 @@ def _value(d, at, edn):  # type: ignore[no-untyped-def]
         begin = _named(d, at + 1, _KEY)
         end = _key_at(d, begin)
         at = _named(d, byte_at(d, past_blanks(d, end), COMMA), _VALUE)
-    past, number, null, result, second = _answer(d, at, edn)
+    past, number, null, result, second_at = _answer(d, at, edn)
     if past < 0:
         return unusual
     if keyed:
-        return (-1 if second > 0 else byte_at(d, past_blanks(d, past), BRACE_END)), begin, end, number, null, result, 0
-    if second == 0:
+        return (-1 if second_at > 0 else byte_at(d, past_blanks(d, past), BRACE_END)), begin, end, number, null, result, 0
+    if second_at == 0:
         return past, at, at, number, null, result, 0
-    _, number, null, _ = _atom(d, second, edn)
+    _, number, null, _ = _atom(d, second_at, edn)
     begin = at + 1 if edn else past_blanks(d, at + 1)
     return past, begin, integer_at(d, begin)[0], number, null, NO_RESULT, 1
 
@@ -248,8 +248,8 @@ def _line(d, at, edn, row, clock):  # type: ignore[no-untyped-def]
         if code == INDEX:
             at, row[0] = integer_at(d, at)
         elif code == TIME:
-            at, clock[0], clocked = time_at(d, at)
-            seen |= 1 << clocked
+            at, clock[0], time_form = time_at(d, at)
+            seen |= 1 << time_form
         elif code == PROCESS:
             at, row[1] = integer_at(d, at)
             if row[1] < 0:
@@ -314,8 +314,13 @@ def _lines(d, i, edn, base, rows, line, errors, fs, time, row, clock, counts, ta
             if len(time):
                 time[i] = clock[0]
             if row[11]:
-                failed = counts[ERRORS]
-                errors[failed, 0], errors[failed, 1], errors[failed, 2], counts[ERRORS] = base + i, row[11], row[12], failed + 1
+                error_count = counts[ERRORS]
+                errors[error_count, 0], errors[error_count, 1], errors[error_count, 2], counts[ERRORS] = (
+                    base + i,
+                    row[11],
+                    row[12],
+                    error_count + 1,
+                )
             # A text was new if it got the next free number.
             counts[KEYS] += key[i] == counts[KEYS]
             counts[FS] += number == counts[FS]

@@ -20,7 +20,7 @@ def keyed_by_tuples(ops: Iterable[Op], asking: Set[str]) -> bool:
 
     If there are no such ops, `cas` decides: in [k, [old, new]], k is a key if all written values are pairs too.
     """
-    asked = cas = False
+    has_read = cas = False
     pairs = True
     for op in ops:
         if not op.is_client or op.type != INVOKE:
@@ -28,11 +28,11 @@ def keyed_by_tuples(ops: Iterable[Op], asking: Set[str]) -> bool:
         if op.f in asking:
             if not (is_pair(op.value) and op.value[1] is None):
                 return False
-            asked = True
-        elif not asked and pairs:
+            has_read = True
+        elif not has_read and pairs:
             cas = cas or op.f == "cas"
             pairs = is_pair(op.value) and (op.f != "cas" or (isinstance(op.value[0], str | int) and is_pair(op.value[1])))
-    return asked or (cas and pairs)
+    return has_read or (cas and pairs)
 
 
 def answers_by_tuples(ops: Iterable[Op], asking: Set[str]) -> bool:
@@ -72,5 +72,5 @@ def refuse_missing_keys(history: History, keys: Collection[Any]) -> None:
     without = [op for op in calls if not (isinstance(op.value, dict) and "key" in op.value)]
     if without and len(without) < len(calls):
         op = without[0]
-        seen = f"op {op.index}: {op.f} of {str(op.value)[:60]} has no key, but others do"
-        raise HistoryError(seen, way_out='every op of a keyed history needs its key, {"key": k, "value": v}')
+        message = f"op {op.index}: {op.f} of {str(op.value)[:60]} has no key, but others do"
+        raise HistoryError(message, way_out='every op of a keyed history needs its key, {"key": k, "value": v}')

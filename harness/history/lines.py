@@ -99,9 +99,9 @@ def error_texts(data: bytes, errors: NDArray[Any], types: Iterable[str], *, edn:
     `errors` has the rows (ignored, begin, end in `data`), and `types` the type of each one's op.
     """
     texts = Counter((type_, data[begin:end]) for type_, (_, begin, end) in zip(types, errors.tolist(), strict=True))
-    told: Counter[tuple[str, str]] = Counter()
+    counts: Counter[tuple[str, str]] = Counter()
     for (type_, text), count in texts.items():
         error = values(text)[0] if edn else msgspec.json.decode(text)
         if type_ != INVOKE and error is not None:
-            told[type_, str(error)] += count
-    return told
+            counts[type_, str(error)] += count
+    return counts

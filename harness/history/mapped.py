@@ -51,9 +51,9 @@ def shortened(path: Path) -> HistoryError:
 def _catch_shortening(path: Path) -> None:
     text = f"{shortened(path)}\n".encode()
 
-    def told(_: int) -> None:
+    def on_sigbus(_: int) -> None:
         os.write(2, text)
         os._exit(EXIT_USAGE)
 
-    _caught.append(ctypes.CFUNCTYPE(None, ctypes.c_int)(told))
+    _caught.append(ctypes.CFUNCTYPE(None, ctypes.c_int)(on_sigbus))
     ctypes.CDLL(None).signal(int(signal.SIGBUS), _caught[-1])

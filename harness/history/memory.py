@@ -61,9 +61,9 @@ def _machine(proc: Path) -> Iterator[Free]:
 def _own(proc: Path) -> Iterator[Free]:
     used = _fields(proc / "self" / "status")
     for limit, field, name in ((resource.RLIMIT_AS, "VmSize", "-v"), (resource.RLIMIT_DATA, "VmData", "-d")):
-        most, _ = resource.getrlimit(limit)
-        if most != resource.RLIM_INFINITY and field in used:
-            yield Free(max(0, most - (used[field] << 10)), f"`ulimit {name}` allows this process {text(most)}", virtual=True)
+        soft_limit, _ = resource.getrlimit(limit)
+        if soft_limit != resource.RLIM_INFINITY and field in used:
+            yield Free(max(0, soft_limit - (used[field] << 10)), f"`ulimit {name}` allows this process {text(soft_limit)}", virtual=True)
 
 
 def _control_groups(proc: Path, groups: Path) -> Iterator[Free]:
@@ -90,17 +90,17 @@ def _control_groups(proc: Path, groups: Path) -> Iterator[Free]:
                     break
 
 
-def _of_group(group: Path, most: str, used: str, *cached: str) -> Free | None:
+def _of_group(group: Path, limit_file: str, usage_file: str, *cached: str) -> Free | None:
     try:
-        limit = int((group / most).read_text())
-        taken = int((group / used).read_text())
+        limit = int((group / limit_file).read_text())
+        taken = int((group / usage_file).read_text())
     except (OSError, ValueError):  # missing, or "max"
         return None
     if limit >= 1 << 60:
         return None
     # The page cache counts as used, but can be reclaimed.
-    held = _fields(group / "memory.stat")
-    return Free(max(0, limit - taken + sum(held.get(name, 0) for name in cached)), f"the control group's limit is {text(limit)}")
+    stats = _fields(group / "memory.stat")
+    return Free(max(0, limit - taken + sum(stats.get(name, 0) for name in cached)), f"the control group's limit is {text(limit)}")
 
 
 def _fields(path: Path) -> dict[str, int]:
@@ -134,16 +134,16 @@ def refuse_large(path: Path, size: int, head: bytes, copies: int = 1) -> None:
 
 def refuse_beyond(path: Path, size: int, times: float, head: bytes, held: float = 0.0) -> None:
     """Raise HistoryError unless `times` * `size` bytes fit into memory, of which `held` * `size` are already allocated."""
-    there = free()
-    times, own = (max(times, VIRTUAL), OWN_VIRTUAL) if there.virtual else (times, OWN)
-    need = round(size * times) + own
-    taken = size * held + (own if held else 0)
-    left = there.size + taken
+    available = free()
+    times, base = (max(times, VIRTUAL), OWN_VIRTUAL) if available.virtual else (times, OWN)
+    need = round(size * times) + base
+    taken = size * held + (base if held else 0)
+    left = available.size + taken
     if need > left:
         raise HistoryError(
-            f"{path} has {text(size)} and needs about {text(need)} of memory, but only {text(left)} are free: {there.bound}",
+            f"{path} has {text(size)} and needs about {text(need)} of memory, but only {text(left)} are free: {available.bound}",
             "it was not read",
-            _way_out(path, head, 0.8 * min(size, (left - own) / times)),
+            _way_out(path, head, 0.8 * min(size, (left - base) / times)),
         )
 
 

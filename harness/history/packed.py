@@ -33,8 +33,8 @@ def unpacked(path: Path, data: bytes) -> bytes:
         with _opened(path, BytesIO(data), kind) as file:
             content = _content(path, file)
     except _BROKEN as error:
-        seen = f"{path} is compressed ({kind}) and damaged: {error}"
-        raise HistoryError(seen, way_out="copy it again, or unpack the intact part and use that") from error
+        message = f"{path} is compressed ({kind}) and damaged: {error}"
+        raise HistoryError(message, way_out="copy it again, or unpack the intact part and use that") from error
     if len(content) > MOST:
         raise HistoryError(f"{path} is larger than {MOST >> 30} GB when unpacked", way_out="give a smaller part of the history")
     if content[257:262] == b"ustar":  # a tar archive
@@ -71,8 +71,8 @@ def _opened(path: Path, file: IO[bytes], kind: str) -> Any:
             return import_module("compression.zstd").ZstdFile(file)  # since Python 3.14
         except ImportError:
             pass
-    seen = f"{path} is compressed ({kind}), which this Python cannot unpack"
-    raise HistoryError(seen, way_out=f"unpack it: {COMMANDS[kind]} {shlex.quote(str(path))}")
+    message = f"{path} is compressed ({kind}), which this Python cannot unpack"
+    raise HistoryError(message, way_out=f"unpack it: {COMMANDS[kind]} {shlex.quote(str(path))}")
 
 
 def _refuse_archive(path: Path, what: str) -> NoReturn:

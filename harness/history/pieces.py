@@ -53,8 +53,8 @@ def newlines(data: Any, begin: int, end: int | None = None) -> int:
     import numpy as np
 
     text = np.frombuffer(data, np.uint8)[:end]
-    open_ = begin < len(text) and int(text[-1]) != NEWLINE
-    return open_ + sum(int(np.count_nonzero(text[at : at + PIECE] == NEWLINE)) for at in range(begin, len(text), PIECE))
+    unterminated = begin < len(text) and int(text[-1]) != NEWLINE
+    return unterminated + sum(int(np.count_nonzero(text[at : at + PIECE] == NEWLINE)) for at in range(begin, len(text), PIECE))
 
 
 def last_line(data: Any) -> tuple[int, int]:
@@ -69,9 +69,9 @@ def pieces(data: Any, begin: int, end: int | None = None) -> list[int]:
     """Return the start of each piece, followed by the end. There is at most one piece per core."""
     end = len(data) if end is None else end
     count = max(1, min(cores(), (end - begin) // LEAST_PIECE))
-    places = [begin + (end - begin) * number // count for number in range(1, count)]
+    cut_points = [begin + (end - begin) * number // count for number in range(1, count)]
     # Move each cut to the next line start. The set merges cuts that fall into the same line.
-    return sorted({begin, *(data.find(b"\n", place, end) + 1 or begin for place in places), end})
+    return sorted({begin, *(data.find(b"\n", place, end) + 1 or begin for place in cut_points), end})
 
 
 def lines_of(data: Any, bounds: Sequence[int]) -> list[int]:

@@ -26,29 +26,29 @@ def read_history(path: Path, format: str = "auto", *, every_op: bool = False) ->
 
     Raise HistoryError, naming the file, the line and what was expected, if it is invalid. An incomplete last line is dropped with a note.
     """
-    named = format_named(format) if format != "auto" else None
+    named_format = format_named(format) if format != "auto" else None
     path, names = _place(path, format)
-    before = _size(path)
-    if not names and not every_op and history_package.own_process and before >= mapped.LEAST:
-        _refuse_large(path, before, copies=0)
-        if (history := mapped.read_mapped(path, before, format)) is not None:
+    size_before = _size(path)
+    if not names and not every_op and history_package.own_process and size_before >= mapped.LEAST:
+        _refuse_large(path, size_before, copies=0)
+        if (history := mapped.read_mapped(path, size_before, format)) is not None:
             maelstrom.add_promise(history, path)
-            return _unchanged(path, before, history)
-    history = _read(path, format, named, names, every_op)
+            return _unchanged(path, size_before, history)
+    history = _read(path, format, named_format, names, every_op)
     maelstrom.add_promise(history, path)
-    return history if names else _unchanged(path, before, history)
+    return history if names else _unchanged(path, size_before, history)
 
 
-def _unchanged(path: Path, before: int, history: History) -> History:
+def _unchanged(path: Path, size_before: int, history: History) -> History:
     """Return the history, with a note if the file grew while it was read. Raise HistoryError if it shrank."""
-    if (after := _size(path)) < before:
+    if (after := _size(path)) < size_before:
         raise mapped.shortened(path)
-    if after > before:
+    if after > size_before:
         history.notes.append("the file grew while it was read: operations written since then may be missing")
     return history
 
 
-def _read(path: Path, format: str, named: Format | None, names: bytes, every_op: bool) -> History:
+def _read(path: Path, format: str, named_format: Format | None, names: bytes, every_op: bool) -> History:
     """Read the history with its format's reader. `names` lists the files if the path is a folder."""
     data = b"" if names else _content(path)
     head, folder = names or data, bool(names)
@@ -64,7 +64,7 @@ def _read(path: Path, format: str, named: Format | None, names: bytes, every_op:
     # for good, and avoids copying their pages in forked checkers.
     gc.disable()
     try:
-        reader = named or format_named(chosen)
+        reader = named_format or format_named(chosen)
         history: History = (getattr(reader, "read_every_op", reader.read) if every_op else reader.read)(path, data)
         history.notes.extend(notes)
         return history
@@ -76,9 +76,9 @@ def _read(path: Path, format: str, named: Format | None, names: bytes, every_op:
         raise HistoryError(f"{path} is not text (byte {error.start})", way_out="give a history file") from error
     except MemoryError as error:
         memory.refuse_objects(path, data)
-        there = memory.free()
-        seen = f"{path} needs more memory than the {memory.text(there.size)} that are free: {there.bound}"
-        raise HistoryError(seen, "nothing was judged", "give it more memory") from error
+        available = memory.free()
+        message = f"{path} needs more memory than the {memory.text(available.size)} that are free: {available.bound}"
+        raise HistoryError(message, "nothing was judged", "give it more memory") from error
     except RecursionError as error:
         raise HistoryError(f"{path} is nested too deeply for a history", way_out="give a history file") from error
     finally:
@@ -92,13 +92,13 @@ def _place(path: Path, format: str) -> tuple[Path, bytes]:
     try:
         if path.is_dir():
             names = "\n".join(sorted(entry.name for entry in path.iterdir())).encode()
-            there = _history_in(path)
-            if format in OF_FOLDERS or (format == "auto" and there is None and recognise(names, folder=True)):
+            history_file = _history_in(path)
+            if format in OF_FOLDERS or (format == "auto" and history_file is None and recognise(names, folder=True)):
                 return path, names
-            if there is None:
-                seen = f"{path} is a folder without a history.jsonl (a run), {', '.join(OF_JEPSEN)} (Jepsen's) or T*.log (Cobra's)"
-                raise HistoryError(seen, way_out=WANTED)
-            path = there
+            if history_file is None:
+                message = f"{path} is a folder without a history.jsonl (a run), {', '.join(OF_JEPSEN)} (Jepsen's) or T*.log (Cobra's)"
+                raise HistoryError(message, way_out=WANTED)
+            path = history_file
         return path, b""
     except OSError as error:
         raise _unread(path, error) from error

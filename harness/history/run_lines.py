@@ -32,7 +32,7 @@ class RunLines:
     def __init__(self, data: bytes, outline: Outline, value: NDArray[np.int64], line: NDArray[np.int64]) -> None:
         self.data, self.outline, self.value, self.line = data, outline, value, line
         self.kind, self.process = outline.kind, outline.process
-        self._long: dict[int, Op] = {}
+        self._cache: dict[int, Op] = {}
 
     def text(self, at: int) -> bytes:
         """Return the line at this position."""
@@ -40,13 +40,13 @@ class RunLines:
 
     def ops(self, numbers: NDArray[np.int64]) -> list[Op]:
         """Decode the ops at these positions."""
-        return [self._long.get(at) or self._op(at) for at in numbers.tolist()]
+        return [self._cache.get(at) or self._decode(at) for at in numbers.tolist()]
 
-    def _op(self, at: int) -> Op:
+    def _decode(self, at: int) -> Op:
         text = self.text(at)
         op: Op = STRICT.decode(text)
         if len(text) > LONG:
-            self._long[at] = op
+            self._cache[at] = op
         return op
 
 
@@ -61,17 +61,17 @@ def read_run_lines(data: bytes, begin: int) -> RunLines | None:
         return None
     announce(parse, "reading a long run")
     bounds = pieces(data, begin)
-    firsts = [0, *accumulate(lines_of(data, bounds))]
-    parts = [slice(*pair) for pair in pairwise(firsts)]
-    columns: list[Any] = [np.empty(firsts[-1], dtype) for dtype in ("i1", "i8", "i8", "i4", "i4", "?", "i8")]
+    first_lines = [0, *accumulate(lines_of(data, bounds))]
+    parts = [slice(*pair) for pair in pairwise(first_lines)]
+    columns: list[Any] = [np.empty(first_lines[-1], dtype) for dtype in ("i1", "i8", "i8", "i4", "i4", "?", "i8")]
     kind, process, time, f, node, erred, value = columns
-    line, text = np.full(firsts[-1] + 1, len(data), np.int64), np.frombuffer(data, np.uint8)
-    found = side_by_side(lambda n: parse(text, bounds[n], firsts[n], *(column[parts[n]] for column in (*columns, line))), len(parts))
+    line, text = np.full(first_lines[-1] + 1, len(data), np.int64), np.frombuffer(data, np.uint8)
+    found = side_by_side(lambda n: parse(text, bounds[n], first_lines[n], *(column[parts[n]] for column in (*columns, line))), len(parts))
     # Each piece has numbered its names independently. Translate them to one numbering.
     names: dict[str, int] = {}
     for part, (starts, ends) in zip(parts, found, strict=True):
-        called = [msgspec.json.decode(data[start:end]) or "" for start, end in zip(starts, ends, strict=True)] or [""]
-        numbers = np.array([names.setdefault(name, len(names)) for name in called], np.int32)
+        piece_names = [msgspec.json.decode(data[start:end]) or "" for start, end in zip(starts, ends, strict=True)] or [""]
+        numbers = np.array([names.setdefault(name, len(names)) for name in piece_names], np.int32)
         f[part], node[part] = numbers[f[part]], numbers[node[part]]
     for at in np.flatnonzero(kind == ODD):
         try:

@@ -72,13 +72,13 @@ def refuse_old_encoding(path: Path, data: bytes) -> None:
     try:
         data.decode()
     except UnicodeDecodeError as error:
-        where, what, way_out = old_encoding(path, data, error)
-        raise HistoryError(f"{where}: not an operation: {what}", way_out=way_out) from error
+        where, what, hint = old_encoding(path, data, error)
+        raise HistoryError(f"{where}: not an operation: {what}", way_out=hint) from error
 
 
 def old_encoding(path: Path, data: bytes, error: UnicodeDecodeError) -> tuple[str, str, str]:
     """Return (file and line, message, hint) for a text that is not UTF-8."""
     line = data.count(b"\n", 0, error.start) + 1
     what = f"byte 0x{data[error.start]:02x} is not UTF-8, so the file is binary, or text in an old encoding"
-    way_out = f"save it as UTF-8; from Windows-1252: iconv -f WINDOWS-1252 -t UTF-8 {shlex.quote(str(path))} > NEW"
-    return f"{path}, line {line}", what, way_out
+    hint = f"save it as UTF-8; from Windows-1252: iconv -f WINDOWS-1252 -t UTF-8 {shlex.quote(str(path))} > NEW"
+    return f"{path}, line {line}", what, hint

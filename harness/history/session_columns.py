@@ -73,7 +73,7 @@ class SessionColumns(NamedTuple):
         type_ = (OK if ok else FAIL) if completes else INVOKE
         return Op(number, 0, int(self.session[txn]), type_, "txn", mops, ABORTED_ERROR if completes and not ok else None)
 
-    def writing(self, pairs: Iterable[tuple[Any, ...]]) -> list[Op]:
+    def find_writers(self, pairs: Iterable[tuple[Any, ...]]) -> list[Op]:
         """Return the invocations of all transactions that write one of these (key, value) pairs, and perhaps some more."""
         import numpy as np
 
@@ -86,19 +86,19 @@ class SessionColumns(NamedTuple):
         by_start = by_start[np.argsort(self.start[by_start], kind="stable")]
         return self.ops(2 * np.unique(by_start[np.searchsorted(self.start[by_start], found, side="right") - 1]))
 
-    def holding(self, value: Any) -> Flags:
+    def match_value(self, value: Any) -> Flags:
         """Return the mask of the micro-ops that read or write this value. None stands for the initial state."""
         if value is None:
             return self.null
-        least = 0 if self.unsigned else -(1 << 63)
-        if type(value) is not int or not least <= value < least + (1 << 64):
+        minimum = 0 if self.unsigned else -(1 << 63)
+        if type(value) is not int or not minimum <= value < minimum + (1 << 64):
             return self.null & False
         held: Flags = ~self.null & ((self.value.view("uint64") if self.unsigned else self.value) == value)
         return held
 
-    def starting_as(self, initial: Any) -> SessionColumns | None:
+    def with_initial_value(self, initial: Any) -> SessionColumns | None:
         """Return a copy in which reads of `initial` are reads of the initial state, or None if that value is written."""
-        starts = self.holding(initial)
+        starts = self.match_value(initial)
         return None if (starts & self.write).any() else self._replace(null=self.null | starts)
 
     def mops(self, txn: int) -> list[tuple[str, int, int | None]]:
@@ -138,10 +138,10 @@ def read_cobra(logs: list[tuple[int, bytes]], read: Callable[[], History]) -> Hi
     except RuntimeError:  # numba finds no folder that it may keep compiled code in
         return None
     announce(kernels.cobra, "reading large logs of sessions")
-    most = sum(len(data) for _, data in logs) // kernels.SHORTEST + 1
-    write, null = np.empty(most, np.bool_), np.empty(most, np.bool_)
-    key, value, claim = (np.empty(most, np.int64) for _ in range(3))
-    start, size = np.empty(most, np.int64), np.empty(most, np.int64)
+    capacity = sum(len(data) for _, data in logs) // kernels.SHORTEST + 1
+    write, null = np.empty(capacity, np.bool_), np.empty(capacity, np.bool_)
+    key, value, claim = (np.empty(capacity, np.int64) for _ in range(3))
+    start, size = np.empty(capacity, np.int64), np.empty(capacity, np.int64)
     sessions: list[int] = []
     counts = np.zeros(2, np.int64)  # micro-ops, transactions
     for session, data in logs:
@@ -153,8 +153,8 @@ def read_cobra(logs: list[tuple[int, bytes]], read: Callable[[], History]) -> Hi
     if not txns or not _claims_hold(write[:mops], null[:mops], value[:mops], claim[:mops]):
         return None
     columns = (write[:mops], key[:mops], value[:mops], null[:mops])
-    made = SessionColumns(np.array(sessions), np.ones(txns, np.bool_), start[:txns], size[:txns], *columns, unsigned=True)
-    return History(LazyOps(made, lambda: read().ops), header_of(False))
+    session_arrays = SessionColumns(np.array(sessions), np.ones(txns, np.bool_), start[:txns], size[:txns], *columns, unsigned=True)
+    return History(LazyOps(session_arrays, lambda: read().ops), header_of(False))
 
 
 def _claims_hold(write: Flags, null: Flags, value: Ints, claim: Ints) -> bool:
@@ -186,18 +186,18 @@ def _read(format: str, data: bytes, read: Callable[[], History]) -> History | No
         return None
     announce(kernels.plume if format == "plume" else kernels.awdit, "reading a large history of sessions")
     bounds = pieces(data, 0) if format == "plume" else [0, len(data)]  # AWDIT's lines do not name their session, so it cannot be split
-    firsts = [0, *accumulate(lines_of(data, bounds))]
-    write = np.empty(firsts[-1] + 1, np.bool_)
-    key, value, session, txn = (np.empty(firsts[-1] + 1, np.int64) for _ in range(4))
+    first_lines = [0, *accumulate(lines_of(data, bounds))]
+    write = np.empty(first_lines[-1] + 1, np.bool_)
+    key, value, session, txn = (np.empty(first_lines[-1] + 1, np.int64) for _ in range(4))
     parse, text = kernels.plume if format == "plume" else kernels.awdit, np.frombuffer(data, np.uint8)
     columns = (write, key, value, session, txn)
-    counts = side_by_side(lambda n: parse(text[bounds[n] : bounds[n + 1]], *(one[firsts[n] :] for one in columns)), len(bounds) - 1)
+    counts = side_by_side(lambda n: parse(text[bounds[n] : bounds[n + 1]], *(one[first_lines[n] :] for one in columns)), len(bounds) - 1)
     if min(counts, default=0) <= 0:
         return None
     count = sum(counts)
-    made = _grouped(write[:count], key[:count], value[:count], session[:count], txn[:count], zero=format == "plume")
-    first = format == "plume" and bool(session[0] == 0 and txn[0] == 0) and _is_first(made)
-    return History(LazyOps(made, lambda: read().ops), header_of(first))
+    session_arrays = _grouped(write[:count], key[:count], value[:count], session[:count], txn[:count], zero=format == "plume")
+    first = format == "plume" and bool(session[0] == 0 and txn[0] == 0) and _is_first(session_arrays)
+    return History(LazyOps(session_arrays, lambda: read().ops), header_of(first))
 
 
 def _grouped(write: Flags, key: Ints, value: Ints, session: Ints, txn: Ints, zero: bool) -> SessionColumns:
@@ -212,21 +212,30 @@ def _grouped(write: Flags, key: Ints, value: Ints, session: Ints, txn: Ints, zer
         size = np.diff(start, append=len(key))
         return SessionColumns(session[start], txn[start] >= 0, start, size, write, key, value, _initial(write, key, value, zero))
     # Otherwise number the transactions by hashing, and sort the micro-ops if a transaction's lines are scattered.
-    of_op, sessions, ids = (np.empty(len(key), np.int64) for _ in range(3))
-    count, together = group(session, txn, of_op, sessions, ids)
+    txn_of_mop, sessions, ids = (np.empty(len(key), np.int64) for _ in range(3))
+    count, together = group(session, txn, txn_of_mop, sessions, ids)
     if not together:
-        by_txn = np.argsort(of_op, kind="stable")
-        of_op, write, key, value = of_op[by_txn], write[by_txn], key[by_txn], value[by_txn]
+        by_txn = np.argsort(txn_of_mop, kind="stable")
+        txn_of_mop, write, key, value = txn_of_mop[by_txn], write[by_txn], key[by_txn], value[by_txn]
     start, size = np.empty(count, np.int64), np.empty(count, np.int64)
-    bounds(of_op, start, size)
-    line = np.argsort(sessions[:count], kind="stable")
-    return SessionColumns(sessions[line], ids[line] >= 0, start[line], size[line], write, key, value, _initial(write, key, value, zero))
+    bounds(txn_of_mop, start, size)
+    by_session = np.argsort(sessions[:count], kind="stable")
+    return SessionColumns(
+        sessions[by_session],
+        ids[by_session] >= 0,
+        start[by_session],
+        size[by_session],
+        write,
+        key,
+        value,
+        _initial(write, key, value, zero),
+    )
 
 
 def _in_order(session: Ints, txn: Ints) -> bool:
     """Return whether sessions ascend and the committed ids ascend within each, as in most files. Then no transaction recurs."""
-    of, ids = session[txn >= 0], txn[txn >= 0]
-    return bool((session[1:] >= session[:-1]).all() and ((of[1:] != of[:-1]) | (ids[1:] > ids[:-1])).all())
+    sessions, ids = session[txn >= 0], txn[txn >= 0]
+    return bool((session[1:] >= session[:-1]).all() and ((sessions[1:] != sessions[:-1]) | (ids[1:] > ids[:-1])).all())
 
 
 def _initial(write: Flags, key: Ints, value: Ints, zero: bool) -> Flags:

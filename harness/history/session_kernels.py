@@ -60,13 +60,13 @@ def awdit(d, write, key, value, session, txn):  # type: ignore[no-untyped-def]
             session[count], txn[count] = sessions, txns
             count += 1
         elif d[at] == MINUS or d[at] == EQUALS:
-            rule = d[at]
-            while at < len(d) and d[at] == rule:
+            separator = d[at]
+            while at < len(d) and d[at] == separator:
                 at += 1
             # A separator starts a new transaction or session only if the current one has a micro-op.
             txns += open_txn
             open_txn = False
-            if rule == EQUALS:
+            if separator == EQUALS:
                 sessions += open_session
                 open_session = False
         at = line_end(d, at)
@@ -96,7 +96,7 @@ def cobra(d, counts, write, null, key, value, claim, start, size):  # type: igno
     """
     at = 0
     inside = False
-    name = np.int64(0)
+    txn_id = np.int64(0)
     mops, txns = counts[0], counts[1]
     while at < len(d):
         kind = d[at]
@@ -105,22 +105,22 @@ def cobra(d, counts, write, null, key, value, claim, start, size):  # type: igno
         if length == 0 or at + length > len(d) or (kind == S) == inside:
             return False
         if kind == S:
-            name, inside = _field(d, at, 0), True
+            txn_id, inside = _field(d, at, 0), True
             start[txns], size[txns] = mops, 0
         elif kind == C:
-            if _field(d, at, 0) != name:
+            if _field(d, at, 0) != txn_id:
                 return False
             inside = False
             txns += 1
         else:
             # A read has the writer's transaction as an extra first field, which shifts the others by one.
-            shift = kind == BIG_R
-            claim[mops] = _field(d, at, 0) if shift else name
-            value[mops], key[mops] = _field(d, at, shift), _field(d, at, shift + 1)
-            write[mops] = not shift
+            is_read = kind == BIG_R
+            claim[mops] = _field(d, at, 0) if is_read else txn_id
+            value[mops], key[mops] = _field(d, at, is_read), _field(d, at, is_read + 1)
+            write[mops] = not is_read
             marked = value[mops] == INITIAL or value[mops] == NULL
-            null[mops] = shift and marked
-            if shift and marked != (claim[mops] == INITIAL or claim[mops] == NULL):
+            null[mops] = is_read and marked
+            if is_read and marked != (claim[mops] == INITIAL or claim[mops] == NULL):
                 return False
             size[txns] += 1
             mops += 1
@@ -154,31 +154,31 @@ def group(session, txn, of_op, txn_session, txn_id):  # type: ignore[no-untyped-
     A session's aborted lines form one transaction until another transaction of that session follows.
     """
     count = 0
-    together = True
+    contiguous = True
     table = np.full(1 << 12, -1, np.int64)  # hash table: (id, session) -> number of the committed transaction
     newest = np.full(1 << 8, -1, np.int64)  # per session: the transaction of its latest line
-    named = np.zeros(1 << 8, np.int64)  # per session: its id in the file
+    session_ids = np.zeros(1 << 8, np.int64)  # per session: its id in the file
     zeros = np.zeros(1 << 8, np.int64)  # a constant second key, so that `_find_slot` also serves for sessions
     sessions = 0
-    of_session = np.full(1 << 10, -1, np.int64)  # hash table: session id -> index into the three arrays above
+    session_table = np.full(1 << 10, -1, np.int64)  # hash table: session id -> index into the three arrays above
     for i in range(len(session)):
         if i > 0 and session[i] == session[i - 1] and txn[i] == txn[i - 1]:
             of_op[i] = of_op[i - 1]
             continue
-        slot = _slot(of_session, named, zeros, session[i], 0)
-        here = of_session[slot]
-        if here < 0:
-            here = sessions
-            of_session[slot], named[here] = here, session[i]
+        slot = _slot(session_table, session_ids, zeros, session[i], 0)
+        session_index = session_table[slot]
+        if session_index < 0:
+            session_index = sessions
+            session_table[slot], session_ids[session_index] = session_index, session[i]
             sessions += 1
-            if sessions == len(named):  # grow the session arrays and rehash
-                named, zeros = np.concatenate((named, named)), np.concatenate((zeros, zeros))
+            if sessions == len(session_ids):  # grow the session arrays and rehash
+                session_ids, zeros = np.concatenate((session_ids, session_ids)), np.concatenate((zeros, zeros))
                 newest = np.concatenate((newest, np.full(sessions, -1, np.int64)))
-                of_session = np.full(8 * len(named), -1, np.int64)
+                session_table = np.full(8 * len(session_ids), -1, np.int64)
                 for k in range(sessions):
-                    of_session[_slot(of_session, named, zeros, named[k], 0)] = k
+                    session_table[_slot(session_table, session_ids, zeros, session_ids[k], 0)] = k
         # Find the transaction that this line continues, or -1 if it begins a new one.
-        known = newest[here]
+        known = newest[session_index]
         if txn[i] == ABORTED:
             if known < 0 or txn_id[known] != ABORTED:
                 known = -1
@@ -197,9 +197,9 @@ def group(session, txn, of_op, txn_session, txn_id):  # type: ignore[no-untyped-
                     if txn_id[k] != ABORTED:
                         table[_slot(table, txn_id, txn_session, txn_id[k], txn_session[k])] = k
         else:
-            together = False
-        of_op[i] = newest[here] = known
-    return count, together
+            contiguous = False
+        of_op[i] = newest[session_index] = known
+    return count, contiguous
 
 
 @njit(cache=True, nogil=True)

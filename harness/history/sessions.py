@@ -33,9 +33,9 @@ def history_of(txns: Sequence[SessionTxn], first_txn: bool = False) -> History:
     """Return the history of these transactions. Those of one session must be adjacent and in order."""
     ops: list[Op] = []
     for session, outcome, mops, error in txns:
-        asked: list[Micro] = [[f, k, v if f == "w" else None] for f, k, v in mops]
-        ops.append(Op(len(ops), 0, session, INVOKE, "txn", asked))
-        ops.append(Op(len(ops), 0, session, outcome, "txn", mops if outcome == OK else asked, error))
+        requested: list[Micro] = [[f, k, v if f == "w" else None] for f, k, v in mops]
+        ops.append(Op(len(ops), 0, session, INVOKE, "txn", requested))
+        ops.append(Op(len(ops), 0, session, outcome, "txn", mops if outcome == OK else requested, error))
     return History(ops, header_of(first_txn))
 
 

@@ -33,9 +33,9 @@ class TextColumns(Columns):
 
     def ops(self, numbers: NDArray[np.int64]) -> list[Op]:
         """Build the ops at these positions."""
-        return [self._op(number) for number in numbers.tolist()]
+        return [self._build_op(number) for number in numbers.tolist()]
 
-    def _op(self, number: int) -> Op:
+    def _build_op(self, number: int) -> Op:
         value: Any = None if self.null[number] else int(self.value[number])
         if self.result[number]:
             value = [value, bool(self.result[number] == TRUE)]
@@ -61,32 +61,32 @@ def read_text(data: bytes, begin: int, methods: Mapping[str, str], gives: frozen
         return None
     announce(operations, "reading a large history of an object")
     bounds, text = pieces(data, begin), np.frombuffer(data, np.uint8)
-    firsts = [0, *accumulate(lines_of(data, bounds))]
-    count = firsts[-1]
+    first_lines = [0, *accumulate(lines_of(data, bounds))]
+    count = first_lines[-1]
     method, value, start, end = np.empty(count, np.int8), *(np.empty(count, np.int64) for _ in range(3))
     names, parts = np.frombuffer("".join(methods).encode(), np.uint8), np.cumsum([0, *map(len, methods)])
 
-    def parsed(n: int) -> bool:
-        own = (column[firsts[n] : firsts[n + 1]] for column in (method, value, start, end))
+    def parse_piece(n: int) -> bool:
+        own = (column[first_lines[n] : first_lines[n + 1]] for column in (method, value, start, end))
         return bool(operations(text[: bounds[n + 1]], bounds[n], names, parts, *own))
 
-    if not all(side_by_side(parsed, len(bounds) - 1)):
+    if not all(side_by_side(parse_piece, len(bounds) - 1)):
         return None
     fs = list(dict.fromkeys(f.partition("_")[0] if known else f for f in methods.values()))
-    of_method = np.array([fs.index(f.partition("_")[0] if known else f) for f in methods.values()], np.int8)
+    f_of_method = np.array([fs.index(f.partition("_")[0] if known else f) for f in methods.values()], np.int8)
     adds = np.array([f in gives for f in methods.values()])
     if adds[method[value == -1]].any():  # -1 means an empty object, so it must not be added
         return None
     answers = np.array([(FALSE if f.endswith("_false") else TRUE) * known for f in methods.values()], np.int8)
-    made: list[Any] = [np.empty(2 * count, dtype) for dtype in ("i1", "i1", "i8", "?", "i1", "i8")]
-    rank, nothing = np.empty(2 * count, np.int64), np.empty((0, 3), np.int64)
+    outputs: list[Any] = [np.empty(2 * count, dtype) for dtype in ("i1", "i1", "i8", "?", "i1", "i8")]
+    rank, no_errors = np.empty(2 * count, np.int64), np.empty((0, 3), np.int64)
     moments(start, end, rank)
     order = np.argsort(rank, kind="stable")
     # The rows are independent of each other, so the same number of threads fills them.
-    cuts = [slice(2 * first, 2 * last) for first, last in pairwise(firsts)]
-    given = (rank, method, value, of_method, adds, answers)
-    side_by_side(lambda n: spread(order[cuts[n]], *given, *(column[cuts[n]] for column in made)), len(cuts))
-    kind, f, held, null, result, times = made
+    cuts = [slice(2 * first, 2 * last) for first, last in pairwise(first_lines)]
+    inputs = (rank, method, value, f_of_method, adds, answers)
+    side_by_side(lambda n: spread(order[cuts[n]], *inputs, *(column[cuts[n]] for column in outputs)), len(cuts))
+    kind, f, row_value, null, result, times = outputs
     # `order` now holds each row's line number, which serves as its process. All rows have key 0.
-    columns = (kind, f, order, np.zeros(2 * count, np.int64), held, null, result, times)
-    return TextColumns(data, *columns, nothing, 1, tuple(fs), False, False, NANOSECONDS, False)
+    columns = (kind, f, order, np.zeros(2 * count, np.int64), row_value, null, result, times)
+    return TextColumns(data, *columns, no_errors, 1, tuple(fs), False, False, NANOSECONDS, False)

@@ -73,11 +73,11 @@ def spread(order, rank, method, value, of_method, adds, answers, kind, f, held, 
     kind, f, ..., time  the output columns; `held` is the column `value`
     """
     for at in range(len(order)):
-        done = order[at] >= len(method)
-        i = order[at] - len(method) * done
+        is_end = order[at] >= len(method)
+        i = order[at] - len(method) * is_end
         m = method[i]
-        kind[at], f[at], time[at], result[at] = done, of_method[m], rank[order[at]] >> 2, answers[m] * done
+        kind[at], f[at], time[at], result[at] = is_end, of_method[m], rank[order[at]] >> 2, answers[m] * is_end
         # A method that takes or peeks has no value when it is invoked, nor when it finds the object empty (-1). Set methods
         # always have one.
-        null[at] = (not adds[m]) & ((not done) | (value[i] == -1)) & (answers[m] == 0)
+        null[at] = (not adds[m]) & ((not is_end) | (value[i] == -1)) & (answers[m] == 0)
         held[at], order[at] = value[i] * (not null[at]), i

@@ -87,8 +87,8 @@ class TxnColumns(NamedTuple):
         lines = {at: self.data[begin:end] for at, begin, end in zip(numbers.tolist(), begins, ends, strict=True) if at not in self.odd}
         plain = self.clock == OURS and not self.edn
         ops = map(STRICT.decode, lines.values()) if plain else client_ops(list(lines.values()), lines, edn=self.edn, clock=self.clock)
-        made = dict(zip(lines, ops, strict=True))
-        return [made[at] if at in made else self.odd[at] for at in numbers.tolist()]
+        decoded_ops = dict(zip(lines, ops, strict=True))
+        return [decoded_ops[at] if at in decoded_ops else self.odd[at] for at in numbers.tolist()]
 
     def key_name(self, number: int) -> int | str:
         """Return the key with this number."""
@@ -133,9 +133,9 @@ def read_txn_columns(data: bytes, begin: int, end: int | None = None, *, edn: bo
     # In another tool's file, the general reader would give an info without a value that of its invocation.
     if not ours and ((kind == 3) & (count < 0) & (process >= 0)).any():
         return None
-    if (told := with_nemesis(data, parsed.line, kind, process, parsed.time, parsed.fields, edn=edn, ours=ours)) is None:
+    if (decoded := with_nemesis(data, parsed.line, kind, process, parsed.time, parsed.fields, edn=edn, ours=ours)) is None:
         return None
-    clock, odd_ops = told
+    clock, odd_ops = decoded
     paired = _pair(kind, process, count)
     if paired is None:
         return None
@@ -167,18 +167,18 @@ def _pair(kind: NDArray[np.int8], process: Ints, count: Ints) -> tuple[Any, ...]
 
     from splitbrain.harness.history.txn_kernels import pair
 
-    clients = int(((kind == 0) & (process >= 0)).sum())
-    if not clients:
+    invocations = int(((kind == 0) & (process >= 0)).sum())
+    if not invocations:
         return None
     numbered = process
     # The kernel needs a table indexed by process, so sparse process numbers are made dense first.
     if process.max() >= 4 * len(kind) + 1024:
         numbered = np.full(len(process), -1, np.int64)
         _, numbered[process >= 0] = np.unique(process[process >= 0], return_inverse=True)
-    columns = [np.empty(clients, np.int64) for _ in range(5)]
-    columns[3] = np.empty(clients, np.int8)
-    taken = pair(kind, numbered, count, np.full(numbered.max() + 1, -1, np.int64), *columns, NEVER)
-    return tuple(columns) if taken == clients else None
+    columns = [np.empty(invocations, np.int64) for _ in range(5)]
+    columns[3] = np.empty(invocations, np.int8)
+    paired = pair(kind, numbered, count, np.full(numbered.max() + 1, -1, np.int64), *columns, NEVER)
+    return tuple(columns) if paired == invocations else None
 
 
 def compile_kernels() -> TxnColumns:

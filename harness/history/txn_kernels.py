@@ -103,11 +103,11 @@ def _scalar(d, at, counts, table, starts, ends):  # type: ignore[no-untyped-def]
 @njit(cache=True, nogil=True, _nrt=False)
 def _elements(d, at, separator, counts, elements, strings):  # type: ignore[no-untyped-def]
     """Append a list's elements to `elements`. Return (the position after the list, their number, whether all are integers)."""
-    first, plain = counts[ELEMENTS], True
+    first, all_integers = counts[ELEMENTS], True
     while True:
         if separator != BLANK:  # not in EDN, where `_parse_list` counts each space as a separator
             at = past_blanks(d, at)
-        plain = plain and at < len(d) and d[at] != QUOTE
+        all_integers = all_integers and at < len(d) and d[at] != QUOTE
         at, value = _scalar(d, at, counts, *strings)
         if separator != BLANK:
             at = past_blanks(d, at)
@@ -116,7 +116,7 @@ def _elements(d, at, separator, counts, elements, strings):  # type: ignore[no-u
         elements[counts[ELEMENTS]] = value
         counts[ELEMENTS] += 1
         if d[at] == CLOSE:
-            return at + 1, counts[ELEMENTS] - first, plain
+            return at + 1, counts[ELEMENTS] - first, all_integers
         if d[at] != separator:
             return -1, 0, False
         at += 1
@@ -131,25 +131,25 @@ def _list(d, at, separator, counts, elements, longest, strings):  # type: ignore
     if at < len(d) and d[at] == CLOSE:
         return at + 1, 0, 0
     # Find the common prefix with the longest list's text, counting the separators in it.
-    base, size, same, before = longest[TEXT], longest[TEXT_END] - longest[TEXT], 0, 0
-    most = min(size, len(d) - at)
-    while same < most and d[np.uint64(at + same)] == d[np.uint64(base + same)]:
-        before += d[np.uint64(at + same)] == separator
+    base, size, same, separators = longest[TEXT], longest[TEXT_END] - longest[TEXT], 0, 0
+    limit = min(size, len(d) - at)
+    while same < limit and d[np.uint64(at + same)] == d[np.uint64(base + same)]:
+        separators += d[np.uint64(at + same)] == separator
         same += 1
     if at + same == len(d):
         return -1, 0, 0
     # A prefix must end at an element boundary: [1,2] is not a prefix of [1,23].
     if size > 0 and d[at + same] == CLOSE and (same == size or d[base + same] == separator):
-        return at + same + 1, -1, before + 1
+        return at + same + 1, -1, separators + 1
     # If the list extends the longest one, parse only the new elements. Otherwise store all of them.
     start, grows = counts[ELEMENTS], size == 0 or (same == size and d[at + same] == separator)
     begin = at + size + 1 if grows and size > 0 else at
     while True:
-        past, length, plain = _elements(d, begin, separator, counts, elements, strings)
+        past, length, all_integers = _elements(d, begin, separator, counts, elements, strings)
         if past < 0 or not grows:
             return past, start, length
         counts[ELEMENTS] = start  # discard them: the longest list is stored at the end
-        if plain:
+        if all_integers:
             longest[TEXT], longest[TEXT_END] = at, past - 1
             longest[LENGTH] += length
             return past, -1, longest[LENGTH]
@@ -259,8 +259,8 @@ def _line(d, at, edn, row, clock, counts, mops, keys, strings, elements):  # typ
             return -1
         seen |= 1 << field
         if field == TIME:
-            at, clock[0], clocked = time_at(d, at)
-            seen |= 1 << clocked
+            at, clock[0], time_form = time_at(d, at)
+            seen |= 1 << time_form
         elif field == INDEX:
             at, row[7] = integer_at(d, at)
         elif field == PROCESS:
@@ -314,13 +314,13 @@ def _grown(d, count, table, starts, ends):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _repeats_writes(asked, told, size, f, key, value):  # type: ignore[no-untyped-def]
+def _repeats_writes(invoked_at, completed_at, size, f, key, value):  # type: ignore[no-untyped-def]
     """Return whether the completion repeats each write among the invocation's first `size` micro-ops, at the same place.
 
     A write invoked with null gets its value only on completion, so it matches anything.
     """
     for j in range(size):
-        a, b = asked + j, told + j
+        a, b = invoked_at + j, completed_at + j
         if (f[a] != READ) & (value[a] != NULL) & ((f[a] != f[b]) | (key[a] != key[b]) | (value[a] != value[b])):
             return False
     return True
@@ -366,8 +366,13 @@ def _lines(d, i, edn, base, rows, errors, row, clock, calls, counts, mops, keys,
                 time[i] = clock[0]
             kind[i], process[i], first[i], count[i] = row[0], row[1], row[2], row[3]
             if row[5]:
-                failed = counts[ERRORS]
-                errors[failed, 0], errors[failed, 1], errors[failed, 2], counts[ERRORS] = base + i, row[4], row[5], failed + 1
+                error_count = counts[ERRORS]
+                errors[error_count, 0], errors[error_count, 1], errors[error_count, 2], counts[ERRORS] = (
+                    base + i,
+                    row[4],
+                    row[5],
+                    error_count + 1,
+                )
             _replace_call(i, calls, kind, process, first, count, counts, mops)
         i += 1
         line[i] = past
@@ -459,12 +464,12 @@ def answered(call, done, outcome, first, count, f, key, value):  # type: ignore[
             if count[call[t]] == 0 and count[done[t]] > 0:
                 return False
             continue
-        asked, told, size = first[call[t]], first[done[t]], max(0, count[call[t]])
+        invoked_at, completed_at, size = first[call[t]], first[done[t]], max(0, count[call[t]])
         both = min(size, count[done[t]])
-        if asked != told and not _repeats_writes(asked, told, both, f, key, value):
+        if invoked_at != completed_at and not _repeats_writes(invoked_at, completed_at, both, f, key, value):
             return False
         # A shorter completion may lack only reads, and writes without a value.
-        for a in range(asked + both, asked + size):
+        for a in range(invoked_at + both, invoked_at + size):
             if f[a] != READ and value[a] != NULL:
                 return False
     return True

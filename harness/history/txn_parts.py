@@ -66,24 +66,26 @@ def parse_parts(data: bytes, begin: int, end: int, edn: bool) -> Parsed | None:
     from splitbrain.harness.history.txn_kernels import ELEMENTS, ERRORS, FIELDS, KEYS, MOPS, ONCE, STRINGS, parse
 
     bounds = pieces(data, begin, end)
-    firsts = [0, *accumulate(lines_of(data, bounds))]
-    lines, most = firsts[-1], (end - begin) // 8  # a micro-op needs at least eight bytes of text, an element two
+    first_lines = [0, *accumulate(lines_of(data, bounds))]
+    lines, max_mops = first_lines[-1], (end - begin) // 8  # a micro-op needs at least eight bytes of text, an element two
     kind, time = np.empty(lines, np.int8), times(data, begin, lines)
     process, first, count, line = (np.empty(lines + extra, np.int64) for extra in (0, 0, 0, 1))
-    mops, elements = tuple(room(most, dtype) for dtype in ("i1", "i4", "i8", "i8", "i4")), room((end - begin) // 2, "i8")
-    line[firsts] = bounds
+    mops, elements = tuple(room(max_mops, dtype) for dtype in ("i1", "i4", "i8", "i8", "i4")), room((end - begin) // 2, "i8")
+    line[first_lines] = bounds
 
-    def parsed(number: int) -> _Piece | None:
-        here, at, past = slice(firsts[number], firsts[number + 1]), bounds[number] - begin, bounds[number + 1] - begin
+    def parse_piece(number: int) -> _Piece | None:
+        here, at, past = slice(first_lines[number], first_lines[number + 1]), bounds[number] - begin, bounds[number + 1] - begin
         errors, counts = np.empty((here.stop - here.start, 3), np.int64), np.zeros(FIELDS + 1, np.int64)
         rows = (kind[here], process[here], first[here], count[here], line[here.start : here.stop + 1], time[here])
         own = tuple(column[at // 8 : past // 8] for column in mops), elements[at // 2 : past // 2]
-        usual, *texts = parse(np.frombuffer(data, np.uint8)[: begin + past], edn, here.start, at // 2, rows, errors, counts, *own, 1024)
+        in_grammar, *texts = parse(
+            np.frombuffer(data, np.uint8)[: begin + past], edn, here.start, at // 2, rows, errors, counts, *own, 1024
+        )
         taken = slice(at // 8, at // 8 + counts[MOPS]), slice(at // 2, at // 2 + counts[ELEMENTS])
         keys, strings = (texts[0][: counts[KEYS]], texts[1][: counts[KEYS]]), (texts[2][: counts[STRINGS]], texts[3][: counts[STRINGS]])
-        return _Piece(here, *taken, keys, strings, errors[: counts[ERRORS]], int(counts[FIELDS])) if usual else None
+        return _Piece(here, *taken, keys, strings, errors[: counts[ERRORS]], int(counts[FIELDS])) if in_grammar else None
 
-    found = [piece for piece in side_by_side(parsed, len(bounds) - 1) if piece is not None]
+    found = [piece for piece in side_by_side(parse_piece, len(bounds) - 1) if piece is not None]
     if len(found) < len(bounds) - 1 or len({piece.fields & ONCE for piece in found if piece.fields}) != 1:
         return None
     errors, fields = np.concatenate([piece.errors for piece in found]), reduce(or_, (piece.fields for piece in found))
@@ -99,20 +101,20 @@ def _joined(
     from splitbrain.harness.history.scan import join_texts
 
     text = np.frombuffer(data, np.uint8)
-    keys, strings, taken = found[0].keys, found[0].strings, found[0].mops.stop
+    keys, strings, mop_count = found[0].keys, found[0].strings, found[0].mops.stop
     for piece in found[1:]:
-        *joined, renamed = join_texts(text, *keys, *piece.keys)
-        *spelled, respelled = join_texts(text, *strings, *piece.strings)
-        keys, strings = (joined[0], joined[1]), (spelled[0], spelled[1])
+        *joined, key_numbers = join_texts(text, *keys, *piece.keys)
+        *joined_strings, string_numbers = join_texts(text, *strings, *piece.strings)
+        keys, strings = (joined[0], joined[1]), (joined_strings[0], joined_strings[1])
         _, key, value, _, _ = (column[piece.mops] for column in mops)
-        key[:] = renamed.astype(np.int32)[key]
-        first[piece.lines] += taken  # these were relative to the piece
-        for values in (value, elements[piece.elements]) if len(respelled) else ():
+        key[:] = key_numbers.astype(np.int32)[key]
+        first[piece.lines] += mop_count  # these were relative to the piece
+        for values in (value, elements[piece.elements]) if len(string_numbers) else ():
             at = np.flatnonzero(values >= STRING)
-            values[at] = respelled[values[at] - STRING] + STRING
+            values[at] = string_numbers[values[at] - STRING] + STRING
         for column in mops:
-            column[taken : taken + len(key)] = column[piece.mops]
+            column[mop_count : mop_count + len(key)] = column[piece.mops]
             if piece is found[-1]:
-                shorten(column, int(taken + len(key)))
-        taken += len(key)
-    return tuple(column[:taken] for column in mops), elements[: found[-1].elements.stop], keys, strings
+                shorten(column, int(mop_count + len(key)))
+        mop_count += len(key)
+    return tuple(column[:mop_count] for column in mops), elements[: found[-1].elements.stop], keys, strings

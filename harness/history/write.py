@@ -32,19 +32,19 @@ def write_history(history: History, path: Path, format: str = "") -> str:
     if chosen == "json" and not format and OF_HEADERS & history.header.keys():
         chosen = "jsonl"
     if chosen not in WRITERS:
-        seen = f"{chosen!r} is not an output format" if chosen else f"the extension of {path} does not select a format"
-        raise HistoryError(seen, way_out="use .jsonl, .edn or .json, or --to jsonl | edn | json")
-    part = path.with_name(path.name + ".part")  # written atomically, since `path` may be the input file
+        message = f"{chosen!r} is not an output format" if chosen else f"the extension of {path} does not select a format"
+        raise HistoryError(message, way_out="use .jsonl, .edn or .json, or --to jsonl | edn | json")
+    temporary = path.with_name(path.name + ".part")  # written atomically, since `path` may be the input file
     try:
-        part.unlink(missing_ok=True)  # never write through an existing symlink
-        with part.open("xb") as file:
+        temporary.unlink(missing_ok=True)  # never write through an existing symlink
+        with temporary.open("xb") as file:
             file.writelines(WRITERS[chosen](history, path))
-        part.replace(path)
+        temporary.replace(path)
     except OSError as error:
         raise SetupError(f"{path} cannot be written: {error.strerror or error}", "nothing was written", "give another path") from error
     finally:
         with contextlib.suppress(OSError):
-            part.unlink(missing_ok=True)
+            temporary.unlink(missing_ok=True)
     return chosen
 
 
@@ -53,8 +53,8 @@ def jsonl(history: History, path: Path) -> Iterable[bytes]:
     encoder = msgspec.json.Encoder(enc_hook=str)
     yield encoder.encode({"splitbrain": 1, **history.header}) + b"\n"
     ops = iter(history.ops)
-    while some := list(islice(ops, 1000)):
-        yield encoder.encode_lines(some)
+    while batch := list(islice(ops, 1000)):
+        yield encoder.encode_lines(batch)
 
 
 def edn(history: History, path: Path) -> Iterable[bytes]:
@@ -77,14 +77,14 @@ def json(history: History, path: Path) -> Iterable[bytes]:
             way_out="convert it to .jsonl, whose header says so",
         )
     encode = msgspec.json.Encoder(enc_hook=str).encode
-    between = b"["
+    separator = b"["
     for op in history.ops:
-        fields = {name: held for name in Op.__struct_fields__ if (held := getattr(op, name)) is not None or name == "value"}
+        fields = {name: field_value for name in Op.__struct_fields__ if (field_value := getattr(op, name)) is not None or name == "value"}
         if not op.f:
             del fields["f"]
-        yield between + encode(fields)
-        between = b",\n"
-    yield b"]\n" if between != b"[" else b"[]\n"
+        yield separator + encode(fields)
+        separator = b",\n"
+    yield b"]\n" if separator != b"[" else b"[]\n"
 
 
 WRITERS: dict[str, Callable[[History, Path], Iterable[bytes]]] = {"jsonl": jsonl, "edn": edn, "json": json}

@@ -85,12 +85,16 @@ def _kv(op: Op, bare: bool) -> bytes:
     if not has_named_key(op.value):
         return _line(op, False)
     key, value = op.value["key"], op.value["value"]
-    place = "" if bare else f":index {op.index}, :time {op.time}, "
-    return _map(f"{place}:process {_process(op)}, :type :{op.type}, :f :{op.f}, :key {edn(key)}, :value {edn(value)}", op)
+    index_and_time = "" if bare else f":index {op.index}, :time {op.time}, "
+    return _map(f"{index_and_time}:process {_process(op)}, :type :{op.type}, :f :{op.f}, :key {edn(key)}, :value {edn(value)}", op)
 
 
 def _map(fields: str, op: Op) -> bytes:
-    more = "".join(f", :{name} {edn(held)}" for name, held in (("error", op.error), ("node", op.node), ("ext", op.ext)) if held is not None)
+    more = "".join(
+        f", :{name} {edn(field_value)}"
+        for name, field_value in (("error", op.error), ("node", op.node), ("ext", op.ext))
+        if field_value is not None
+    )
     return f"{{{fields}{more}}}\n".encode()
 
 

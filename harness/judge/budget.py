@@ -100,17 +100,17 @@ def _judge(job: Job, writing: int, memory_mb: int, parent: int) -> NoReturn:
     try:
         try:
             _prepare_child(memory_mb, parent)
-            answer = msgspec.json.encode(job.judge(), enc_hook=str)
+            payload = msgspec.json.encode(job.judge(), enc_hook=str)
         except SplitbrainError as error:
-            answer = msgspec.json.encode(_refused(error))
+            payload = msgspec.json.encode(_refused(error))
         except MemoryError:
-            answer = _unknown(f"the checker needed more than its budget of {memory_mb} MB (--memory)")
+            payload = _unknown(f"the checker needed more than its budget of {memory_mb} MB (--memory)")
         except RecursionError:
-            answer = _unknown("the history nests deeper than the checker can follow")
+            payload = _unknown("the history nests deeper than the checker can follow")
         except BaseException as error:  # whatever a checker does, the others must go on
-            answer = _unknown(f"the checker failed: {type(error).__name__}: {error}{_at(error)}")
-        while answer:
-            answer = answer[os.write(writing, answer) :]
+            payload = _unknown(f"the checker failed: {type(error).__name__}: {error}{_at(error)}")
+        while payload:
+            payload = payload[os.write(writing, payload) :]
         code = 0
     finally:
         os._exit(code)
@@ -167,19 +167,19 @@ def _collect(selector: selectors.BaseSelector, timeout_s: float, memory_mb: int)
     children = {key.fd: key.data for key in selector.get_map().values()}
     wait_s = max(0.0, min(child.deadline for child in children.values()) - time.monotonic())
     ended: list[tuple[str, Verdict]] = []
-    answered = selector.select(min(wait_s, LOOK_S))
-    for key, _ in answered:
+    readable = selector.select(min(wait_s, LOOK_S))
+    for key, _ in readable:
         chunk = os.read(key.fd, 1 << 20)
         if chunk:
             key.data.chunks.append(chunk)
         else:
             ended.append(_end(selector, key.fd, key.data, None, memory_mb))
             children.pop(key.fd)
-    if children and not answered and memory.low():  # kill the largest child, but only if none is about to finish
+    if children and not readable and memory.low():  # kill the largest child, but only if none is about to finish
         fd, child = max(children.items(), key=lambda pair: _taken(pair[1].pid))
         os.kill(child.pid, signal.SIGKILL)
-        there = memory.free().bound
-        reason = f"the checker was stopped before all memory was taken ({there}): judge a smaller part, or give it more memory"
+        limit_text = memory.free().bound
+        reason = f"the checker was stopped before all memory was taken ({limit_text}): judge a smaller part, or give it more memory"
         ended.append(_end(selector, fd, children.pop(fd), Verdict("unknown", reason=reason), memory_mb))
     for fd, child in children.items():
         if time.monotonic() >= child.deadline:
@@ -207,6 +207,6 @@ def _end(selector: selectors.BaseSelector, fd: int, child: _Child, verdict: Verd
             verdict = msgspec.json.decode(b"".join(child.chunks), type=Verdict)
         except msgspec.DecodeError:
             how = f"signal {os.WTERMSIG(status)}" if os.WIFSIGNALED(status) else f"exit code {os.waitstatus_to_exitcode(status)}"
-            full = ", as the kernel does when memory runs out" if status == signal.SIGKILL else ""
-            verdict = Verdict("unknown", reason=f"the checker's process ended by {how}{full} (budget: {memory_mb} MB)")
+            oom_note = ", as the kernel does when memory runs out" if status == signal.SIGKILL else ""
+            verdict = Verdict("unknown", reason=f"the checker's process ended by {how}{oom_note} (budget: {memory_mb} MB)")
     return child.job.name, verdict

@@ -58,8 +58,8 @@ class Case(NamedTuple):
 
     def clients_only(self) -> Case:
         """Return a copy without the checkers that every run has, so that only what clients observed is checked."""
-        of_runs = declared("checkers", "RUNS")
-        return self._replace(specs=[spec for spec in self.specs if spec.name not in of_runs and not spec.informs])
+        run_checkers = declared("checkers", "RUNS")
+        return self._replace(specs=[spec for spec in self.specs if spec.name not in run_checkers and not spec.informs])
 
 
 def is_ours(checker: object, spec: CheckerSpec, question: Question) -> bool:
@@ -102,8 +102,8 @@ def _model_of(path: Path, name: str) -> Model:
     """Resolve `--as`: a registered name, or a user's model of an object or invariant, FILE.py:Class."""
     models = known_models()
     if ".py" in name:
-        judge = find("checkers", name, accept=_judges)
-        if hasattr(judge, "check"):
+        loaded = find("checkers", name, accept=_judges)
+        if hasattr(loaded, "check"):
             return Model("", [CheckerSpec(name)])
         general = next(model for model in models.values() if model.takes_models)
         return Model(general.consistency, [CheckerSpec(spec.name, {**spec.options, "model": name}) for spec in general.checkers])
@@ -113,8 +113,8 @@ def _model_of(path: Path, name: str) -> Model:
         from difflib import get_close_matches
 
         near = get_close_matches(name, sorted(models), 1)
-        meant = f"did you mean {near[0]}? " if near else ""
-        raise UsageError(f"{path}: there is no model {name!r}", way_out=f"{meant}{ALL_MODELS}")
+        suggestion = f"did you mean {near[0]}? " if near else ""
+        raise UsageError(f"{path}: there is no model {name!r}", way_out=f"{suggestion}{ALL_MODELS}")
     return models[name]
 
 
@@ -128,13 +128,15 @@ def _asked(path: Path, history: History) -> NoReturn:
     from splitbrain.harness.judge.infer import possible_models
 
     fs = sorted({op.f for op in history.ops[:5000] if op.is_client})
-    told = ", ".join(fs[:6]) + (", …" if len(fs) > 6 else "")
+    shown_names = ", ".join(fs[:6]) + (", …" if len(fs) > 6 else "")
     if possible := possible_models(fs):
-        seen = f"{path}: its operations ({told}) could be of {'several models' if len(possible) > 1 else 'one that must be named'}"
-        raise UsageError(seen, way_out=f"--as {' | '.join(possible)}; {ALL_MODELS}")
+        message = (
+            f"{path}: its operations ({shown_names}) could be of {'several models' if len(possible) > 1 else 'one that must be named'}"
+        )
+        raise UsageError(message, way_out=f"--as {' | '.join(possible)}; {ALL_MODELS}")
     if fs == [""]:
         raise UsageError(f"{path}: its operations do not say what was asked", way_out='give each its f: "read", "write", "txn", ..')
-    raise UsageError(f"{path}: no model is known by its operations ({told})", way_out=f"name it, --as MODEL: {ALL_MODELS}")
+    raise UsageError(f"{path}: no model is known by its operations ({shown_names})", way_out=f"name it, --as MODEL: {ALL_MODELS}")
 
 
 def _of_run(folder: Path, question: Question) -> Case:
@@ -159,14 +161,14 @@ def _of_run(folder: Path, question: Question) -> Case:
     context = run_context(plan.require_faults or question.require_faults, events, nodes, requires, expected)
     context.logs = RunLogs(folder / "logs")
     kind = "directed" if plan.steps else "load"
-    of_runs = [CheckerSpec(name) for name, runs in declared("checkers", "RUNS").items() if kind in runs]
-    of_workload = workload.judges()
-    of_target = target_checkers(folder, plan, [*of_workload, STATS, *of_runs], question.allow_code)
-    stats = STATS if of_target is not None else CheckerSpec(STATS.name, {"unproved": _without_target(plan.target)})
-    specs = [*of_workload, *(of_target or ()), stats, *of_runs]
+    run_checkers = [CheckerSpec(name) for name, runs in declared("checkers", "RUNS").items() if kind in runs]
+    workload_specs = workload.judges()
+    target_specs = target_checkers(folder, plan, [*workload_specs, STATS, *run_checkers], question.allow_code)
+    stats = STATS if target_specs is not None else CheckerSpec(STATS.name, {"unproved": _without_target(plan.target)})
+    specs = [*workload_specs, *(target_specs or ()), stats, *run_checkers]
     if not question.allow_code and not is_recorded(folder / "plan.toml"):
         refuse_code_in_options(specs, plan)
-    return Case(str(folder), history, specs, context, plan.seed, complete=of_target is not None)
+    return Case(str(folder), history, specs, context, plan.seed, complete=target_specs is not None)
 
 
 def _without_target(target: str) -> str:

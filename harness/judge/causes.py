@@ -37,7 +37,7 @@ class Faults:
         self.history, self.intervals = history, fault_intervals(history)
         self.all_down = downtimes(self.intervals, roles, serving)
 
-    def around(self, first: int, last: int, nodes: Collection[str] = ()) -> Around:
+    def rank_between(self, first: int, last: int, nodes: Collection[str] = ()) -> Around:
         """Rank the faults active between two op indices, for an anomaly on `nodes` (empty: on all).
 
         The ranks are: faults that took all nodes down at once; that can lose data on these nodes; that otherwise affected them; that can
@@ -54,7 +54,7 @@ class Faults:
             return 0 if fault.invoked in by else 1 if loses and near else 2 if near else 3 if loses else 4
 
         ranked = sorted(((rank(fault), fault) for fault in active(self.intervals, first, last)), key=lambda pair: (pair[0], pair[1].first))
-        return Around([fault for place, fault in ranked if place < 4], [fault for place, fault in ranked if place == 4], down)
+        return Around([fault for priority, fault in ranked if priority < 4], [fault for priority, fault in ranked if priority == 4], down)
 
 
 def downtimes(intervals: Sequence[FaultInterval], roles: Mapping[str, str], serving: Collection[str] = ()) -> list[Downtime]:
@@ -66,7 +66,7 @@ def downtimes(intervals: Sequence[FaultInterval], roles: Mapping[str, str], serv
     if serving:
         groups.setdefault(SERVING, set(serving))
     for role in sorted(set(roles.values())):
-        groups[f"{ROLE}{role}"] = {node for node, its in roles.items() if its == role}
+        groups[f"{ROLE}{role}"] = {node for node, node_role in roles.items() if node_role == role}
     found: list[Downtime] = []
     for of, group in groups.items():
         if not group or (of and group == groups[""]) or (of.startswith(ROLE) and (len(group) == 1 or group == set(serving))):
@@ -93,10 +93,10 @@ def _all_down(intervals: Sequence[FaultInterval], of: str, group: Collection[str
         if fault.over and begins:
             before[fault.invoked] = {node: set(by) for node, by in held.items()}
         elif fault.over:
-            through = {node: by & held[node] for node, by in before.pop(fault.invoked).items()}
-            up = {node for node, by in through.items() if not by}
-            if up and any(up <= struck for struck in _at_once(fault, touched)):
-                by = {fault.invoked}.union(*through.values())
+            down_throughout = {node: by & held[node] for node, by in before.pop(fault.invoked).items()}
+            up = {node for node, by in down_throughout.items() if not by}
+            if up and any(up <= down_together for down_together in _at_once(fault, touched)):
+                by = {fault.invoked}.union(*down_throughout.values())
                 yield Downtime(sorted(group), fault.certain[0] / 1e9, time / 1e9, of, moment=True, faults=sorted(by))
         else:
             for node in touched:

@@ -22,13 +22,13 @@ def commands_in(intervals: Sequence[FaultInterval]) -> list[dict[str, Any]]:
     found = []
     for interval in intervals:
         if interval.kind == COMMAND and isinstance(interval.value, Mapping):
-            said, nodes = interval.value.get("params") or {}, interval.evidence.get("nodes") or {}
+            params, nodes = interval.value.get("params") or {}, interval.evidence.get("nodes") or {}
             found.append(
                 {
                     "line": int(interval.value.get("line", 0)) + 1,
                     "name": str(interval.value.get("name", "")),
                     "at_s": round(interval.start / 1e9, 1),
-                    **{key: str(said.get(key, "")) for key in ("run", "where", "leaves")},
+                    **{key: str(params.get(key, "")) for key in ("run", "where", "leaves")},
                     "ok": interval.in_place,
                     "why": interval.why,
                     "nodes": {node: {key: end.get(key) for key in ("code", "out", "err")} for node, end in nodes.items()},

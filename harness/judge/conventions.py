@@ -49,8 +49,8 @@ def name_conventions(case: Case, question: Question, verdicts: dict[str, Verdict
         for job in (partial(_tried, case, spec, question, make, verdict), partial(_suggested, case, checker, question, verdict)):
             found = run_jobs([Job(spec.name, job, pure)], min(budget.timeout_s, LIMIT_S), budget.memory_mb)[spec.name]
             if "rests_on" in found.facts:
-                for anomaly, says in zip(verdict.anomalies, found.facts["rests_on"], strict=True):
-                    anomaly.rests_on = says
+                for anomaly, explanations in zip(verdict.anomalies, found.facts["rests_on"], strict=True):
+                    anomaly.rests_on = explanations
                 break
 
 
@@ -81,8 +81,8 @@ def _tried(case: Case, spec: CheckerSpec, question: Question, make: Make, verdic
 
 def _suggested(case: Case, checker: Checker, question: Question, verdict: Verdict) -> Verdict:
     """Return the suggested alternatives without trying them, for when that takes too long."""
-    says = [f"{one.says} (not tried: the check took too long)" for one in _otherwise(case, checker, question, verdict)]
-    return Verdict(True, facts={"rests_on": [says for _ in verdict.anomalies]})
+    explanations = [f"{one.says} (not tried: the check took too long)" for one in _otherwise(case, checker, question, verdict)]
+    return Verdict(True, facts={"rests_on": [explanations for _ in verdict.anomalies]})
 
 
 def _trials(case: Case, spec: CheckerSpec, question: Question, make: Make, before: Trial) -> Iterator[Trial]:

@@ -32,9 +32,9 @@ Written = tuple[str, str]  # key and value as JSON
 
 def name_failed_writes(history: History, anomalies: Sequence[Anomaly]) -> None:
     """Set `failed` on anomalies whose value only a failed operation wrote, and name that operation in their message."""
-    wanted = [one for one in anomalies if one.ops and ({one.type, one.kind} & UNWRITTEN or SAYS_UNWRITTEN.search(one.message))]
-    if wanted:
-        _name_only_writers(history, wanted)
+    unwritten = [one for one in anomalies if one.ops and ({one.type, one.kind} & UNWRITTEN or SAYS_UNWRITTEN.search(one.message))]
+    if unwritten:
+        _name_only_writers(history, unwritten)
     for anomaly in anomalies:
         if anomaly.ops and not anomaly.failed and (anomaly.type == "nonlinearizable" or anomaly.kind == "too-high"):
             _name_doubtful_writer(history, anomaly)
@@ -62,13 +62,13 @@ def _is_doubtful(failed: Op) -> bool:
     return bool(MAY_HAVE_HAPPENED.search(error)) and not NEVER_SENT.search(error)
 
 
-def _name_only_writers(history: History, wanted: Sequence[Anomaly]) -> None:
-    at = min(max(one.ops) for one in wanted)
+def _name_only_writers(history: History, unwritten: Sequence[Anomaly]) -> None:
+    at = min(max(one.ops) for one in unwritten)
     window = slice(max(0, at - BEFORE), at + AFTER)
-    if not _may_have_failed_writer(history, window, wanted):
+    if not _may_have_failed_writer(history, window, unwritten):
         return
     failed, others = _index_writes(history.ops[window])
-    for anomaly in wanted:
+    for anomaly in unwritten:
         last, words = max(anomaly.ops), set(WORDS.findall(anomaly.message))
         for index in anomaly.ops:
             for key, value in _read_by(history.ops[index : index + 1][0]):
@@ -81,7 +81,7 @@ def _name_only_writers(history: History, wanted: Sequence[Anomaly]) -> None:
                     anomaly.message = f"{anomaly.message.rstrip('.')}. {_describe(invoke, done, value)}"
 
 
-def _may_have_failed_writer(history: History, window: slice, wanted: Sequence[Anomaly]) -> bool:
+def _may_have_failed_writer(history: History, window: slice, unwritten: Sequence[Anomaly]) -> bool:
     """Return False if no failed op in the window wrote a value that these anomalies read.
 
     This is a cheap test for histories in arrays: it decodes only the failed ops.
@@ -93,7 +93,7 @@ def _may_have_failed_writer(history: History, window: slice, wanted: Sequence[An
     if any(op.value in (None, []) and op.f in {*WRITES, "cas", "txn"} for op in failures):  # only the invocation has its value
         return True
     written = {pair for op in failures for pair in _written_by(op)}
-    return bool(written) and any(not written.isdisjoint(_read_by(ops[index])) for anomaly in wanted for index in anomaly.ops)
+    return bool(written) and any(not written.isdisjoint(_read_by(ops[index])) for anomaly in unwritten for index in anomaly.ops)
 
 
 def _index_writes(ops: Sequence[Op]) -> tuple[dict[Written, tuple[Op, Op]], dict[Written, int]]:
@@ -111,20 +111,20 @@ def _index_writes(ops: Sequence[Op]) -> tuple[dict[Written, tuple[Op, Op]], dict
                 failed.setdefault(written, (invoke, op))
         else:
             others.append(invoke)
-    begun: dict[Written, int] = {}
+    first_invoked: dict[Written, int] = {}
     for invoke in [*others, *pending.values()] if failed else ():
         for written in _written_by(invoke):
-            begun[written] = min(invoke.index, begun.get(written, invoke.index))
-    return failed, begun
+            first_invoked[written] = min(invoke.index, first_invoked.get(written, invoke.index))
+    return failed, first_invoked
 
 
 def _describe(invoke: Op, done: Op, value: str) -> str:
     error = "" if done.error is None else (done.error if isinstance(done.error, str) else _json(done.error))[:100]
     what = f"The {invoke.f} that wrote" if invoke.f not in WRITES else f"The {invoke.f} of"
-    said = f"{what} {value[:60]} by process {invoke.process} (#{invoke.index}-#{done.index}) is recorded as fail"
+    sentence = f"{what} {value[:60]} by process {invoke.process} (#{invoke.index}-#{done.index}) is recorded as fail"
     if not _is_doubtful(done):
-        return said + (f", with error {error}." if error else ".")
-    return f"{said}, with error {error}. If it may have taken effect, the client must record it as info."
+        return sentence + (f", with error {error}." if error else ".")
+    return f"{sentence}, with error {error}. If it may have taken effect, the client must record it as info."
 
 
 def _written_by(op: Op) -> Iterator[Written]:

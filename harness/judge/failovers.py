@@ -14,25 +14,27 @@ from splitbrain.harness.judge.intervals import FaultInterval, nodes_of
 
 def find_failovers(events: Sequence[Mapping[str, Any]], intervals: Sequence[FaultInterval]) -> list[int]:
     """Return, for each failover, when the new primary was first seen (ns since the start of the run)."""
-    sightings = [(event.get("time", 0), set(event["primaries"])) for event in events if event.get("event") == "primary-changed"]
-    if not sightings:
+    observations = [(event.get("time", 0), set(event["primaries"])) for event in events if event.get("event") == "primary-changed"]
+    if not observations:
         return []
     # A sharded system has several primaries: as many as were last seen before the first fault.
-    first_fault = min((interval.start for interval in intervals), default=sightings[-1][0] + 1)
-    usual = len(next((seen for time, seen in reversed(sightings) if time < first_fault), sightings[0][1]))
+    first_fault = min((interval.start for interval in intervals), default=observations[-1][0] + 1)
+    usual = len(next((seen for time, seen in reversed(observations) if time < first_fault), observations[0][1]))
     # `settled` is the accepted set of primaries. `contested_since` is when an additional node began to claim the role.
-    settled, challenged, found = sightings[0][1], None, []
-    for time, seen in sightings[1:]:
+    settled, contested_since, found = observations[0][1], None, []
+    for time, seen in observations[1:]:
         if seen <= settled:
-            challenged = None
+            contested_since = None
         elif not seen >= settled:  # a new primary, and an old one is gone
-            found.append(time if challenged is None else challenged)
-            settled, challenged = seen, None
+            found.append(time if contested_since is None else contested_since)
+            settled, contested_since = seen, None
         elif len(seen) <= usual:  # one more shard has its primary
-            settled, challenged = seen, None
-        elif challenged is None:  # one primary too many: it is not yet clear which stays
-            challenged = time
+            settled, contested_since = seen, None
+        elif contested_since is None:  # one primary too many: it is not yet clear which stays
+            contested_since = time
     # The old and the new primary both still claim the role at the end. That is a failover if a fault had hit the old one.
-    if challenged is not None and any(each.in_place and each.start <= challenged and nodes_of(each.value) & settled for each in intervals):
-        found.append(challenged)
+    if contested_since is not None and any(
+        each.in_place and each.start <= contested_since and nodes_of(each.value) & settled for each in intervals
+    ):
+        found.append(contested_since)
     return found

@@ -19,9 +19,9 @@ def note_failures(results: Results, events: Sequence[Mapping[str, Any]]) -> None
     for event in events:
         if event["event"] not in (CRASHED, HOOK_FAILED):
             continue
-        says = str(event.get("says", ""))
+        message = str(event.get("says", ""))
         if event.get("cut_short") and results.valid is not False:
             results.valid, results.holds = "unknown", []
-            results.reason = f"the run was cut short: {says}; what was recorded shows no violation"
+            results.reason = f"the run was cut short: {message}; what was recorded shows no violation"
         else:
-            results.notes.append(says)
+            results.notes.append(message)

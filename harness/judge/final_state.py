@@ -37,73 +37,73 @@ def losses(found: Sequence[AtEnd], limit_s: float | None = None, *, late: bool =
 
     `limit_s` is how long the final reads waited in vain for lagging nodes, if they did. `late` is False if stale reads are allowed.
     """
-    gone = [_gone(one) for one in found if one.on_no_node]
-    partly = [_partly(one, limit_s) for one in found if one.on_some_nodes]
-    return [*gone, *partly, *(_late(one) for one in found if late and one.late_reads)]
+    gone = [_gone(counts) for counts in found if counts.on_no_node]
+    partly = [_partly(counts, limit_s) for counts in found if counts.on_some_nodes]
+    return [*gone, *partly, *(_late(counts) for counts in found if late and counts.late_reads)]
 
 
 def whole(found: Sequence[AtEnd]) -> list[str]:
     """Describe, in short sentences, the data that was complete at the end."""
-    said = []
-    for one in found:
-        if one.acknowledged and one.nodes and not one.on_no_node + one.on_some_nodes:
-            who = f"all nodes that could be read ({', '.join(one.nodes)}) show" if one.unread else "every node shows"
-            who = "every final read shows" if all(node.startswith("process ") for node in one.nodes) else who
-            said.append(f"{who} {_all(one)} at the end")
-    return said
+    sentences = []
+    for counts in found:
+        if counts.acknowledged and counts.nodes and not counts.on_no_node + counts.on_some_nodes:
+            who = f"all nodes that could be read ({', '.join(counts.nodes)}) show" if counts.unread else "every node shows"
+            who = "every final read shows" if all(node.startswith("process ") for node in counts.nodes) else who
+            sentences.append(f"{who} {_all(counts)} at the end")
+    return sentences
 
 
-def _all(one: AtEnd) -> str:
-    if one.of == COUNTED:
-        return f"at least the {one.acknowledged:,} that were acknowledged"
-    thing, things, *latest = _called(one.of)
-    what = f"all {one.acknowledged:,} {things}" if one.acknowledged > 1 else f"the one {thing}"
+def _all(counts: AtEnd) -> str:
+    if counts.of == COUNTED:
+        return f"at least the {counts.acknowledged:,} that were acknowledged"
+    thing, things, *latest = _called(counts.of)
+    what = f"all {counts.acknowledged:,} {things}" if counts.acknowledged > 1 else f"the one {thing}"
     return f"{latest[0]} of {what}" if latest else what
 
 
-def _subject(one: AtEnd, number: int, *, more: bool) -> str:
+def _subject(counts: AtEnd, number: int, *, more: bool) -> str:
     """Format a sentence's subject: `12 of 481 acknowledged adds are`, or with `more`, `12 more are`.
 
     For overwritten things: `the latest acknowledged write of 3 of 64 keys is`, or `that of 3 more is`.
     """
-    thing, things, *latest = _called(one.of)
-    what = f"{number:,} more" if more else f"{number:,} of {one.acknowledged:,} {thing if one.acknowledged == 1 else things}"
+    thing, things, *latest = _called(counts.of)
+    what = f"{number:,} more" if more else f"{number:,} of {counts.acknowledged:,} {thing if counts.acknowledged == 1 else things}"
     if latest:
         return f"{'that' if more else latest[0]} of {what} is"
-    if not more and 100 <= one.acknowledged != number:
-        what += f" ({share(number, one.acknowledged)})"
+    if not more and 100 <= counts.acknowledged != number:
+        what += f" ({share(number, counts.acknowledged)})"
     return f"{what} {'is' if number == 1 else 'are'}"
 
 
-def _gone(one: AtEnd) -> str:
-    if one.of == COUNTED:
-        return f"every node counts at least {one.on_no_node:,} too few of {one.acknowledged:,} that were acknowledged"
-    if one.of == OUT:
-        return f"{one.on_no_node:,} of {one.acknowledged:,} {THINGS[OUT][one.acknowledged > 1]} never came out"
-    subject = _subject(one, one.on_no_node, more=False)
-    if not one.nodes:
+def _gone(counts: AtEnd) -> str:
+    if counts.of == COUNTED:
+        return f"every node counts at least {counts.on_no_node:,} too few of {counts.acknowledged:,} that were acknowledged"
+    if counts.of == OUT:
+        return f"{counts.on_no_node:,} of {counts.acknowledged:,} {THINGS[OUT][counts.acknowledged > 1]} never came out"
+    subject = _subject(counts, counts.on_no_node, more=False)
+    if not counts.nodes:
         return f"{subject} in no later read"
-    return f"{subject} on no node" if not one.unread else f"{subject} on none of the nodes that could be read ({', '.join(one.nodes)})"
-
-
-def _partly(one: AtEnd, limit_s: float | None) -> str:
-    after = f" after {limit_s:g} s" if limit_s else ""
-    by_node = ", ".join(f"{node} lacks {number:,}" for node, number in one.not_on.items())
-    if one.of == COUNTED:
-        few = ", ".join(f"{node} at least {number + one.on_no_node:,}" for node, number in one.not_on.items())
-        return f"nodes count differently: {few} too few{after}"
-    alike = all(number == one.on_some_nodes for number in one.not_on.values())  # each of these nodes lacks all of them
-    where = f"not on {' and '.join(one.not_on)}" if alike else f"not on all nodes ({by_node})"
-    return f"{_subject(one, one.on_some_nodes, more=bool(one.on_no_node))} {where}{after}"
-
-
-def _late(one: AtEnd) -> str:
-    of = f" of {one.reads:,}" if one.reads else ""
-    part = f" ({share(one.late_reads, one.reads)})" if one.reads >= 100 else ""
-    reads = (
-        f"{one.late_reads:,}{of} read{'s' if one.late_reads > 1 or of else ''}{part} {'was' if one.late_reads == 1 else 'were'} out of date"
+    return (
+        f"{subject} on no node" if not counts.unread else f"{subject} on none of the nodes that could be read ({', '.join(counts.nodes)})"
     )
-    return reads if one.late_s is None else f"{reads}, by {'' if one.late_reads == 1 else 'up to '}{age(one.late_s)}"
+
+
+def _partly(counts: AtEnd, limit_s: float | None) -> str:
+    after = f" after {limit_s:g} s" if limit_s else ""
+    by_node = ", ".join(f"{node} lacks {number:,}" for node, number in counts.not_on.items())
+    if counts.of == COUNTED:
+        shortfalls = ", ".join(f"{node} at least {number + counts.on_no_node:,}" for node, number in counts.not_on.items())
+        return f"nodes count differently: {shortfalls} too few{after}"
+    alike = all(number == counts.on_some_nodes for number in counts.not_on.values())  # each of these nodes lacks all of them
+    where = f"not on {' and '.join(counts.not_on)}" if alike else f"not on all nodes ({by_node})"
+    return f"{_subject(counts, counts.on_some_nodes, more=bool(counts.on_no_node))} {where}{after}"
+
+
+def _late(counts: AtEnd) -> str:
+    of = f" of {counts.reads:,}" if counts.reads else ""
+    part = f" ({share(counts.late_reads, counts.reads)})" if counts.reads >= 100 else ""
+    reads = f"{counts.late_reads:,}{of} read{'s' if counts.late_reads > 1 or of else ''}{part} {'was' if counts.late_reads == 1 else 'were'} out of date"
+    return reads if counts.late_s is None else f"{reads}, by {'' if counts.late_reads == 1 else 'up to '}{age(counts.late_s)}"
 
 
 def age(seconds: float) -> str:

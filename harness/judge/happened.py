@@ -74,11 +74,11 @@ def name_causes(
         if anomaly.ops:
             touched = _nodes(anomaly, history)
             span = _span(anomaly, history, results, faults)
-            around = faults.around(min(anomaly.ops), _last(anomaly, history), touched)
+            around = faults.rank_between(min(anomaly.ops), _last(anomaly, history), touched)
             anomaly.faults = [fault.text() for fault in (*around.matter, *around.others)]
             anomaly.all_down = around.all_down
-            then = faults.around(span.first, span.wrong.index, touched).matter
-            anomaly.wrote = _wrote(history.ops[span.first].time, span.wrong.time, touched, then, run)
+            active_faults = faults.rank_between(span.first, span.wrong.index, touched).matter
+            anomaly.wrote = _wrote(history.ops[span.first].time, span.wrong.time, touched, active_faults, run)
 
 
 def _nodes(anomaly: Anomaly, history: History) -> set[str]:
@@ -88,20 +88,20 @@ def _nodes(anomaly: Anomaly, history: History) -> set[str]:
 def _between(first: int, last: int, nodes: Collection[str], run: Run) -> Happened:
     """Summarize what happened between the ops at two positions."""
     begin, end = run.faults.history.ops[first].time, run.faults.history.ops[last].time
-    around = run.faults.around(first, last, nodes)
-    moved, since = [], 0.0
+    around = run.faults.rank_between(first, last, nodes)
+    primary_changes, since = [], 0.0
     for event in run.events:
         if event["event"] == "primary-changed":
             if event.get("before") and event["time"] >= begin and event["time"] - event.get("unseen_s", 0) * 1e9 <= end:
                 seen = round(event["time"] / 1e9, 1)
-                moved.append({"at_s": seen, "before": list(event["before"]), "now": list(event["primaries"]), "since_s": since})
-                moved[-1]["held"] = _held(run.held, {*event["before"], *event["primaries"]}, seen - event.get("unseen_s", 0))
+                primary_changes.append({"at_s": seen, "before": list(event["before"]), "now": list(event["primaries"]), "since_s": since})
+                primary_changes[-1]["held"] = _held(run.held, {*event["before"], *event["primaries"]}, seen - event.get("unseen_s", 0))
             since = round(event["time"] / 1e9, 1)
     kinds = sorted({fault.kind for fault in (*around.matter, *around.others)})
     faults = around.matter or around.others
     shown, others = [_told(fault, run.events) for fault in faults[:SHOWN]], len(faults[SHOWN:])
     earlier = "" if faults else _last_fault(last, run)
-    return Happened(around.all_down, shown, others, kinds, moved, _wrote(begin, end, nodes, around.matter, run), earlier)
+    return Happened(around.all_down, shown, others, kinds, primary_changes, _wrote(begin, end, nodes, around.matter, run), earlier)
 
 
 def _last_fault(position: int, run: Run) -> str:
@@ -119,9 +119,9 @@ def _wrote(begin: int, end: int, nodes: Collection[str], faults: Sequence[FaultI
 def _told(fault: FaultInterval, events: Sequence[Mapping[str, Any]]) -> str:
     """Format a fault, noting if it hit the primary: `restart of n1 (10.6 to 11.1 s; n1 was the primary)`."""
     seen = [event["primaries"] for event in events if event["event"] == "primary-changed" and event["time"] <= fault.start]
-    struck = sorted(nodes_of(fault.value).intersection(seen[-1])) if seen else []
+    affected_primaries = sorted(nodes_of(fault.value).intersection(seen[-1])) if seen else []
     text = told(fault)
-    return f"{text.removesuffix(')')}; {struck[0]} was the primary)" if len(struck) == 1 else text
+    return f"{text.removesuffix(')')}; {affected_primaries[0]} was the primary)" if len(affected_primaries) == 1 else text
 
 
 def _held(held: Mapping[str, Sequence[tuple[float, int]]], nodes: Collection[str], at_s: float) -> dict[str, int]:
@@ -153,13 +153,13 @@ def _shrank(loss: Loss, convergence: Mapping[str, Any]) -> list[Shrank]:
 
 def _when_lost(loss: Loss, history: History) -> tuple[int, int]:
     """Return the positions between which the largest part of a loss disappeared, as far as that is known."""
-    first, _, there, missing = loss.ops
+    first, _, last_present, missing = loss.ops
     if loss.shrank:
         times = [each.between_s for each in loss.shrank[: 1 if len(loss.shrank) > FEW else FEW]]
         span = min(begin for begin, _ in times), max(end for _, end in times)
         begin, end = (bisect_left(history.ops, second * 1e9, key=lambda op: op.time) for second in span)
         return min(max(begin - 1, 0), missing), min(end, missing)  # the ops around it: there may be none in between
-    return there if loss.seen else first, missing
+    return last_present if loss.seen else first, missing
 
 
 def _throughout(first: int, last: int, loss: Loss, run: Run) -> list[str]:
@@ -218,10 +218,10 @@ def _span_of_loss(anomaly: Anomaly, history: History, results: Results) -> Span 
         return None
     acknowledged = [index for index in anomaly.ops if history.ops[index].type == OK]
     lost = [loss for at_end in results.at_end for loss in at_end.lost]
-    its = [loss for loss in lost if any(loss.ops[0] <= index <= loss.ops[1] for index in acknowledged)]
-    if len(its) != 1:
+    matching = [loss for loss in lost if any(loss.ops[0] <= index <= loss.ops[1] for index in acknowledged)]
+    if len(matching) != 1:
         return None
-    right, missing = _when_lost(its[0], history)
+    right, missing = _when_lost(matching[0], history)
     return Span(history.ops[right], history.ops[missing], right)
 
 

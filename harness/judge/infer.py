@@ -30,17 +30,17 @@ def spell_usually(history: History) -> None:
         return  # names in columns are already lower-case
     known = USUAL.union(*(model.own | model.words for model in known_models().values()))
     fs = {op.f for op in history.ops if op.f not in known}
-    usual = {f: word for f in fs if (word := f.strip().lstrip(":").lower()) in known}
-    for op in history.ops if usual else ():
-        op.f = usual.get(op.f, op.f) if op.is_client else op.f
+    normalized = {f: word for f in fs if (word := f.strip().lstrip(":").lower()) in known}
+    for op in history.ops if normalized else ():
+        op.f = normalized.get(op.f, op.f) if op.is_client else op.f
     if any(op.f in ("broadcast", "echo") for op in history.ops[:FIRST]):
         translate_ops(history)
 
 
 def infer_model(history: History) -> str:
     """Return the model as a value for `--as`, or "" if it is not certain."""
-    if isinstance(named := history.header.get("model"), str):
-        return named
+    if isinstance(model_name := history.header.get("model"), str):
+        return model_name
     if history.txns is not None and (name := _recognised(Seen(history, 100))):  # decoding more transactions would be slow
         return name
     if session_columns(history) is not None:  # its first transaction may write a million initial values
@@ -53,19 +53,19 @@ def infer_model(history: History) -> str:
 def _recognised(seen: Seen) -> str:
     """Return the model identified by a unique operation name, else by the values, else by all names together; or ""."""
     models = known_models()
-    told = [name for name, model in models.items() if seen.fs & model.own]
-    if sure := next((name for name in told if not models[name].words), ""):
+    by_own_name = [name for name, model in models.items() if seen.fs & model.own]
+    if sure := next((name for name in by_own_name if not models[name].words), ""):
         return sure
     if fitting := next((name for name, model in models.items() if model.fits is not None and model.fits(seen)), ""):
         return fitting
     possible = possible_models(seen.fs)
-    if sure := next((name for name in told if name in possible), ""):
+    if sure := next((name for name in by_own_name if name in possible), ""):
         return sure
     if len(possible) == 1:
         return "" if models[possible[0]].never_guessed else possible[0]
     if possible or "txn" in seen.fs:  # transactions are recognised only by their micro-ops
         return ""
-    return next(iter(told), "")  # its checker will report the operation that it does not know
+    return next(iter(by_own_name), "")  # its checker will report the operation that it does not know
 
 
 def possible_models(fs: Collection[str]) -> list[str]:
@@ -86,9 +86,9 @@ def why_nothing_is_proved(history: History, model: str) -> str:
     found = next((op for op in history.ops if op.is_client and op.type == "ok" and _found(op.value)), None)
     if found is None:
         return "" if model else "there are only reads, and none found anything"
-    named = f"--as {model}" if model else "--as MODEL"
+    model_name = f"--as {model}" if model else "--as MODEL"
     what = f"there are only reads, so the value that #{found.index} found may have been there before"
-    return f"{what}; to assume an empty initial state: {named}"
+    return f"{what}; to assume an empty initial state: {model_name}"
 
 
 def _reads_of_columns(history: History) -> bool:

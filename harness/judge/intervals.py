@@ -62,19 +62,19 @@ def told(fault: FaultInterval) -> str:
 def _between(value: Any) -> str:
     """Format blocked links as `between n1 and n2, n3` or, if one-way, `from n1 to n2, n3`. Return "" if they form no two sides."""
     pairs = value.get("pairs") if isinstance(value, dict) else None
-    cut = {(pair["src"], pair["dst"]) if isinstance(pair, dict) else (pair[0], pair[1]) for pair in pairs or ()}
-    if not cut:
+    blocked = {(pair["src"], pair["dst"]) if isinstance(pair, dict) else (pair[0], pair[1]) for pair in pairs or ()}
+    if not blocked:
         return ""
-    first = min(cut)[0]
-    far = {to for source, to in cut if source == first}
-    near = {source for source, to in cut if to in far}
+    first = min(blocked)[0]
+    far = {to for source, to in blocked if source == first}
+    near = {source for source, to in blocked if to in far}
     one_way = {(source, to) for source in near for to in far}
-    if near & far or cut not in (one_way, one_way | {(to, source) for source, to in one_way}):
+    if near & far or blocked not in (one_way, one_way | {(to, source) for source, to in one_way}):
         return ""
-    if len(cut) == len(one_way):
+    if len(blocked) == len(one_way):
         return f"from {', '.join(sorted(near))} to {', '.join(sorted(far))}"
-    few, many = sorted((sorted(near), sorted(far)), key=len)
-    return f"between {', '.join(few)} and {', '.join(many)}"
+    smaller, larger = sorted((sorted(near), sorted(far)), key=len)
+    return f"between {', '.join(smaller)} and {', '.join(larger)}"
 
 
 def describe_value(value: Any) -> str:
@@ -133,9 +133,9 @@ def _interval(injection: Call, heal: Call | None) -> FaultInterval:
     healed = heal.completion if heal is not None else None
     evidence = _evidence(healed.value) if healed is not None else {}
     exercised = bool(evidence.get("exercised"))
-    of_all = evidence.get("tokens")  # a heal of everything has evidence for each fault id
-    if isinstance(of_all, dict):
-        exercised = bool((of_all.get(str(injection.invoke.index)) or {}).get("exercised"))
+    by_fault_id = evidence.get("tokens")  # a heal of everything has evidence for each fault id
+    if isinstance(by_fault_id, dict):
+        exercised = bool((by_fault_id.get(str(injection.invoke.index)) or {}).get("exercised"))
     in_place = done is not None and done.type == OK
     certain = (done.time if done is not None else injection.invoke.time, heal.invoke.time if heal is not None else None)
     over = in_place and (injection.invoke.f == "restart" or (isinstance(value, dict) and bool(value.get("over"))))

@@ -107,9 +107,9 @@ def _describe_run(case: Case, results: Results) -> None:
         results.tested["nodes"] = len(_fields(context, "nodes").get("nodes") or context.nodes)
         if len(context.nodes) < results.tested["nodes"]:
             results.tested["serving"] = len(context.nodes)
-        lasted_s = sum(phase.end - phase.start for phase in context.phases if phase.name == "fault") / 1e9
-        if 0 < lasted_s < plan.time_limit - 1:  # it was interrupted, or stopped at its first anomaly
-            results.tested["seconds"] = round(lasted_s, 1)
+        fault_phase_s = sum(phase.end - phase.start for phase in context.phases if phase.name == "fault") / 1e9
+        if 0 < fault_phase_s < plan.time_limit - 1:  # it was interrupted, or stopped at its first anomaly
+            results.tested["seconds"] = round(fault_phase_s, 1)
         results.known = known_of(plan, results) if results.valid is False else None
 
 
@@ -144,22 +144,22 @@ def options_of(name: str) -> Mapping[str, str]:
 
 def refuse_unknown_options(specs: Sequence[CheckerSpec], question: Question) -> None:
     """Raise UsageError for an option that none of the checkers has."""
-    known = {option: told for spec in specs for option, told in options_of(spec.name).items()}
+    known = {option: help_text for spec in specs for option, help_text in options_of(spec.name).items()}
     unknown = sorted(question.options.keys() - known.keys())
     if unknown:
-        there = "; ".join(f"{option}: {told}" for option, told in sorted(known.items())) or "none"
-        raise UsageError(f"no checker of this history has an option {unknown[0]!r}", way_out=f"there are: {there}")
+        available = "; ".join(f"{option}: {help_text}" for option, help_text in sorted(known.items())) or "none"
+        raise UsageError(f"no checker of this history has an option {unknown[0]!r}", way_out=f"there are: {available}")
 
 
 def make_checker(spec: CheckerSpec, question: Question) -> Checker:
     """Construct the checker with the spec's options, overridden by those that the user set."""
     from splitbrain.harness.registry import find
 
-    taken = options_of(spec.name)
+    accepted = options_of(spec.name)
     given = dict(question.options)
     if question.failed_cas != "nothing":
         given["failed_cas"] = question.failed_cas
-    checker: Checker = find("checkers", spec.name)(**{**spec.options, **{name: value for name, value in given.items() if name in taken}})
+    checker: Checker = find("checkers", spec.name)(**{**spec.options, **{name: value for name, value in given.items() if name in accepted}})
     return checker
 
 

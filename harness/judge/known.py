@@ -39,7 +39,7 @@ def known_of(plan: Plan, results: Results) -> Known | None:
         risky, safe = Asked(finding.risky), Asked(finding.safe)
         if not _has_settings(plan, finding) or not set(finding.finds) <= set(results.counts):
             continue
-        kinds = risky.faults()
+        kinds = risky.list_fault_kinds()
         by_faults = not kinds or (kinds <= exercised and _needs_faults(results, finding.finds, kinds))
         about = finding.about if by_faults else finding.without_faults
         changed = {name for name, _ in {*risky.options.items()} ^ {*safe.options.items()}}
@@ -87,9 +87,9 @@ def _is_same_test(plan: Plan, results: Results, finding: Finding) -> bool:
     return (
         not others
         and not results.coverage.get("commands")  # a replay does not run them without a further option
-        and plan.nodes == int(risky.value("--nodes") or Plan("").nodes)
-        and (plan.schedule, ",".join(plan.nemesis)) == (risky.value("--schedule"), risky.value("--nemesis"))
-        and plan.consistency == risky.value("--consistency")
+        and plan.nodes == int(risky.get_value("--nodes") or Plan("").nodes)
+        and (plan.schedule, ",".join(plan.nemesis)) == (risky.get_value("--schedule"), risky.get_value("--nemesis"))
+        and plan.consistency == risky.get_value("--consistency")
         and {name: str(value) for name, value in plan.workload_options.items()} == risky.load
     )
 
@@ -98,8 +98,8 @@ def _replay(finding: Finding, change: Mapping[str, str]) -> list[str]:
     """Return the arguments in which the control differs from the finding's test."""
     risky, safe = Asked(finding.risky), Asked(finding.safe)
     words = [word for name, value in change.items() for word in ("-o", f"{name}={value}")] + shlex.split(finding.steady)
-    for option, value in (("--nodes", safe.value("--nodes")), ("--consistency", safe.value("--consistency") or finding.held_to)):
-        words += [option, value] if value and value != risky.value(option) else []
+    for option, value in (("--nodes", safe.get_value("--nodes")), ("--consistency", safe.get_value("--consistency") or finding.held_to)):
+        words += [option, value] if value and value != risky.get_value(option) else []
     return words
 
 
@@ -152,11 +152,11 @@ class Asked:
         self._last = dict(pairs)
         self.workload, self.nodes = self._last.get("--workload", ""), int(self._last.get("--nodes", 1))
 
-    def value(self, option: str) -> str:
+    def get_value(self, option: str) -> str:
         """Return the value of an option, or "" if it is not given."""
         return self._last.get(option, "")
 
-    def faults(self) -> set[str]:
+    def list_fault_kinds(self) -> set[str]:
         """Return the kinds of fault that the command injects."""
         kinds = set(filter(None, self._last.get("--nemesis", "").split(",")))
         if name := self._last.get("--schedule", ""):

@@ -78,10 +78,10 @@ def telling(lines: Iterable[Line], nodes: Collection[str], most: int) -> list[Wr
 
 
 def _found(text: str) -> Found | None:
-    places = (
+    matches = (
         Found(kind, at, match.start()) for kind, each in enumerate(TELLS) for at, words in enumerate(each) if (match := words.search(text))
     )
-    return next(places, None)
+    return next(matches, None)
 
 
 def _quoted(text: str, at: int) -> str:
@@ -100,4 +100,4 @@ def _message(text: str) -> str:
         fields = msgspec.json.decode(text, type=dict[str, object])
     except (msgspec.DecodeError, msgspec.ValidationError):
         return text
-    return next((said for name in ("msg", "message") if isinstance(said := fields.get(name), str)), text)
+    return next((message for name in ("msg", "message") if isinstance(message := fields.get(name), str)), text)

@@ -44,11 +44,11 @@ def gaps(lost: Mapping[Hashable, tuple[int, int]], reads: Iterable[Shown]) -> li
         last.update(dict.fromkeys(wanted.intersection(read.items), read))
     calls, found = [read.call for read in ordered], []
     for item, (call, acknowledged) in lost.items():
-        there, until = call, acknowledged
+        last_present, until = call, acknowledged
         if item in last and last[item].ret > until:
-            there, until = last[item].call, last[item].ret
+            last_present, until = last[item].call, last[item].ret
         if (after := bisect_right(calls, until)) < len(ordered):
-            found.append(Gap(acknowledged, there, ordered[after].ret))
+            found.append(Gap(acknowledged, last_present, ordered[after].ret))
     return found
 
 
@@ -66,14 +66,14 @@ def moments(found: Iterable[Gap], history: History) -> list[Loss]:
 
 def _loss(group: list[Gap], history: History) -> Loss:
     acknowledged = sorted(gap.acknowledged for gap in group)
-    there, missing = max(gap.there for gap in group), group[0].missing
-    seconds = [round(history.ops[at].time / 1e9, 3) for at in (acknowledged[0], acknowledged[-1], there, missing)]
+    last_present, missing = max(gap.there for gap in group), group[0].missing
+    seconds = [round(history.ops[at].time / 1e9, 3) for at in (acknowledged[0], acknowledged[-1], last_present, missing)]
     by = Counter(node for at in acknowledged if (node := history.ops[at].node))
     return Loss(
         len(group),
         (seconds[0], seconds[1]),
         (seconds[2], seconds[3]),
         dict(by.most_common()),
-        [acknowledged[0], acknowledged[-1], there, missing],
+        [acknowledged[0], acknowledged[-1], last_present, missing],
         min(gap.there for gap in group) > acknowledged[-1],
     )

@@ -19,16 +19,16 @@ from splitbrain.harness.workload import Workload
 
 def add_own_rules(results: Results, checkers: Mapping[str, Checker], verdicts: Mapping[str, Verdict], *, asked: bool) -> None:
     """Fill `rules` and `meanings`, and clear `expected` if no checker tested a model. `asked`: the user named the model."""
-    own = {name: checker for name, checker in checkers.items() if not type(checker).__module__.startswith("splitbrain.")}
-    for name, checker in own.items():
+    user_checkers = {name: checker for name, checker in checkers.items() if not type(checker).__module__.startswith("splitbrain.")}
+    for name, checker in user_checkers.items():
         results.rules.append(str(getattr(checker, "name", type(checker).__name__)))
-        means = getattr(sys.modules.get(type(checker).__module__), "MEANS", None)
+        meanings = getattr(sys.modules.get(type(checker).__module__), "MEANS", None)
         for type_ in dict.fromkeys([*verdicts[name].counts, *(anomaly.type for anomaly in verdicts[name].anomalies)]):
-            results.meanings[type_] = str(means.get(type_, "")) if isinstance(means, Mapping) else ""
-    if not own or checkers.keys() - own.keys() - {"stats", *declared("checkers", "RUNS")}:
+            results.meanings[type_] = str(meanings.get(type_, "")) if isinstance(meanings, Mapping) else ""
+    if not user_checkers or checkers.keys() - user_checkers.keys() - {"stats", *declared("checkers", "RUNS")}:
         return  # one of our checkers tested the model
     default = results.expected == Workload.model and not asked
-    if not any(_tests_model(checker, verdicts[name], default) for name, checker in own.items()):
+    if not any(_tests_model(checker, verdicts[name], default) for name, checker in user_checkers.items()):
         results.expected = ""
 
 

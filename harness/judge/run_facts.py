@@ -38,22 +38,22 @@ def _said(events: Events, *kinds: str) -> list[str]:
 def _describe_early_end(events: Events, folder: Path) -> str:
     """Return why and when the run ended early, or "" if it ran to its end."""
     phases = [event["phase"] for event in events if event["event"] == "phase"]
-    said = []
+    reasons = []
     for event in events:
         at = f"at {event['time'] / 1e9:.1f} s"
         if event["event"] == "interrupted":
-            said.append(f"interrupted {at}")
+            reasons.append(f"interrupted {at}")
         elif event["event"] == "lost" or (event["event"] == CRASHED and event.get("cut_short")):
-            said.append(f"{at}: {event.get('says')}")
+            reasons.append(f"{at}: {event.get('says')}")
     if phases and "final" not in phases:
         last = next((phase for phase in reversed(phases) if phase not in ("down", "end")), phases[-1])
-        why = "" if said else _read_error(folder)
-        said.append(f"the record stops in phase `{last}`, before the final reads" + (f": {why}" if why else ""))
-    elif phases and "end" not in phases and not said:
-        said.append(f"the record stops in phase `{phases[-1]}`")
-    elif not said and (why := _read_error(folder)):
-        said.append(why)
-    return "; ".join(said)
+        why = "" if reasons else _read_error(folder)
+        reasons.append(f"the record stops in phase `{last}`, before the final reads" + (f": {why}" if why else ""))
+    elif phases and "end" not in phases and not reasons:
+        reasons.append(f"the record stops in phase `{phases[-1]}`")
+    elif not reasons and (why := _read_error(folder)):
+        reasons.append(why)
+    return "; ".join(reasons)
 
 
 def _read_error(folder: Path) -> str:

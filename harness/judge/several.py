@@ -36,8 +36,8 @@ def judge_all(paths: Sequence[Path], question: Question) -> Iterator[tuple[Resul
         return
     first = _timed(paths[0], question)  # the workers inherit the modules that this loads
     rest, count = paths[1:], min(cores(), MOST)
-    with ExitStack() as ending:
-        workers = [ending.enter_context(closing(_Worker(rest[number::count], question))) for number in range(count)]
+    with ExitStack() as stack:
+        workers = [stack.enter_context(closing(_Worker(rest[number::count], question))) for number in range(count)]
         yield first
         yield from (workers[at % count].answer() for at in range(len(rest)))
 
@@ -75,10 +75,10 @@ class _Worker:
     def close(self) -> None:
         """Kill the process."""
         if self.process is not None:
-            (pid, told), self.process = self.process, None
+            (pid, pipe), self.process = self.process, None
             os.kill(pid, signal.SIGKILL)
             os.waitpid(pid, 0)
-            told.close()
+            pipe.close()
 
 
 def _timed(path: Path, question: Question) -> tuple[Results, float]:
@@ -91,10 +91,10 @@ def _judge(paths: Sequence[Path], question: Question, writing: int, expendable: 
     try:
         end_with_parent(parent)
         budget.expendable = expendable
-        with os.fdopen(writing, "wb") as told:
+        with os.fdopen(writing, "wb") as pipe:
             for path in paths:
                 results, seconds = _timed(path, question)
-                told.write(b"%f %s\n" % (seconds, results.to_json()))
-                told.flush()
+                pipe.write(b"%f %s\n" % (seconds, results.to_json()))
+                pipe.flush()
     finally:
         os._exit(0)

@@ -27,20 +27,20 @@ def shows_anything(history: History, start: Any = None, *, telling: Set[str] = f
     telling   if not empty, an op with one of these names must also have succeeded, or a cas have failed
     refusals  a failed cas counts as an observation
     """
-    told = not telling
+    has_required_op = not telling
     sessions = session_columns(history)
-    if told and sessions is not None and sessions.write[sessions.start[sessions.ok & (sessions.size > 0)]].any():
+    if has_required_op and sessions is not None and sessions.write[sessions.start[sessions.ok & (sessions.size > 0)]].any():
         return True
-    shown = False
+    observed = False
     at, size = 0, FIRST
     while at < len(history):
         ops = [op for op in history.ops[at : at + size] if op.is_client]
         refused = any(op.type == FAIL and op.f == "cas" for op in ops)
         if refusals and refused:
             return True
-        told = told or refused or any(op.type == OK and op.f in telling for op in ops)
-        shown = shown or any(op.type == OK and _shows(op, start) for op in ops)
-        if told and shown:
+        has_required_op = has_required_op or refused or any(op.type == OK and op.f in telling for op in ops)
+        observed = observed or any(op.type == OK and _shows(op, start) for op in ops)
+        if has_required_op and observed:
             return True
         at, size = at + size, 2 * size
     return False

@@ -72,24 +72,24 @@ def shrink(
     """
     deadline = time.monotonic() + patience_s
     for spec in case.specs:
-        judged = _Asked(case, spec, question, anomaly.type)
+        test = _Asked(case, spec, question, anomaly.type)
         if case.context.expected.lower().startswith("eventual") and "read" in anomaly.witness:
-            judged.read = _identify_read(case.history, anomaly)
+            test.read = _identify_read(case.history, anomaly)
         divide = _divide(spec)
-        if divide is None or not judged(case.history):
+        if divide is None or not test(case.history):
             continue
-        history = _cut(case.history, anomaly, judged)
+        history = _cut(case.history, anomaly, test)
         tell(f"cut after what shows it: {history.operations} of {case.history.operations} operations")
-        at = _last(judged, anomaly)
+        at = _last(test, anomaly)
         for fine in (False, True):  # coarse parts first, then fine ones
             parts = divide(history, fine)
-            kept = _smallest(parts, history, at if not fine else None, judged, deadline)
+            kept = _smallest(parts, history, at if not fine else None, test, deadline)
             history = parts.of(kept)
-            tell(f"{counted(history.operations, 'operation remains', 'operations remain')}, the checker was asked {times(judged.asked)}")
-            assert judged(history), "the same history gets the same verdict"
-            at = _last(judged, anomaly)
-        assert judged.verdict is not None
-        return Shrunk(history, judged.verdict, judged.asked, time.monotonic() < deadline)
+            tell(f"{counted(history.operations, 'operation remains', 'operations remain')}, the checker was asked {times(test.checks)}")
+            assert test(history), "the same history gets the same verdict"
+            at = _last(test, anomaly)
+        assert test.verdict is not None
+        return Shrunk(history, test.verdict, test.checks, time.monotonic() < deadline)
     raise UsageError(
         f"{anomaly.type} cannot be shrunk: the checkers that find it do not support shrinking",
         way_out="splitbrain explain without --minimize shows it in full",
@@ -101,12 +101,12 @@ class _Asked:
 
     def __init__(self, case: Case, spec: CheckerSpec, question: Question, type_: str) -> None:
         self.case, self.spec, self.question, self.type = case, spec, question, type_
-        self.asked = 0
+        self.checks = 0
         self.verdict: Verdict | None = None
         self.read: object = None  # a final read that must stay: without it, a stale read that is allowed could become the last one
 
     def __call__(self, history: History) -> bool:
-        self.asked += 1
+        self.checks += 1
         checker = make_checker(self.spec, self.question)
         job = Job(self.spec.name, partial(check_and_verify, checker, history, self.case.context))
         budget = self.question.budget
@@ -132,61 +132,61 @@ def _divide(spec: CheckerSpec) -> Divide | None:
     return find("parts", family) if family in names("parts") else None
 
 
-def _last(judged: _Asked, anomaly: Anomaly) -> list[int]:
+def _last(test: _Asked, anomaly: Anomaly) -> list[int]:
     """Return the ops that the latest verdict quotes for an anomaly of this type."""
-    assert judged.verdict is not None
-    return next((found.ops for found in judged.verdict.anomalies if found.type == anomaly.type), [])
+    assert test.verdict is not None
+    return next((found.ops for found in test.verdict.anomalies if found.type == anomaly.type), [])
 
 
-def _cut(history: History, anomaly: Anomaly, still: Still) -> History:
+def _cut(history: History, anomaly: Anomaly, shows_anomaly: Still) -> History:
     """Return the shortest prefix that shows the anomaly, as far as bisection finds it, or else the whole history."""
     ops = history.ops
     low, high = 0, len(ops)  # the first `low` ops do not show it, the first `high` ops do
     first = max(anomaly.ops, default=high - 1) + 1
-    if first < high and still(_beginning(history, first)):
+    if first < high and shows_anomaly(_beginning(history, first)):
         high = first
     while high - low > max(1, len(ops) >> 12):
         middle = (low + high) // 2
-        if still(_beginning(history, middle)):
+        if shows_anomaly(_beginning(history, middle)):
             high = middle
         else:
             low = middle
-    return _beginning(history, high) if still(_beginning(history, high)) else history
+    return _beginning(history, high) if shows_anomaly(_beginning(history, high)) else history
 
 
 def _beginning(history: History, count: int) -> History:
     return History(history.ops[:count], dict(history.header))
 
 
-def _smallest(parts: Divided, history: History, quoted: Collection[int] | None, still: Still, deadline: float) -> set[int]:
+def _smallest(parts: Divided, history: History, quoted: Collection[int] | None, shows_anomaly: Still, deadline: float) -> set[int]:
     """Return a set of parts that shows the anomaly and has none to spare, or what remained when time ran out."""
     kept = set(range(len(parts)))
     if quoted:  # shortcut: the witness's own parts are often enough
-        few = parts.with_needed(parts.holding(quoted))
-        if len(few) < len(kept) and still(parts.of(few)):
-            kept = few
+        around_witness = parts.with_needed(parts.holding(quoted))
+        if len(around_witness) < len(kept) and shows_anomaly(parts.of(around_witness)):
+            kept = around_witness
     # ddmin: try to remove one of several chunks. If none can go, halve the chunks, down to single parts.
-    pieces = 2
+    chunks = 2
     while len(kept) > 1 and time.monotonic() < deadline:
-        pieces = min(pieces, len(kept))
-        smaller = _without_one_of(pieces, parts, kept, still, deadline)
+        chunks = min(chunks, len(kept))
+        smaller = _without_one_of(chunks, parts, kept, shows_anomaly, deadline)
         if smaller is not None:
-            kept, pieces = smaller, max(2, pieces - 1)
-        elif pieces == len(kept):
+            kept, chunks = smaller, max(2, chunks - 1)
+        elif chunks == len(kept):
             break
         else:
-            pieces *= 2
+            chunks *= 2
     return kept
 
 
-def _without_one_of(pieces: int, parts: Divided, kept: set[int], still: Still, deadline: float) -> set[int] | None:
+def _without_one_of(chunks: int, parts: Divided, kept: set[int], shows_anomaly: Still, deadline: float) -> set[int] | None:
     """Split `kept` into chunks and return it without one, trying the last first. Return None if all are needed."""
     ordered = sorted(kept)
-    for piece in reversed(range(pieces)):
+    for chunk in reversed(range(chunks)):
         if time.monotonic() >= deadline:
             return None
-        going = ordered[piece * len(ordered) // pieces : (piece + 1) * len(ordered) // pieces]
-        remains = kept - parts.with_needing(going)
-        if remains and len(remains) < len(kept) and still(parts.of(remains)):
+        removed = ordered[chunk * len(ordered) // chunks : (chunk + 1) * len(ordered) // chunks]
+        remains = kept - parts.with_needing(removed)
+        if remains and len(remains) < len(kept) and shows_anomaly(parts.of(remains)):
             return remains
     return None

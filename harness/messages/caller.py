@@ -50,31 +50,31 @@ class Caller:
 
     def __init__(self, network: Net) -> None:
         self.network = network
-        self.name = network.new_client(self._answered)
-        self._number = 0
-        self._waiting: Any = None
+        self.name = network.new_client(self._on_reply)
+        self._msg_id = 0
+        self._pending_reply: Any = None
 
     def ask(self, node: str, body: Mapping[str, Any]) -> Awaitable[dict[str, Any]]:
         """Send a request immediately, and return an awaitable for the body of the reply.
 
         The reply's type must be the request's type plus "_ok". Otherwise awaiting it raises Refused or Indefinite.
         """
-        self._number += 1
-        asked = encode({**body, "msg_id": self._number})
-        self._waiting = self.network.new_answer()
-        self.network.send(self.name, node, envelope(self.name, node, asked), asked)
-        return self._answer(node, body, self._waiting)
+        self._msg_id += 1
+        request = encode({**body, "msg_id": self._msg_id})
+        self._pending_reply = self.network.new_answer()
+        self.network.send(self.name, node, envelope(self.name, node, request), request)
+        return self._await_reply(node, body, self._pending_reply)
 
-    async def _answer(self, node: str, body: Mapping[str, Any], waiting: Awaitable[bytes]) -> dict[str, Any]:
+    async def _await_reply(self, node: str, body: Mapping[str, Any], waiting: Awaitable[bytes]) -> dict[str, Any]:
         said = await waiting
         answer = read_body(said)
         if answer.get("type") == "error":
             raise _error(answer)
         if answer.get("type") != f"{body['type']}_ok":
-            raise self.wrong(node, body, said, f"{body['type']}_ok")
+            raise self.report_wrong_reply(node, body, said, f"{body['type']}_ok")
         return answer
 
-    def wrong(self, node: str, body: Mapping[str, Any], said: bytes, due: str) -> Indefinite:
+    def report_wrong_reply(self, node: str, body: Mapping[str, Any], said: bytes, due: str) -> Indefinite:
         """Record that a reply violates the protocol, and return the exception to raise. `due` describes what was expected."""
         text = f"answered {body['type']} with {said.decode(errors='replace')[:200]}, and not with {due}"
         self.network.problem(node, "wrong-answer", text)
@@ -86,16 +86,16 @@ class Caller:
         try:
             return container() if answer[name] is None and container in (list, dict) else msgspec.convert(answer[name], kind)
         except (KeyError, msgspec.ValidationError) as error:
-            raise self.wrong(node, body, encode(answer), f"a field {name!r}{_named(kind)}") from error
+            raise self.report_wrong_reply(node, body, encode(answer), f"a field {name!r}{_named(kind)}") from error
 
-    def _answered(self, body: bytes) -> None:
-        if self._waiting is not None and not self._waiting.done() and head_of(body).in_reply_to == self._number:
-            self._waiting.set_result(body)
+    def _on_reply(self, body: bytes) -> None:
+        if self._pending_reply is not None and not self._pending_reply.done() and head_of(body).in_reply_to == self._msg_id:
+            self._pending_reply.set_result(body)
 
     @property
     def answered(self) -> bool:
         """Whether the last request has been answered."""
-        return self._waiting is not None and bool(self._waiting.done())
+        return self._pending_reply is not None and bool(self._pending_reply.done())
 
     def close(self) -> None:
         """Leave the network; later messages to this name are dropped."""

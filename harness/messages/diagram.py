@@ -116,11 +116,11 @@ def _chosen(path: Path, opened: int, calls: Sequence[Call]) -> list[Entry]:
     added = [call.value for call in calls if call.f == "add"][:1]
     spans = [(call.began - opened - EARLY_NS, call.ended - opened + LATE_NS) for call in calls]
     whole = (min(first for first, _ in spans), max(last for _, last in spans))
-    asking = [(call, span, _mentions(_keys(call))) for call, span in zip(calls, spans, strict=True)]
-    about = _mentions(added or [key for call in calls for key in _keys(call)])
-    near = [whole] if added else spans  # an added element can be gossiped at any time
+    call_filters = [(call, span, _mentions(_keys(call))) for call, span in zip(calls, spans, strict=True)]
+    value_pattern = _mentions(added or [key for call in calls for key in _keys(call)])
+    windows = [whole] if added else spans  # an added element can be gossiped at any time
     decode = msgspec.json.Decoder(Entry).decode
-    between, requests, asked = [], [], dict[tuple[str, Any], None]()
+    between, requests, request_ids = [], [], dict[tuple[str, Any], None]()
     with path.open("rb") as file:
         for line in file:
             try:
@@ -133,13 +133,13 @@ def _chosen(path: Path, opened: int, calls: Sequence[Call]) -> list[Entry]:
                 continue
             body = line.partition(b'"body":')[2]
             if is_client(entry.src):
-                if any(_asks(entry, call, span) and (keys is None or keys.search(body)) for call, span, keys in asking):
+                if any(_asks(entry, call, span) and (keys is None or keys.search(body)) for call, span, keys in call_filters):
                     requests.append(entry)
-                    asked[entry.src, entry.body.get("msg_id")] = None
+                    request_ids[entry.src, entry.body.get("msg_id")] = None
             elif is_client(entry.dest):
-                if (entry.dest, entry.body.get("in_reply_to")) in asked:
+                if (entry.dest, entry.body.get("in_reply_to")) in request_ids:
                     requests.append(entry)
-            elif about is not None and any(first <= entry.sent <= last for first, last in near) and about.search(body):
+            elif value_pattern is not None and any(first <= entry.sent <= last for first, last in windows) and value_pattern.search(body):
                 between.append(entry)
     return sorted([*requests, *between[: max(0, MOST - len(requests))]], key=lambda entry: entry.sent)
 
@@ -167,8 +167,8 @@ def draw(entries: Sequence[Entry], opened: int = 0) -> list[str]:
         lane[start] = "├" if step > 0 else "┤"
         if start != end:
             lane[stop - step] = "x" if entry.lost else ">" if step > 0 else "<"
-        took = f"LOST: {entry.lost}" if entry.lost else f"{(entry.came - entry.sent) / 1e6:.0f} ms" if entry.came - entry.sent > 5e5 else ""
-        lines.append(f"{(entry.sent + opened) / 1e9:>8.3f} s  {''.join(lane)}  {_said(entry.body)}{'  ' if took else ''}{took}")
+        note = f"LOST: {entry.lost}" if entry.lost else f"{(entry.came - entry.sent) / 1e6:.0f} ms" if entry.came - entry.sent > 5e5 else ""
+        lines.append(f"{(entry.sent + opened) / 1e9:>8.3f} s  {''.join(lane)}  {_said(entry.body)}{'  ' if note else ''}{note}")
     if len(entries) > MOST:
         lines.append(f"{'':>10}  and {counted(len(entries) - MOST, 'more message')}: {FILE}")
     return lines

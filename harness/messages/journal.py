@@ -44,8 +44,8 @@ class MessageJournal:
 
     def record(self, n: int, sent: int, came: int, src: str, dest: str, lost: str, body: bytes) -> None:
         """Record a message that has arrived or was lost."""
-        of = "clients" if is_client(src) or is_client(dest) else "servers"
-        self.counts[of] += 1
+        category = "clients" if is_client(src) or is_client(dest) else "servers"
+        self.counts[category] += 1
         if lost:
             self.counts["lost"] += 1
         if self._written > MOST_BYTES:

@@ -21,9 +21,9 @@ def main() -> None:
     folder, node, program, *arguments = sys.argv[1:]
     stdin, to_node = os.pipe()
     from_node, stdout = os.pipe()
-    place = os.open(folder, os.O_PATH)  # the path of a socket may only have 108 bytes
+    folder_fd = os.open(folder, os.O_PATH)  # the path of a socket may only have 108 bytes
     with socket.socket(socket.AF_UNIX) as network:
-        network.connect(f"/proc/self/fd/{place}/{SOCKET}")
+        network.connect(f"/proc/self/fd/{folder_fd}/{SOCKET}")
         socket.send_fds(network, [f"{os.getpid()} {node}".encode()], [to_node, from_node])
         network.recv(1)
     os.dup2(stdin, 0)

@@ -37,13 +37,13 @@ class MessageLinks:
         self.dropped: Counter[Pair] = Counter()
         self.worsened: Counter[Pair] = Counter()
         self._sent: Counter[Pair] = Counter()
-        self._free: dict[Pair, float] = {}  # when each rate-limited link will have sent its backlog
+        self._busy_until: dict[Pair, float] = {}  # when each rate-limited link will have sent its backlog
 
     def set_cut(self, pairs: Sequence[Pair]) -> None:
         """Replace the set of blocked links."""
         self.cut = frozenset(pairs)
 
-    def draw(self, pair: Pair, size: int, now: float, counted: bool = True) -> tuple[float, bool]:
+    def sample_delivery(self, pair: Pair, size: int, now: float, counted: bool = True) -> tuple[float, bool]:
         """Return the arrival time of a message sent at `now` (in seconds), and whether it is lost.
 
         Pass counted=False for a probe, which must not change the random values of later messages.
@@ -52,16 +52,16 @@ class MessageLinks:
         quality, bad = self.quality, self.bad.get(pair)
         if not quality.latency_ms and not quality.loss and bad is None:
             return now, False
-        dice = Dice(quality.seed, hash_of(pair) + self._sent[pair])
-        due = now + spread(quality.distribution, quality.latency_ms, dice.random()) / 1e3
-        lost = quality.loss > 0 and dice.random() < quality.loss
+        rng = Dice(quality.seed, hash_of(pair) + self._sent[pair])
+        due = now + spread(quality.distribution, quality.latency_ms, rng.random()) / 1e3
+        lost = quality.loss > 0 and rng.random() < quality.loss
         if bad is not None:
             self.worsened[pair] += size if counted else 0
-            due += max(0.0, bad.get("delay_ms", 0.0) + (2 * dice.random() - 1) * bad.get("jitter_ms", 0.0)) / 1e3
+            due += max(0.0, bad.get("delay_ms", 0.0) + (2 * rng.random() - 1) * bad.get("jitter_ms", 0.0)) / 1e3
             if rate := bad.get("rate_kbit", 0.0):
-                self._free[pair] = max(self._free.get(pair, 0.0), now) + size * 8 / (rate * 1e3)
-                due += self._free[pair] - now
-            lost = lost or dice.random() < bad.get("loss", 0.0)
+                self._busy_until[pair] = max(self._busy_until.get(pair, 0.0), now) + size * 8 / (rate * 1e3)
+                due += self._busy_until[pair] - now
+            lost = lost or rng.random() < bad.get("loss", 0.0)
         return due, lost
 
     def arrives(self, pair: Pair, counted: bool = True) -> bool:

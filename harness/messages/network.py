@@ -64,15 +64,15 @@ class MessageNetwork:
         self.clients: dict[str, Callable[[bytes], None]] = {}
         self.on_start: Callable[[str], None] = lambda node: None
         self.problems: Counter[tuple[str, str]] = Counter()
-        self.told: dict[str, str] = {}  # node -> its first problem
+        self.first_problems: dict[str, str] = {}  # node -> its first problem
         self.unanswered: dict[str, list[float]] = {}  # node -> when clients asked it, since its last answer
-        self._asked: dict[str, str] = {}
-        self._waiting: list[_Due] = []
+        self._node_by_client: dict[str, str] = {}
+        self._in_transit: list[_Due] = []
         self._timer: asyncio.TimerHandle | None = None
-        self._number = self._client = 0
+        self._sequence = self._client_count = 0
         self._probes: dict[int, asyncio.Future[float]] = {}
         self._this_second: Counter[str] = Counter()
-        self._door: socket.socket | None = None
+        self._listener: socket.socket | None = None
 
     async def open(self, spec: ClusterSpec) -> None:
         """Start listening for nodes that hand over their pipes."""
@@ -81,33 +81,33 @@ class MessageNetwork:
         self.folder = (spec.work / "messages").resolve()  # nodes start in folders of their own
         self.folder.mkdir(parents=True, exist_ok=True)
         self.nodes = {node.name: None for node in spec.nodes}
-        place = os.open(self.folder, os.O_PATH)
-        self._door = socket.socket(socket.AF_UNIX)
-        self._door.bind(f"/proc/self/fd/{place}/{SOCKET}")
-        os.close(place)
-        self._door.listen(len(self.nodes))
-        self._loop.add_reader(self._door.fileno(), self._accept)
+        folder_fd = os.open(self.folder, os.O_PATH)
+        self._listener = socket.socket(socket.AF_UNIX)
+        self._listener.bind(f"/proc/self/fd/{folder_fd}/{SOCKET}")
+        os.close(folder_fd)
+        self._listener.listen(len(self.nodes))
+        self._loop.add_reader(self._listener.fileno(), self._accept)
         self.journal = MessageJournal(spec.logs.parent / FILE)
         self._began = time.monotonic_ns()
         self._emit("network", {"says": self.mechanism, **self.links.quality._asdict()})
-        self._each_second = asyncio.create_task(self._count())
+        self._each_second = asyncio.create_task(self._tick_each_second())
 
     def _accept(self) -> None:
-        assert self._door is not None
-        starter, _ = self._door.accept()
-        with starter, contextlib.suppress(OSError):  # the node may be killed during the handover
-            starter.settimeout(START_S)
-            said, fds, _, _ = socket.recv_fds(starter, 1024, 2)
+        assert self._listener is not None
+        connection, _ = self._listener.accept()
+        with connection, contextlib.suppress(OSError):  # the node may be killed during the handover
+            connection.settimeout(START_S)
+            handover, fds, _, _ = socket.recv_fds(connection, 1024, 2)
             if len(fds) < 2:
                 return
-            pid, _, node = said.decode().partition(" ")
+            pid, _, node = handover.decode().partition(" ")
             if (before := self.nodes.get(node)) is not None:
                 before.close()
-            self.nodes[node] = Pipes(int(pid), fds[0], fds[1], lambda lines: self._take(node, lines))
+            self.nodes[node] = Pipes(int(pid), fds[0], fds[1], lambda lines: self._route_output(node, lines))
             self.on_start(node)  # before the program starts, so that the init message is the first it reads
-            starter.send(b"1")
+            connection.send(b"1")
 
-    async def _count(self) -> None:
+    async def _tick_each_second(self) -> None:
         """Once a second, resume throttled nodes, flush the journal and print new log lines."""
         while True:
             await asyncio.sleep(1)
@@ -119,7 +119,7 @@ class MessageNetwork:
             self.journal.flush()
             self.console.show_logs(self._spec.logs, self.nodes)
 
-    def _take(self, node: str, lines: list[bytes]) -> None:
+    def _route_output(self, node: str, lines: list[bytes]) -> None:
         """Route the lines that a node wrote, and throttle the node if it floods the network."""
         self._this_second[node] += len(lines)
         if self._this_second[node] > A_SECOND:
@@ -134,33 +134,33 @@ class MessageNetwork:
                 self.problem(node, "no-message", str(error))
                 continue
             # a node may use another's name when forwarding a request, so that the reply goes to the requester
-            if not self._known(message.src):
+            if not self._is_known(message.src):
                 self.problem(node, "wrong-src", f"sent a message whose src is {message.src!r}, which does not exist: {_shown(line)}")
-            elif self._known(message.dest):
+            elif self._is_known(message.dest):
                 body = bytes(message.body)
                 self.send(node, message.dest, envelope(message.src, message.dest, body), body)  # drops any `id` that the node copied
             else:
                 self.problem(node, "unknown-dest", f"sent a message to {message.dest!r}, which does not exist: {_shown(line)}")
 
-    def _known(self, name: str) -> bool:
+    def _is_known(self, name: str) -> bool:
         return name in self.nodes or name in self.services or is_client(name)
 
     def problem(self, node: str, kind: str, says: str) -> None:
         """Count a node's protocol violation, and emit an event for the first one of each kind."""
         self.problems[node, kind] += 1
         if self.problems[node, kind] == 1:
-            text = f"{node} {says}{self.said(node)}"
-            self.told.setdefault(node, text)
+            text = f"{node} {says}{self.format_log_tail(node)}"
+            self.first_problems.setdefault(node, text)
             self._emit("bad-message", {"node": node, "kind": kind, "says": text})
 
-    def silence(self, node: str) -> str:
+    def describe_silence(self, node: str) -> str:
         """Describe a node that has stopped answering clients. Return "" if it still answers."""
         waiting = self.unanswered.get(node)
         if not waiting or self._loop.time() - waiting[0] < SILENT_S:
             return ""
         return f"it left its last {counted(len(waiting), 'request')} unanswered"
 
-    def said(self, node: str) -> str:
+    def format_log_tail(self, node: str) -> str:
         """Return the node's last stderr lines, formatted to be appended to a sentence."""
         try:
             with (self._spec.logs / node / "service.log").open("rb") as log:
@@ -172,46 +172,46 @@ class MessageNetwork:
 
     def send(self, src: str, dest: str, line: bytes, body: bytes) -> None:
         """Send a message, whose encoded envelope is `line`. Messages to and from clients arrive immediately."""
-        self._number += 1
-        line = add_id(line, self._number)
+        self._sequence += 1
+        line = add_id(line, self._sequence)
         self.console.show_message(SEND, line)
         now = self._loop.time()
         sent = time.monotonic_ns() - self._began
         if is_client(src) or is_client(dest):
             if is_client(src):
                 self.unanswered.setdefault(dest, []).append(now)
-                self._asked[src] = dest
+                self._node_by_client[src] = dest
             else:
-                self.unanswered.pop(self._asked.pop(dest, src), None)  # another node may answer for the one that was asked
-            self._arrive(_Due(now, self._number, sent, src, dest, line, body, False))
+                self.unanswered.pop(self._node_by_client.pop(dest, src), None)  # another node may answer for the one that was asked
+            self._arrive(_Due(now, self._sequence, sent, src, dest, line, body, False))
             return
-        at, lost = self.links.draw((src, dest), len(line), now)
-        self._put(_Due(at, self._number, sent, src, dest, line, body, lost))
+        at, lost = self.links.sample_delivery((src, dest), len(line), now)
+        self._schedule(_Due(at, self._sequence, sent, src, dest, line, body, lost))
 
-    def _put(self, due: _Due) -> None:
-        if due.at <= self._loop.time() and not self._waiting:
+    def _schedule(self, due: _Due) -> None:
+        if due.at <= self._loop.time() and not self._in_transit:
             self._arrive(due)
             return
-        heapq.heappush(self._waiting, due)
-        if self._waiting[0] is due:
+        heapq.heappush(self._in_transit, due)
+        if self._in_transit[0] is due:
             if self._timer is not None:
                 self._timer.cancel()
             self._timer = self._loop.call_at(due.at, self._deliver)
 
     def _deliver(self) -> None:
-        while self._waiting and self._waiting[0].at <= self._loop.time():
-            self._arrive(heapq.heappop(self._waiting))
-        self._timer = self._loop.call_at(self._waiting[0].at, self._deliver) if self._waiting else None
+        while self._in_transit and self._in_transit[0].at <= self._loop.time():
+            self._arrive(heapq.heappop(self._in_transit))
+        self._timer = self._loop.call_at(self._in_transit[0].at, self._deliver) if self._in_transit else None
 
     def _arrive(self, due: _Due) -> None:
         src, dest = due.src, due.dest
         probing = due.body is PROBE
-        whole = is_client(src) or is_client(dest) or self.links.arrives((src, dest), counted=not probing)
+        is_link_open = is_client(src) or is_client(dest) or self.links.arrives((src, dest), counted=not probing)
         if probing:
-            if whole and (probe := self._probes.pop(due.n, None)) is not None and not probe.done():
+            if is_link_open and (probe := self._probes.pop(due.n, None)) is not None and not probe.done():
                 probe.set_result(self._loop.time())
             return
-        lost = CUT if not whole else BAD_LINK if due.lost else NOT_LOST
+        lost = CUT if not is_link_open else BAD_LINK if due.lost else NOT_LOST
         pipes = self.nodes.get(dest)
         if not lost and dest in self.nodes and (pipes is None or not pipes.open):
             lost = "node is down"
@@ -230,17 +230,17 @@ class MessageNetwork:
 
     def _serve(self, service: Service, src: str, name: str, body: bytes) -> None:
         try:
-            asked = read_body(body)
+            request = read_body(body)
         except ValueError:
             self.problem(src, "no-request", f"sent {name} a message whose body is no object: {_shown(body)}")
             return
-        answer = encode({**service.answer(src, asked), "in_reply_to": asked.get("msg_id")})
+        answer = encode({**service.answer(src, request), "in_reply_to": request.get("msg_id")})
         self.send(name, src, envelope(name, src, answer), answer)
 
     def new_client(self, on_answer: Callable[[bytes], None]) -> str:
         """Register a client and return its name. `on_answer` is called with the body of each message to it."""
-        self._client += 1
-        name = f"c{self._client}"
+        self._client_count += 1
+        name = f"c{self._client_count}"
         self.clients[name] = on_answer
         return name
 
@@ -268,11 +268,11 @@ class MessageNetwork:
 
     async def measure(self, src: str, dst: str, size: int, limit_s: float) -> float | None:
         """Return the seconds that a message of this size takes from `src` to `dst`, or None if it does not arrive within `limit_s`."""
-        self._number += 1
-        number, begun = self._number, self._loop.time()
+        self._sequence += 1
+        number, begun = self._sequence, self._loop.time()
         arrived = self._probes[number] = self._loop.create_future()
-        at, _ = self.links.draw((src, dst), size, begun, counted=False)
-        self._put(_Due(at, number, 0, src, dst, b"", PROBE, False))
+        at, _ = self.links.sample_delivery((src, dst), size, begun, counted=False)
+        self._schedule(_Due(at, number, 0, src, dst, b"", PROBE, False))
         try:
             took: float = await asyncio.wait_for(arrived, limit_s) - begun
             return took
@@ -295,11 +295,11 @@ class MessageNetwork:
 
     async def close(self) -> None:
         """Close all pipes and emit the message counts. A second call does nothing."""
-        if self._door is None:
+        if self._listener is None:
             return
-        self._loop.remove_reader(self._door.fileno())
-        self._door.close()
-        self._door = None
+        self._loop.remove_reader(self._listener.fileno())
+        self._listener.close()
+        self._listener = None
         self._each_second.cancel()
         if self._timer is not None:
             self._timer.cancel()
@@ -309,8 +309,8 @@ class MessageNetwork:
         self.journal.close()
         self.console.show_logs(self._spec.logs, self.nodes)
         counts = self.journal.counts
-        told: dict[str, Any] = {name: counts[name] for name in ("clients", "servers", "nodes", "lost", "not_kept")}
-        self._emit("messages", {**told, "problems": [[node, kind, times] for (node, kind), times in self.problems.items()]})
+        totals: dict[str, Any] = {name: counts[name] for name in ("clients", "servers", "nodes", "lost", "not_kept")}
+        self._emit("messages", {**totals, "problems": [[node, kind, times] for (node, kind), times in self.problems.items()]})
 
 
 def _shown(line: bytes) -> str:

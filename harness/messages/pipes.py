@@ -23,8 +23,8 @@ class Pipes:
 
     def __init__(self, pid: int, stdin: int, stdout: int, on_lines: Callable[[list[bytes]], None]) -> None:
         self.pid, self._stdin, self._stdout, self._on_lines = pid, stdin, stdout, on_lines
-        self._rest = b""
-        self._waiting: deque[bytes] = deque()
+        self._partial_line = b""
+        self._backlog: deque[bytes] = deque()
         self.waiting_bytes = 0
         self.open = True
         self._loop = asyncio.get_running_loop()
@@ -38,7 +38,7 @@ class Pipes:
         """Write a line, which must end with a newline. Return False if it was dropped because the node's backlog is full."""
         if not self.open:
             return True
-        if not self._waiting:
+        if not self._backlog:
             try:
                 done = os.write(self._stdin, line)
             except BlockingIOError:
@@ -51,26 +51,26 @@ class Pipes:
             self._loop.add_writer(self._stdin, self._flush)
         if self.waiting_bytes > MOST_WAITING:
             return False
-        self._waiting.append(line)
+        self._backlog.append(line)
         self.waiting_bytes += len(line)
         return True
 
     def _flush(self) -> None:
-        while self._waiting:
-            line = self._waiting[0]
+        while self._backlog:
+            line = self._backlog[0]
             try:
                 done = os.write(self._stdin, line)
             except BlockingIOError:
                 return
             except OSError:
-                self._waiting.clear()
+                self._backlog.clear()
                 self.waiting_bytes = 0
                 break
             self.waiting_bytes -= done
             if done < len(line):
-                self._waiting[0] = line[done:]
+                self._backlog[0] = line[done:]
                 return
-            self._waiting.popleft()
+            self._backlog.popleft()
         self._loop.remove_writer(self._stdin)
 
     def _read(self) -> None:
@@ -81,13 +81,15 @@ class Pipes:
         except OSError:
             data = b""
         if not data:
-            if self._rest:
-                self._on_lines([self._rest])
+            if self._partial_line:
+                self._on_lines([self._partial_line])
             self.close()
             return
-        *lines, self._rest = (self._rest + data).split(b"\n") if self._rest or not data.endswith(b"\n") else (*data[:-1].split(b"\n"), b"")
-        if len(self._rest) > LONGEST:
-            lines, self._rest = [*lines, self._rest], b""
+        *lines, self._partial_line = (
+            (self._partial_line + data).split(b"\n") if self._partial_line or not data.endswith(b"\n") else (*data[:-1].split(b"\n"), b"")
+        )
+        if len(self._partial_line) > LONGEST:
+            lines, self._partial_line = [*lines, self._partial_line], b""
         if lines:
             self._on_lines(lines)
 

@@ -36,13 +36,17 @@ class Service(Protocol):
 
 def decide(body: Mapping[str, Any], now: Any) -> tuple[Body, Any]:
     """Apply a request to a key whose value is `now` (or MISSING). Return the reply and the new value, or MISSING if it is unchanged."""
-    do = body.get("type")
-    if do == "read":
+    request_type = body.get("type")
+    if request_type == "read":
         return (_no_key() if now is MISSING else {"type": "read_ok", "value": now}), MISSING
-    if do == "write":
+    if request_type == "write":
         return {"type": "write_ok"}, body.get("value")
-    if do != "cas":
-        return {"type": "error", "code": NOT_SUPPORTED, "text": f"there is no request {do!r} here, only read, write and cas"}, MISSING
+    if request_type != "cas":
+        return {
+            "type": "error",
+            "code": NOT_SUPPORTED,
+            "text": f"there is no request {request_type!r} here, only read, write and cas",
+        }, MISSING
     if now is MISSING and not body.get("create_if_not_exists"):
         return _no_key(), MISSING
     if now is not MISSING and _same(now) != _same(body.get("from")):  # 1, 1.0 and true are equal in Python
@@ -125,24 +129,24 @@ class LastWriteWins:
 
     def answer(self, src: str, body: Mapping[str, Any]) -> Body:
         """Let one random replica learn from another, then answer from a random replica."""
-        of, to, asked = (self.random.randrange(REPLICAS) for _ in range(3))
-        self._learn(of, to)
+        source, to, replica_index = (self.random.randrange(REPLICAS) for _ in range(3))
+        self._learn(source, to)
         key = _same(body.get("key"))
-        known = self.replicas[asked].get(key)
+        known = self.replicas[replica_index].get(key)
         answer, value = decide(body, MISSING if known is None else known[2])
         if value is not MISSING:
-            self.clocks[asked] += 1
-            self._take(asked, key, (self.clocks[asked], asked, value))
+            self.clocks[replica_index] += 1
+            self._merge(replica_index, key, (self.clocks[replica_index], replica_index, value))
         return answer
 
-    def _learn(self, of: int, to: int) -> None:
-        if of != to:
-            for key in self.logs[of][self.learned.get((of, to), 0) :]:
-                self._take(to, key, self.replicas[of][key])
-            self.learned[of, to] = len(self.logs[of])
-            self.clocks[to] = max(self.clocks[to], self.clocks[of])
+    def _learn(self, source: int, to: int) -> None:
+        if source != to:
+            for key in self.logs[source][self.learned.get((source, to), 0) :]:
+                self._merge(to, key, self.replicas[source][key])
+            self.learned[source, to] = len(self.logs[source])
+            self.clocks[to] = max(self.clocks[to], self.clocks[source])
 
-    def _take(self, replica: int, key: bytes, entry: tuple[int, int, Any]) -> None:
+    def _merge(self, replica: int, key: bytes, entry: tuple[int, int, Any]) -> None:
         known = self.replicas[replica].get(key)
         if known is None or known[:2] < entry[:2]:
             self.replicas[replica][key] = entry
@@ -165,10 +169,10 @@ class Timestamps:
 
 def services(seed: int, clock: Clock) -> dict[str, Service]:
     """Create all services, empty. `clock` returns the time in seconds."""
-    made: dict[str, Callable[[], Service]] = {
+    factories: dict[str, Callable[[], Service]] = {
         "lin-kv": Linearizable,
         "seq-kv": lambda: Sequential(Random(f"{seed} seq-kv"), clock),
         "lww-kv": lambda: LastWriteWins(Random(f"{seed} lww-kv")),
         "lin-tso": Timestamps,
     }
-    return {name: make() for name, make in made.items()}
+    return {name: make() for name, make in factories.items()}

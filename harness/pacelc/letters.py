@@ -38,15 +38,15 @@ def partitioned(cut: Window, sides: Sequence[Window]) -> Letter:
         for f, served in (("reads", side.reads), ("writes", side.writes)):
             if served.asked < LEAST:
                 return Letter("?", f"only {served.asked} {f} were tried on {_names(side)} during the cut")
-    told = "; ".join(f"{_names(side)} served {_share(side.reads)} of reads, {_share(side.writes)} of writes" for side in sides)
-    going_on = [side for side in sides if _serves(side.reads) and _serves(side.writes)]
-    if len(going_on) == len(sides):
-        return Letter("A", f"{told}; {_consistency(cut)}")
-    if not going_on:
-        return Letter("-", f"{told}: no side has both; {_consistency(cut)}")
+    evidence = "; ".join(f"{_names(side)} served {_share(side.reads)} of reads, {_share(side.writes)} of writes" for side in sides)
+    available = [side for side in sides if _serves(side.reads) and _serves(side.writes)]
+    if len(available) == len(sides):
+        return Letter("A", f"{evidence}; {_consistency(cut)}")
+    if not available:
+        return Letter("-", f"{evidence}: no side has both; {_consistency(cut)}")
     if cut.linearizable == "unknown" or cut.reads.ok < LEAST_OK:
-        return Letter("?", f"{told}; {cut.why or f'only {cut.reads.ok} reads were ok'}")
-    return Letter("C" if cut.linearizable is True else "-", f"{told}; {_consistency(cut)}")
+        return Letter("?", f"{evidence}; {cut.why or f'only {cut.reads.ok} reads were ok'}")
+    return Letter("C" if cut.linearizable is True else "-", f"{evidence}; {_consistency(cut)}")
 
 
 def otherwise(quiet: Window, trip_ms: float) -> Letter:
@@ -58,11 +58,11 @@ def otherwise(quiet: Window, trip_ms: float) -> Letter:
         return Letter("?", quiet.why)
     costs = {"reads": quiet.reads.p50_ms or 0.0, "writes": quiet.writes.p50_ms or 0.0}
     cheap = [f for f, ms in costs.items() if ms < trip_ms]
-    taken = _listed(f"{f} take {ms:g} ms" for f, ms in costs.items())
-    told = f"{taken} in the median, a round trip at least {trip_ms:g}; {_consistency(quiet)}"
+    latencies = _listed(f"{f} take {ms:g} ms" for f, ms in costs.items())
+    evidence = f"{latencies} in the median, a round trip at least {trip_ms:g}; {_consistency(quiet)}"
     if quiet.linearizable is True:
-        return Letter("C" if len(cheap) < len(costs) else "-", told)
-    return Letter("L" if cheap else "-", told)
+        return Letter("C" if len(cheap) < len(costs) else "-", evidence)
+    return Letter("L" if cheap else "-", evidence)
 
 
 def _serves(served: Served) -> bool:
@@ -91,5 +91,5 @@ def _share(served: Served) -> str:
 
 
 def _listed(words: Iterable[str]) -> str:
-    every = list(words)
-    return " and ".join([", ".join(every[:-1]), every[-1]] if len(every) > 1 else every)
+    items = list(words)
+    return " and ".join([", ".join(items[:-1]), items[-1]] if len(items) > 1 else items)

@@ -110,19 +110,19 @@ def of_run(level: str, plan: Plan, folder: Path) -> Measured:
     if missing := [fault for fault in faults.values() if isinstance(fault, str)]:
         why = Letter("?", "; ".join(missing))
         return Measured(level, dict(plan.target_options), why, why, str(folder))
-    late, cut = faults["delay"], faults["partition"]
-    assert isinstance(late, FaultInterval) and isinstance(cut, FaultInterval)
+    delay, cut = faults["delay"], faults["partition"]
+    assert isinstance(delay, FaultInterval) and isinstance(cut, FaultInterval)
     calls = list(history.calls())
     behind = reads_behind(calls)
     nodes = sorted({call.invoke.node for call in calls if call.invoke.node})
-    before = Span(nodes, _completed(history, late.invoked), cut.start - _ns(DEADLINE_S))
+    before = Span(nodes, _completed(history, delay.invoked), cut.start - _ns(DEADLINE_S))
     during = Span(nodes, _completed(history, cut.invoked) + _ns(2 * failover_time(target)), _heal_begins(history, cut) - _ns(DEADLINE_S))
     spans = {"quiet": before, "cut": during}
     minority = cut.value["nodes"]
     for side in (minority, [node for node in nodes if node not in minority]):
         spans["cut-" + "-".join(side)] = during._replace(nodes=side)
     quiet, in_cut, *sides = (_judged(history, calls, behind, span, folder / f"{name}.jsonl") for name, span in spans.items())
-    trip_ms = 2 * plan_delay_ms(late) * (1 - SPREAD)
+    trip_ms = 2 * plan_delay_ms(delay) * (1 - SPREAD)
     measured = Measured(
         level, dict(plan.target_options), partitioned(in_cut, sides), otherwise(quiet, round(trip_ms, 1)), str(folder), quiet, in_cut, sides
     )
@@ -180,7 +180,7 @@ def _predict(
     if not (times.peer and times.own):
         measured.unpredicted = "the nodes did not say how long replicas took"
         return
-    reads = [(one.since_ns / 1e6, not one.missed) for one in behind if one.since_ns is not None and span.has(one.read)]
+    reads = [(one.since_ns / 1e6, not one.missed) for one in behind if one.since_ns is not None and span.contains(one.read)]
     measured.predicted = pbs.beside(pbs.moments(times, quorum, len(span.nodes), seed), reads)
 
 
@@ -189,9 +189,9 @@ def trips(events: Sequence[Mapping[str, Any]], span: Span) -> pbs.Times:
     times = pbs.Times([], [])
     for event in events:
         if event["event"] == "figures":
-            for ago_s, whose, ms in event["figures"].get("trips", ()):
+            for ago_s, replica_kind, ms in event["figures"].get("trips", ()):
                 if span.start <= event["time"] - _ns(ago_s) < span.end:
-                    getattr(times, whose).append(ms)
+                    getattr(times, replica_kind).append(ms)
     return times
 
 

@@ -40,9 +40,9 @@ def sentence(found: Measured) -> str:
 def drawn(target: str, levels: Sequence[Measured]) -> str:
     """Return the SVG chart of latency against staleness, or "" if no level was measured."""
     points = [
-        Point(f"{found.level} {found.letters}", quiet.reads.p50_ms + quiet.writes.p50_ms, 100 * quiet.stale_share)
-        for found in levels
-        if (quiet := found.quiet) is not None and quiet.reads.p50_ms is not None and quiet.writes.p50_ms is not None
+        Point(f"{result.level} {result.letters}", quiet.reads.p50_ms + quiet.writes.p50_ms, 100 * quiet.stale_share)
+        for result in levels
+        if (quiet := result.quiet) is not None and quiet.reads.p50_ms is not None and quiet.writes.p50_ms is not None
     ]
     if not points:
         return ""
@@ -54,15 +54,15 @@ def page(target: str, conditions: str, levels: Sequence[Measured]) -> str:
     """Return the page as Markdown."""
     lines = [f"# What {target} gives up", "", conditions, "", f"![latency against staleness]({PICTURE})", ""]
     lines += ["| " + " | ".join(HEADS) + " |", "|" + "---|" * len(HEADS)]
-    lines += ["| " + " | ".join(row(found)) + " |" for found in levels]
-    lines += ["", LEGEND, "", "## Why", "", *(f"- {sentence(found)}" for found in levels)]
-    if predicted := [found for found in levels if found.predicted]:
+    lines += ["| " + " | ".join(row(result)) + " |" for result in levels]
+    lines += ["", LEGEND, "", "## Why", "", *(f"- {sentence(result)}" for result in levels)]
+    if predicted := [result for result in levels if result.predicted]:
         lines += ["", "## Staleness: predicted from the nodes' times (PBS), and measured by clients", ""]
         lines += ["| level | time from acknowledgement to read | reads | saw the write | predicted |", "|---|---|---|---|---|"]
-        for found in predicted:
-            for p in found.predicted:
+        for result in predicted:
+            for p in result.predicted:
                 after = f"{p.least_ms:g} to {p.below_ms:g} ms" if p.below_ms is not None else f"{p.least_ms:g} ms and more"
-                lines.append(f"| {found.level} | {after} | {p.reads} | {p.measured:.1%} | {p.predicted:.1%} |")
+                lines.append(f"| {result.level} | {after} | {p.reads} | {p.measured:.1%} | {p.predicted:.1%} |")
     lines += [
         "",
         "## Evidence",
@@ -72,7 +72,7 @@ def page(target: str, conditions: str, levels: Sequence[Measured]) -> str:
     lines += [
         "`splitbrain explain FILE` shows what is wrong with one.",
         "",
-        *(f"- {found.level}: {found.run or 'no run'}" for found in levels),
+        *(f"- {result.level}: {result.run or 'no run'}" for result in levels),
     ]
     return "\n".join(lines) + "\n"
 
@@ -80,6 +80,6 @@ def page(target: str, conditions: str, levels: Sequence[Measured]) -> str:
 def store(folder: Path, target: str, conditions: str, levels: Sequence[Measured]) -> Path:
     """Write the page and its chart, and return the page's path."""
     (folder / PICTURE).write_text(drawn(target, levels))
-    made = folder / "page.md"
-    made.write_text(page(target, conditions, levels))
-    return made
+    path = folder / "page.md"
+    path.write_text(page(target, conditions, levels))
+    return path

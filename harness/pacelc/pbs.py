@@ -46,15 +46,15 @@ def moments(times: Times, quorum: Quorum, nodes: int, seed: int, trials: int = T
     writer, reader = (rng.integers(nodes, size=(trials, 1)) == np.arange(n) for _ in range(2))  # which replica is the coordinator
     written = rng.choice(np.asarray(times.peer), shape)
     own = rng.choice(np.asarray(times.own), shape)
-    held = np.where(writer, own, written / 2)
+    stored_at = np.where(writer, own, written / 2)
     acknowledged = np.sort(np.where(writer, own, written), axis=1)[:, w - 1 : w]
-    asked = np.where(reader, 0.0, rng.choice(np.asarray(times.peer), shape) / 2)
-    answered = asked + np.where(reader, 0.0, rng.choice(np.asarray(times.peer), shape) / 2)
-    first = np.argsort(answered, axis=1, kind="stable")[:, :r]
+    read_arrives = np.where(reader, 0.0, rng.choice(np.asarray(times.peer), shape) / 2)
+    response_arrives = read_arrives + np.where(reader, 0.0, rng.choice(np.asarray(times.peer), shape) / 2)
+    first = np.argsort(response_arrives, axis=1, kind="stable")[:, :r]
     # A replica returns the write if the read reaches it after the write did. One such replica among the first R is
     # enough.
-    sees = np.take_along_axis(held - asked - acknowledged, first, axis=1).min(axis=1)
-    return np.asarray(np.sort(sees), dtype=np.float64)
+    visible_after = np.take_along_axis(stored_at - read_arrives - acknowledged, first, axis=1).min(axis=1)
+    return np.asarray(np.sort(visible_after), dtype=np.float64)
 
 
 def chance(moments: Floats, since_ms: Sequence[float]) -> Floats:

@@ -35,7 +35,7 @@ class Box(NamedTuple):
     right: float
     bottom: float
 
-    def meets(self, other: Box) -> bool:
+    def overlaps(self, other: Box) -> bool:
         """Return whether the rectangles overlap."""
         return self.left < other.right and other.left < self.right and self.top < other.bottom and other.top < self.bottom
 
@@ -99,7 +99,7 @@ def labels(texts: Sequence[str], places: Sequence[tuple[float, float]]) -> list[
     # Place labels from right to left, so that one that moves up does not cross others
     for at in sorted(range(len(texts)), key=lambda at: -places[at][0]):
         around = _around(*places[at], len(texts[at]) * LETTER)
-        found[at] = next(box for box in around if not any(box.meets(other) for other in taken))
+        found[at] = next(box for box in around if not any(box.overlaps(other) for other in taken))
         taken.append(found[at])
     return [found[at] for at in range(len(texts))]
 

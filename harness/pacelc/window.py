@@ -24,7 +24,7 @@ class Span(NamedTuple):
     start: int
     end: int
 
-    def has(self, call: Call) -> bool:
+    def contains(self, call: Call) -> bool:
         """Return whether the operation was invoked on one of the nodes within the time span."""
         return call.invoke.node in self.nodes and self.start <= call.invoke.time < self.end
 
@@ -71,8 +71,8 @@ class Window(msgspec.Struct):
 
 def window(calls: Sequence[Call], behind: Iterable[Behind], span: Span) -> Window:
     """Measure a window. The caller fills in `linearizable` from a checker."""
-    served = {f: _served([call for call in calls if call.invoke.f == f and span.has(call)]) for f in ("read", "write")}
-    found = [one for one in behind if span.has(one.read)]
+    served = {f: _served([call for call in calls if call.invoke.f == f and span.contains(call)]) for f in ("read", "write")}
+    found = [one for one in behind if span.contains(one.read)]
     return Window(
         nodes=sorted(span.nodes),
         reads=served["read"],
@@ -85,10 +85,10 @@ def window(calls: Sequence[Call], behind: Iterable[Behind], span: Span) -> Windo
 
 def _served(calls: Sequence[Call]) -> Served:
     done = [(call.invoke, call.completion) for call in calls if call.completion is not None and call.completion.type == OK]
-    taken = [(completion.time - invoke.time) / 1e6 for invoke, completion in done]
-    if not taken:
+    latencies_ms = [(completion.time - invoke.time) / 1e6 for invoke, completion in done]
+    if not latencies_ms:
         return Served(len(calls))
-    return Served(len(calls), len(taken), _percentile(taken, 50), _percentile(taken, 99))
+    return Served(len(calls), len(latencies_ms), _percentile(latencies_ms, 50), _percentile(latencies_ms, 99))
 
 
 def _percentile(values: Sequence[float], of: int) -> float:
@@ -99,7 +99,7 @@ def part(history: History, span: Span) -> History:
     """Return a history with all writes and only the window's reads. Removing reads cannot make a valid history invalid."""
     kept: set[int] = set()
     for call in history.calls():
-        if call.invoke.f != "read" or span.has(call):
+        if call.invoke.f != "read" or span.contains(call):
             kept.add(call.invoke.index)
             if call.completion is not None:
                 kept.add(call.completion.index)

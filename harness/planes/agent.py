@@ -67,9 +67,9 @@ class AgentPlane:
         self._down: dict[str, Kill] = {}
         self._pending_undo = PendingUndo(emit)
         self._disks = DiskFaults(self)
-        self._busy = 0  # injections in progress
+        self._injections = 0  # injections in progress
         self._stopping = StoppingNodes()
-        self._beside = Beside(host, self._call)
+        self._other_harnesses = Beside(host, self._call)
         self._restarts = 0
         self._lock = asyncio.Lock()  # one restart at a time
         self._watcher: asyncio.Task[None] | None = None
@@ -79,17 +79,17 @@ class AgentPlane:
         try:
             await self._open()
         except (OSError, AgentGone, Refused) as error:
-            seen = f"the fault agent did not start: {error}"
-            raise SetupError(seen, "no fault was injected", "splitbrain doctor says what this machine lacks") from error
+            problem = f"the fault agent did not start: {error}"
+            raise SetupError(problem, "no fault was injected", "splitbrain doctor says what this machine lacks") from error
         self.emit("mechanisms", {name: msgspec.to_builtins(mechanism) for name, mechanism in self._mechanisms.items()})
 
     async def _open(self, sweep: Mapping[str, Sequence[int]] | None = None) -> None:
         link: AgentLink = getattr(self.host, "agent_link", AgentLink)()
         known = {name: getattr(self.host, name, None) for name in ("volumes", "record")}
-        asked = {"links": self._relay is None, "slowdown": measure_slowdown(), **known, **({"sweep": sweep} if sweep else {})}
+        settings = {"links": self._relay is None, "slowdown": measure_slowdown(), **known, **({"sweep": sweep} if sweep else {})}
         try:
             await link.start(self.host.agent_argv())
-            answer = await link.call("open", run=self.host.run_id, **asked, **self.timing)
+            answer = await link.call("open", run=self.host.run_id, **settings, **self.timing)
         except BaseException:
             await link.close()
             raise
@@ -120,7 +120,7 @@ class AgentPlane:
         async with self._injecting("links"):
             if self._relay is not None:
                 return await self._relay.cut(token, pairs)
-            return await self._strike_links("links", "cut", token, pairs)
+            return await self._inject_links("links", "cut", token, pairs)
 
     async def pause(self, token: str, nodes: Sequence[str]) -> Evidence:
         """Stop every process of the nodes until none runs."""
@@ -131,64 +131,64 @@ class AgentPlane:
         """Change the nodes' wall clocks, on top of other faults' changes. The change also applies after a node restarts."""
         effect = "clock:real" if any(change.real for change in clocks.values()) else "clock"
         async with self._injecting(effect):
-            asked = {node: msgspec.to_builtins(change) for node, change in clocks.items()}
+            changes = {node: msgspec.to_builtins(change) for node, change in clocks.items()}
             do = "set-clock" if effect == "clock:real" else "skew"
-            return await self._inject(effect, do, {"token": token, "clocks": asked, "nodes": await self._places(clocks)})
+            return await self._inject(effect, do, {"token": token, "clocks": changes, "nodes": await self._places(clocks)})
 
     async def renew(self, nodes: Sequence[str]) -> None:
         """Apply the active faults to the new processes and addresses of nodes that something else restarted."""
-        struck = [node for node in nodes if any(node in concerned for concerned in self._in_agent.values())]
-        if struck:
+        affected = [node for node in nodes if any(node in concerned for concerned in self._in_agent.values())]
+        if affected:
             with contextlib.suppress(Refused, LostError, OSError):
-                await self._call("renew", nodes=await self._places(struck))
+                await self._call("renew", nodes=await self._places(affected))
 
     async def kill(self, token: str, nodes: Sequence[str]) -> Evidence:
         """Send SIGKILL to all processes of the nodes at once. They stay down until the fault is undone."""
         async with self._injecting("process"):
-            along = fall_with(self.host, nodes)
-            before = await self._places(nodes := [*nodes, *along])
+            dependents = fall_with(self.host, nodes)
+            before = await self._places(nodes := [*nodes, *dependents])
             start = time.monotonic()
             self._down[token] = Kill({node: bool(before[node]["pids"]) for node in nodes}, start)
-            await self._beside.down(self.held_down())
+            await self._other_harnesses.sync_down_nodes(self.held_down())
             with self._stopping.mark(nodes):
                 await self.host.kill(nodes)
             took_ms = (time.monotonic() - start) * 1e3
-            shown, whys = {}, []
+            reports, reasons = {}, []
             for node in nodes:
                 status = await self.host.status(node)
-                shown[node] = {"pids": before[node]["pids"], "in_place": not status.running, "was_up": bool(before[node]["pids"])}
+                reports[node] = {"pids": before[node]["pids"], "in_place": not status.running, "was_up": bool(before[node]["pids"])}
                 if status.running:
-                    whys.append(f"{node} still runs after SIGKILL: {status.detail or f'processes {list(status.pids)}'}")
-            return ended_nodes("SIGKILL", shown, whys, took_ms, along)
+                    reasons.append(f"{node} still runs after SIGKILL: {status.detail or f'processes {list(status.pids)}'}")
+            return ended_nodes("SIGKILL", reports, reasons, took_ms, dependents)
 
     async def stop(self, token: str, nodes: Sequence[str], limit_s: float) -> Evidence:
         """Send SIGTERM to the nodes' services at once. They stay down until the fault is undone."""
         async with self._injecting("process"):
-            along = fall_with(self.host, nodes)
-            before = await self._places(nodes := [*nodes, *along])
+            dependents = fall_with(self.host, nodes)
+            before = await self._places(nodes := [*nodes, *dependents])
             start = time.monotonic()
             self._down[token] = Kill({node: bool(before[node]["pids"]) for node in nodes}, start)
-            await self._beside.down(self.held_down())
+            await self._other_harnesses.sync_down_nodes(self.held_down())
             with self._stopping.mark(nodes):
                 late = await self.host.stop(nodes, limit_s)
             took_ms = (time.monotonic() - start) * 1e3
-            shown, whys = {}, [f"{node} did not end within {limit_s:g} s of SIGTERM, and was killed" for node in late]
+            reports, reasons = {}, [f"{node} did not end within {limit_s:g} s of SIGTERM, and was killed" for node in late]
             for node in nodes:
                 running = (await self.host.status(node)).running
                 pids = before[node]["pids"]
                 ended = {"in_place": not running and node not in late, "graceful": node not in late}
-                shown[node] = {"pids": pids, "was_up": bool(pids), **ended}
-                whys += [f"{node} still runs after SIGTERM and SIGKILL"] if running else []
-            return ended_nodes("SIGTERM", shown, whys, took_ms, along)
+                reports[node] = {"pids": pids, "was_up": bool(pids), **ended}
+                reasons += [f"{node} still runs after SIGTERM and SIGKILL"] if running else []
+            return ended_nodes("SIGTERM", reports, reasons, took_ms, dependents)
 
     def owe(self, token: str, undo: Undo, leaving: Sequence[str] = ()) -> None:
         """Register a function to call when the fault is undone. Until then, services on `leaving` nodes may exit on their own."""
-        self._pending_undo.owe(token, undo, leaving)
+        self._pending_undo.register(token, undo, leaving)
 
-    async def _restart_ended(self, token: str) -> list[Evidence]:
+    async def _restart_exited(self, token: str) -> list[Evidence]:
         """Start the services that exited under a fault. Only later exits are findings, since Docker may report exits late."""
         held = self.held_down()
-        ended = [node for node in self._pending_undo.possibly_ended(token) if node not in held and await has_ended(self.host, node)]
+        ended = [node for node in self._pending_undo.allowed_to_exit(token) if node not in held and await has_ended(self.host, node)]
         started = await self._start(ended) if ended else None
         self._pending_undo.forget(token)
         return [{"exercised": True, "in_place": started["in_place"], "started_again": sorted(started["nodes"])}] if started else []
@@ -208,19 +208,19 @@ class AgentPlane:
                 await every.enter_async_context(self._injecting(effect))
             if self._relay is not None:
                 return await self._relay.shape(token, pairs, quality)
-            return await self._strike_links(effects[0], "shape", token, pairs, quality=quality)
+            return await self._inject_links(effects[0], "shape", token, pairs, quality=quality)
 
     async def flap(self, token: str, pairs: Sequence[Pair], down_s: float, up_s: float) -> Evidence:
         """Block and unblock these pairs repeatedly, timed by the agent."""
         async with self._injecting("flap"):
-            return await self._strike_links("flap", "flap", token, pairs, down_s=down_s, up_s=up_s)
+            return await self._inject_links("flap", "flap", token, pairs, down_s=down_s, up_s=up_s)
 
     async def reset(self, token: str, pairs: Sequence[Pair]) -> Evidence:
         """Reset all open TCP connections between these nodes, once."""
         async with self._injecting("reset"):
             if self._relay is not None:
                 return await self._relay.shapes.reset(pairs)
-            evidence = await self._strike_links("reset", "reset", token, pairs)
+            evidence = await self._inject_links("reset", "reset", token, pairs)
             self._in_agent.pop(token, None)
             return evidence
 
@@ -228,7 +228,7 @@ class AgentPlane:
         """Drop name servers' answers to these nodes."""
         async with self._injecting("dns"):
             found = await linked_nodes(nodes, self._places)
-            return found.told(await self._inject("dns", "dns", {"token": token, "nodes": found.places}))
+            return found.annotate(await self._inject("dns", "dns", {"token": token, "nodes": found.places}))
 
     async def limit(self, token: str, nodes: Sequence[str], **limits: Any) -> Evidence:
         """Limit resources of the nodes' processes."""
@@ -241,7 +241,7 @@ class AgentPlane:
         (effect,) = (f"disk:{name}" for name in what)
         async with self._injecting(effect):
             ((name, how),) = what.items()
-            return {"mechanism": self._mechanisms[effect].name, **await self._disks.strike(token, nodes, name, how)}
+            return {"mechanism": self._mechanisms[effect].name, **await self._disks.inject(token, nodes, name, how)}
 
     async def settle_disks(self) -> None:
         """Sync the nodes' disks, so that a power fault loses only later data."""
@@ -262,7 +262,7 @@ class AgentPlane:
         if token in self._down:
             parts.append(await self._undo_kill(token))
         parts += await self._disks.end_allowed_exits(token)
-        parts += await self._restart_ended(token)
+        parts += await self._restart_exited(token)
         return together(parts)
 
     async def heal(self, closing: bool = False) -> Evidence:
@@ -270,16 +270,18 @@ class AgentPlane:
         self.closing = self.closing or closing
         deadline = time.monotonic() + stretch(IN_FLIGHT_S)
         # An injection that is still in progress could take effect after its undo.
-        while self._busy and time.monotonic() < deadline:
+        while self._injections and time.monotonic() < deadline:
             await asyncio.sleep(0.01)
         held = self._pending_undo.tokens
         held += [*self._in_agent, *self._lost, *self._down, *self._disks.tokens, *(self._relay.tokens if self._relay is not None else ())]
         ordered = sorted(dict.fromkeys(held), key=self._pending_undo.has_undo)  # undo functions need a working target: last
-        theirs = {token for token in ordered if self._pending_undo.has_undo(token)}  # their failures are the target's, not "ours"
-        figures, ours = {}, []
+        with_undo_function = {
+            token for token in ordered if self._pending_undo.has_undo(token)
+        }  # their failures are the target's, not "ours"
+        results, ours = {}, []
         for token in ordered:
             try:
-                figures[token] = await self.undo(token)
+                results[token] = await self.undo(token)
             except (SplitbrainError, OSError, TimeoutError) as error:  # continue with everything else, including nodes that are down
                 ours.append(str(error).partition("\n")[0] or type(error).__name__)
         try:
@@ -287,13 +289,13 @@ class AgentPlane:
         except (Refused, LostError) as error:
             ours.append(str(error))
         started = await self._start(names := [node.name for node in self.host.nodes])
-        whys = {token: str(each["why"]) for token, each in figures.items() if each.get("why") and not each["in_place"]}
-        ours += [why for token, why in whys.items() if token not in theirs]
+        reasons = {token: str(each["why"]) for token, each in results.items() if each.get("why") and not each["in_place"]}
+        ours += [why for token, why in reasons.items() if token not in with_undo_function]
         ours += await self.traces()
-        left = [*ours, *(why for token, why in whys.items() if token in theirs)]
+        left = [*ours, *(why for token, why in reasons.items() if token in with_undo_function)]
         left += [f"{node} did not start" for node, found in started["nodes"].items() if not found["in_place"]]
-        others = await self._beside.others(await self._places(names))
-        return {"healed": not left, "left": left, "ours": ours, "tokens": figures, "damaged": self._disks.damaged, "others": others}
+        others = await self._other_harnesses.active_faults(await self._places(names))
+        return {"healed": not left, "left": left, "ours": ours, "tokens": results, "damaged": self._disks.damaged, "others": others}
 
     async def traces(self) -> list[str]:
         """Describe all effects that are still active."""
@@ -313,34 +315,34 @@ class AgentPlane:
             raise Unsupported(mechanism.why + (f"; {mechanism.mend}" if mechanism.mend else ""))
         if self.closing:
             raise Unsupported("the run is being healed, so no more faults are injected")
-        self._busy += 1
+        self._injections += 1
         try:
             yield
         finally:
-            self._busy -= 1
+            self._injections -= 1
 
-    async def _inject(self, effect: str, do: str, asked: dict[str, Any]) -> Evidence:
-        self._in_agent[asked["token"]] = list(asked["nodes"])
-        self._pending_undo.may_end(asked["token"], effect, list(asked["nodes"]))
+    async def _inject(self, effect: str, do: str, request: dict[str, Any]) -> Evidence:
+        self._in_agent[request["token"]] = list(request["nodes"])
+        self._pending_undo.allow_exits_for(request["token"], effect, list(request["nodes"]))
         try:
-            evidence = await self._call(do, **asked)
+            evidence = await self._call(do, **request)
         except Refused as error:
             return {"mechanism": self._mechanisms[effect].name, "in_place": False, "why": str(error)}
-        if asked["token"] in self._lost:  # the agent was replaced just before the call, so the new one holds the fault
-            self._lost.discard(asked["token"])
-            self._in_agent[asked["token"]] = list(asked["nodes"])
+        if request["token"] in self._lost:  # the agent was replaced just before the call, so the new one holds the fault
+            self._lost.discard(request["token"])
+            self._in_agent[request["token"]] = list(request["nodes"])
         return evidence
 
     async def _undo_in_agent(self, token: str) -> Evidence:
         try:
-            figures = await self._call("undo", token=token)
+            results = await self._call("undo", token=token)
         except Refused as error:
             return {"exercised": False, "in_place": False, "why": str(error)}
         if token in self._lost:  # the agent died during this call
             self._lost.discard(token)
             return {"exercised": False, "in_place": True, "why": "the fault agent was lost; its watchdog healed this fault early"}
         self._in_agent.pop(token, None)
-        return figures
+        return results
 
     async def _undo_kill(self, token: str) -> Evidence:
         kill = self._down.pop(token)
@@ -369,37 +371,37 @@ class AgentPlane:
         """Start the nodes that are down. The agent applies their active faults while the processes start, not afterwards."""
         await self._stopping.wait_for(nodes)
         nodes = [node for node in nodes if node not in getattr(self.host, "finished", ())]  # do not start finished jobs again
-        held = await self._beside.down(self.held_down())
-        was = {node: (await self.host.status(node)).running for node in nodes}
-        waits = dict.fromkeys((node for node in self._disks.dead_nodes() if not was.get(node, True)), "its disk")  # until mounted
-        waits |= {node: whose for node, whose in held.items() if not was.get(node, True)}
+        held = await self._other_harnesses.sync_down_nodes(self.held_down())
+        was_running = {node: (await self.host.status(node)).running for node in nodes}
+        waits = dict.fromkeys((node for node in self._disks.dead_nodes() if not was_running.get(node, True)), "its disk")  # until mounted
+        waits |= {node: holder for node, holder in held.items() if not was_running.get(node, True)}
         nodes = [node for node in nodes if node not in waits]
-        starting = asyncio.ensure_future(self.host.start([node for node in nodes if not was[node]]))
-        struck = [node for node in nodes if any(node in concerned for concerned in self._in_agent.values())]
+        starting = asyncio.ensure_future(self.host.start([node for node in nodes if not was_running[node]]))
+        affected = [node for node in nodes if any(node in concerned for concerned in self._in_agent.values())]
         try:
-            while struck and not starting.done():
+            while affected and not starting.done():
                 await asyncio.wait({starting}, timeout=RENEW_EVERY_S)
                 with contextlib.suppress(Refused, OSError):
-                    await self._call("renew", nodes=await self._places(struck))
+                    await self._call("renew", nodes=await self._places(affected))
         finally:
             await starting
-        if struck:
+        if affected:
             with contextlib.suppress(Refused):
-                await self._call("renew", nodes=await self._places(struck))
-        shown: dict[str, Any] = {
+                await self._call("renew", nodes=await self._places(affected))
+        reports: dict[str, Any] = {
             node: {"pids": [], "started": False, "in_place": True, "waits_for": what, "note": f"it stays down, waiting for {what}"}
             for node, what in sorted(waits.items())
         }
         for node in nodes:
             status = await self.host.status(node)
-            shown[node] = {"pids": list(status.pids), "started": not was[node], "in_place": status.running, **status.notes}
-        return {"nodes": shown}
+            reports[node] = {"pids": list(status.pids), "started": not was_running[node], "in_place": status.running, **status.notes}
+        return {"nodes": reports}
 
-    async def _strike_links(self, effect: str, do: str, token: str, pairs: Sequence[Pair], **more: Any) -> Evidence:
+    async def _inject_links(self, effect: str, do: str, token: str, pairs: Sequence[Pair], **more: Any) -> Evidence:
         """Have the agent inject a fault on the links that only nodes use. Raise Unsupported if there are none."""
         found = await linked(pairs, self._places)
         asked = {"token": token, "pairs": [list(pair) for pair in found.pairs], **more, "nodes": found.places}
-        return found.told(await self._inject(effect, do, asked))
+        return found.annotate(await self._inject(effect, do, asked))
 
     async def _places(self, nodes: Sequence[str] | set[str] | Mapping[str, Any]) -> dict[str, dict[str, Any]]:
         ordered = sorted(nodes)
@@ -440,7 +442,7 @@ class AgentPlane:
     async def hold_down(self, token: str, nodes: Sequence[str]) -> None:
         """Record that these nodes, which the caller is about to kill, stay down until the fault is undone."""
         self._down[token] = Kill(dict.fromkeys(nodes, True), time.monotonic())
-        await self._beside.down(self.held_down())
+        await self._other_harnesses.sync_down_nodes(self.held_down())
 
     async def start_again(self, nodes: Sequence[str]) -> Evidence:
         """Start these nodes, except those that a fault keeps down."""
@@ -454,16 +456,16 @@ class AgentPlane:
     async def _call(self, do: str, **fields: Any) -> Evidence:
         """Send a command to the agent, first replacing it if it has died. Raise `Refused` or LostError."""
         if self._link.gone.is_set():
-            await self._replace()
+            await self._replace_agent()
         try:
             return await self._link.call(do, **fields)
         except AgentGone as error:
-            await self._replace()
+            await self._replace_agent()
             if do in ("heal", "traces", "undo", "renew"):  # safe to repeat: a new agent holds no faults
                 return await self._link.call(do, **fields)
             raise LostError(f"{error}, during the command {do}", "its watchdog undoes its faults", "splitbrain heal") from error
 
-    async def _replace(self) -> None:
+    async def _replace_agent(self) -> None:
         """Start a new agent in place of a dead one, and mark the dead one's faults as lost."""
         async with self._lock:
             if not self._link.gone.is_set():
@@ -476,7 +478,7 @@ class AgentPlane:
             try:
                 places = await self._places([node.name for node in self.host.nodes])
                 await self._open(sweep={node: place["pids"] for node, place in places.items()})
-                await self._beside.down(self.held_down())
+                await self._other_harnesses.sync_down_nodes(self.held_down())
             except (OSError, AgentGone, Refused) as error:
                 raise LostError(
                     f"the fault agent was lost and does not start again: {error}", "its watchdog undoes its faults", "splitbrain heal"
@@ -486,10 +488,10 @@ class AgentPlane:
         """Notice the agent's death at once, even if no command is pending."""
         await link.gone.wait()
         if not self.closing:
-            self.emit("agent-lost", {"says": link.last_words(), "tokens": list(self._in_agent)})
-            self.say(f"{link.last_words()}; its watchdog heals, and a new agent takes over")
+            self.emit("agent-lost", {"says": link.exit_message(), "tokens": list(self._in_agent)})
+            self.say(f"{link.exit_message()}; its watchdog heals, and a new agent takes over")
             try:
-                await self._replace()  # now: the watchdog may be dead too, and the faults must not last until the next command
+                await self._replace_agent()  # now: the watchdog may be dead too, and the faults must not last until the next command
             except SplitbrainError as error:
                 self.say(str(error))
         if self._link is link:  # otherwise a new agent may already hold faults

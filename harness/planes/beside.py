@@ -22,7 +22,7 @@ class Beside:
     def __init__(self, host: AgentHost, call: Callable[..., Awaitable[Mapping[str, Any]]]) -> None:
         self._host, self._call = host, call
 
-    async def down(self, ours: Collection[str]) -> dict[str, str]:
+    async def sync_down_nodes(self, ours: Collection[str]) -> dict[str, str]:
         """Publish which nodes this harness keeps down. Return node -> a description of another harness that keeps it down."""
         container: Callable[[str], str] | None = getattr(self._host, "container", None)
         if container is None:
@@ -34,7 +34,7 @@ class Beside:
         held = {names[name]: run for name, run in found.get("others", {}).items() if name in names}
         return {node: f"another harness (run {run}), which keeps it down" for node, run in held.items()}
 
-    async def others(self, places: Mapping[str, Any]) -> list[str]:
+    async def active_faults(self, places: Mapping[str, Any]) -> list[str]:
         """Describe other harnesses' active faults on these nodes."""
         with contextlib.suppress(Refused, LostError, OSError):
             found: list[str] = (await self._call("others", nodes=places))["others"]

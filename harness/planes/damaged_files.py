@@ -20,7 +20,7 @@ def damaged_by(evidence: Any) -> dict[str, list[str]]:
     """Return node -> the files that one fault damaged, as paths on the node."""
     nodes = evidence.get("nodes") if isinstance(evidence, Mapping) else None
     found = (
-        {node: shown.get("damaged") for node, shown in nodes.items() if isinstance(shown, Mapping)} if isinstance(nodes, Mapping) else {}
+        {node: report.get("damaged") for node, report in nodes.items() if isinstance(report, Mapping)} if isinstance(nodes, Mapping) else {}
     )
     return {str(node): [str(name) for name in names] for node, names in found.items() if isinstance(names, list) and names}
 
@@ -51,8 +51,8 @@ def in_words(files: Mapping[str, Sequence[str]], called: Mapping[str, str] | Non
 
 def listed(names: Sequence[str]) -> str:
     """Format the first few names, and count the rest."""
-    shown = ", ".join(as_text(name) for name in names[:SHOWN])
-    return shown + (f" and {len(names) - SHOWN} more" if len(names) > SHOWN else "")
+    report = ", ".join(as_text(name) for name in names[:SHOWN])
+    return report + (f" and {len(names) - SHOWN} more" if len(names) > SHOWN else "")
 
 
 def as_text(name: str) -> str:

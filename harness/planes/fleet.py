@@ -30,10 +30,10 @@ class AgentFleet:
         self.pids: dict[str, tuple[int, int]] = {}
         self._argv_of, self._connections = argv_of, connections
         self._links = {node: AgentLink() for node in nodes}
-        self._cuts: dict[str, tuple[list[Pair], Mapping[str, Any]]] = {}  # fault id -> (its pairs, the nodes' locations then)
-        self._linking = asyncio.Lock()  # one link change at a time, since a link must not change while it is measured
-        self._worse = FleetLinks(self._each)
-        self._proved: set[Pair] = set()  # pairs whose probes arrived before they were blocked
+        self._partitions: dict[str, tuple[list[Pair], Mapping[str, Any]]] = {}  # fault id -> (its pairs, the nodes' locations then)
+        self._link_lock = asyncio.Lock()  # one link change at a time, since a link must not change while it is measured
+        self._degraded = FleetLinks(self._call_each)
+        self._probed_open: set[Pair] = set()  # pairs whose probes arrived before they were blocked
         self._watchers: list[asyncio.Task[None]] = []
 
     async def start(self, argv: Sequence[str]) -> None:
@@ -49,52 +49,52 @@ class AgentFleet:
         """Send a command and return the merged answer. Raise `Refused` or `AgentGone`, naming the host."""
         if do == "open":
             return await self._open(fields)
-        if "pairs" in fields or (do == "undo" and (fields["token"] in self._cuts or self._worse.holds(fields["token"]))):
-            async with self._linking:
-                return await self._link(do, fields)
+        if "pairs" in fields or (do == "undo" and (fields["token"] in self._partitions or self._degraded.holds(fields["token"]))):
+            async with self._link_lock:
+                return await self._change_links(do, fields)
         if do == "disk" and "power" in fields["what"]:
             return await self._power(fields)
         if do == "heal":
-            self._cuts.clear()
-            self._worse.forget()
-        return merge(await self._each(do, shares(do, fields, list(self._links))))
+            self._partitions.clear()
+            self._degraded.forget()
+        return merge(await self._call_each(do, shares(do, fields, list(self._links))))
 
-    async def _link(self, do: str, fields: Answer) -> Answer:
+    async def _change_links(self, do: str, fields: Answer) -> Answer:
         if do == "cut":
             return await self._cut(fields)
         if do == "shape":
-            answer = merge(await self._each("shape", self._worse.begins(fields)))
-            return summed(await self._worse.prove(fields["token"], answer, self._cut_now), "pairs")
+            answer = merge(await self._call_each("shape", self._degraded.split_by_sender(fields)))
+            return summed(await self._degraded.verify(fields["token"], answer, self._blocked_pairs), "pairs")
         if do == "reset":
-            return await self._worse.reset(fields["pairs"], fields["nodes"], self._cut_now)
+            return await self._degraded.reset(fields["pairs"], fields["nodes"], self._blocked_pairs)
         if do == "undo":
             return await self._undo(fields["token"])
-        self._cuts[fields["token"]] = ([(a, b) for a, b in fields["pairs"]], fields["nodes"])  # a flapping link
-        return merge(await self._each(do, shares(do, fields, list(self._links))))
+        self._partitions[fields["token"]] = ([(a, b) for a, b in fields["pairs"]], fields["nodes"])  # a flapping link
+        return merge(await self._call_each(do, shares(do, fields, list(self._links))))
 
     async def _open(self, fields: Answer) -> Answer:
         own = fields.get("volumes") or {}  # node -> state of its disk
         common = {**fields, "links": "receiver", "record": fields.get("record") or "host"}
-        asked = {node: {**common, "keep": [list(self._connections(node))], "volumes": own.get(node)} for node in self._links}
+        requests = {node: {**common, "keep": [list(self._connections(node))], "volumes": own.get(node)} for node in self._links}
         for node, swept in fields.get("sweep", {}).items():  # pids are valid only on their own host
-            asked[node]["sweep"] = {node: swept}
-        answers = await self._each("open", asked)
+            requests[node]["sweep"] = {node: swept}
+        answers = await self._call_each("open", requests)
         self.pids = {node: (answer["pid"], answer["watchdog"]) for node, answer in answers.items()}
         every = [*(self._connections(node) for node in self._links), *(answer["ssh"] for answer in answers.values() if answer["ssh"])]
         keep = {"connections": [list(each) for each in every]}  # for all hosts, since one may be the jump host of another
-        await self._each("keep", dict.fromkeys(self._links, keep))
+        await self._call_each("keep", dict.fromkeys(self._links, keep))
         first = next(iter(answers.values()))
         found = mechanisms({node: answer["mechanisms"] for node, answer in answers.items()})
         return {**first, "mechanisms": found}
 
     async def _cut(self, fields: Answer) -> Answer:
         pairs = [(source, destination) for source, destination in fields["pairs"]]
-        already = {pair for held, _ in self._cuts.values() for pair in held}
+        already = {pair for held, _ in self._partitions.values() for pair in held}
         # Silence after the block is proof only for a pair whose probes arrived before it.
         before = await self._probe([pair for pair in pairs if pair not in already], fields["nodes"], ARRIVE_S)
-        proved = self._proved = before | (self._proved & already)
-        self._cuts[fields["token"]] = (pairs, fields["nodes"])
-        answer = merge(await self._each("cut", shares("cut", fields, list(self._links))))
+        proved = self._probed_open = before | (self._probed_open & already)
+        self._partitions[fields["token"]] = (pairs, fields["nodes"])
+        answer = merge(await self._call_each("cut", shares("cut", fields, list(self._links))))
         through = await self._probe(pairs, fields["nodes"], ABSENT_S)
         for pair in answer["pairs"]:
             ends = (pair["src"], pair["dst"])
@@ -104,19 +104,19 @@ class AgentFleet:
         return summed(answer, "pairs")
 
     @property
-    def _cut_now(self) -> set[Pair]:
-        return {pair for pairs, _ in self._cuts.values() for pair in pairs}
+    def _blocked_pairs(self) -> set[Pair]:
+        return {pair for pairs, _ in self._partitions.values() for pair in pairs}
 
     async def _undo(self, token: str) -> Answer:
-        answer = merge(await self._each("undo", shares("undo", {"token": token}, list(self._links))))
-        if self._worse.holds(token):
-            return await self._worse.healed(token, answer, self._cut_now)
-        pairs, places = self._cuts.pop(token, ([], {}))
-        still = {pair for held, _ in self._cuts.values() for pair in held}
-        freed = [pair for pair in pairs if pair not in still]
+        answer = merge(await self._call_each("undo", shares("undo", {"token": token}, list(self._links))))
+        if self._degraded.holds(token):
+            return await self._degraded.verify_healed(token, answer, self._blocked_pairs)
+        pairs, places = self._partitions.pop(token, ([], {}))
+        still_blocked = {pair for held, _ in self._partitions.values() for pair in held}
+        freed = [pair for pair in pairs if pair not in still_blocked]
         if not freed:
             return answer
-        silent = sorted(set(freed) & self._proved - await self._probe(freed, places, ARRIVE_S))
+        silent = sorted(set(freed) & self._probed_open - await self._probe(freed, places, ARRIVE_S))
         if silent:
             why = f"probes from {silent[0][0]} to {silent[0][1]} still do not arrive"
             answer.update(in_place=False, why="; ".join([*filter(None, [answer.get("why")]), why]))
@@ -124,46 +124,46 @@ class AgentFleet:
 
     async def _power(self, fields: Answer) -> Answer:
         """Pause the nodes on all hosts before any disk is shut down, so that none sends anything after another has lost power."""
-        still = f"{fields['token']} stands still"
+        pause_id = f"{fields['token']} stands still"
         nodes = list(self._links)
         try:
-            await self._each("pause", shares("pause", {"token": still, "nodes": fields["nodes"]}, nodes))
-            return merge(await self._each("disk", shares("disk", fields, nodes)))
+            await self._call_each("pause", shares("pause", {"token": pause_id, "nodes": fields["nodes"]}, nodes))
+            return merge(await self._call_each("disk", shares("disk", fields, nodes)))
         finally:  # nodes that lost power stay stopped by the fault itself
-            await self._each("undo", {node: {"token": still} for node in fields["nodes"]})
+            await self._call_each("undo", {node: {"token": pause_id} for node in fields["nodes"]})
 
     async def _probe(self, pairs: Sequence[Pair], places: Mapping[str, Any], wait_s: float) -> set[Pair]:
         """Return the pairs between which datagrams arrive. All agents listen, then all send, then all report."""
-        ways = {
+        paths = {
             (pair, a, b) for pair in pairs for a in _shared(places[pair[0]]) for b in _shared(places[pair[1]]) if (":" in a) == (":" in b)
         }
-        if not ways:
+        if not paths:
             return set()
         nonce = secrets.token_hex(8)
-        ends = sorted({(node, address) for (one, other), a, b in ways for node, address in ((one, a), (other, b))})
-        bound = await self._each(
+        ends = sorted({(node, address) for (one, other), a, b in paths for node, address in ((one, a), (other, b))})
+        bound = await self._call_each(
             "listen", {n: {"addresses": [address for node, address in ends if node == n]} for n in {n for n, _ in ends}}
         )
         ports = {(node, address): port for node, answer in bound.items() for address, port in answer["ports"].items()}
-        speak: dict[str, Answer] = {}
-        for (source, destination), a, b in sorted(ways):
+        send_requests: dict[str, Answer] = {}
+        for (source, destination), a, b in sorted(paths):
             if (destination, b) in ports:
-                speak.setdefault(source, {"nonce": nonce, "paths": []})["paths"].append([a, b, ports[destination, b]])
-        said = await self._each("speak", speak)
-        sent = {(node, a, b): number for node, answer in said.items() for a, b, number in answer["sent"]}
-        asked: dict[str, Answer] = {}
-        for (source, destination), a, b in sorted(ways):
-            share = asked.setdefault(destination, {"nonce": nonce, "wait_s": wait_s, "sent": []})
+                send_requests.setdefault(source, {"nonce": nonce, "paths": []})["paths"].append([a, b, ports[destination, b]])
+        send_reports = await self._call_each("speak", send_requests)
+        sent = {(node, a, b): number for node, answer in send_reports.items() for a, b, number in answer["sent"]}
+        requests: dict[str, Answer] = {}
+        for (source, destination), a, b in sorted(paths):
+            share = requests.setdefault(destination, {"nonce": nonce, "wait_s": wait_s, "sent": []})
             share["sent"].append([a, b, sent.get((source, a, b), 0)])
-        heard = await self._each("heard", asked)
-        arrived = {(node, a, b) for node, answer in heard.items() for a, b in answer["arrived"]}
-        return {pair for pair, a, b in ways if (pair[1], a, b) in arrived}
+        receive_reports = await self._call_each("heard", requests)
+        arrived = {(node, a, b) for node, answer in receive_reports.items() for a, b in answer["arrived"]}
+        return {pair for pair, a, b in paths if (pair[1], a, b) in arrived}
 
-    async def _each(self, do: str, asked: Mapping[str, Answer]) -> dict[str, Answer]:
+    async def _call_each(self, do: str, requests: Mapping[str, Answer]) -> dict[str, Answer]:
         """Send each host's agent its request concurrently, and return node -> answer. When all are done, raise the first error."""
-        found = await asyncio.gather(*(self._links[node].call(do, **fields) for node, fields in asked.items()), return_exceptions=True)
+        found = await asyncio.gather(*(self._links[node].call(do, **fields) for node, fields in requests.items()), return_exceptions=True)
         answers: dict[str, Answer] = {}
-        for node, result in zip(asked, found, strict=True):
+        for node, result in zip(requests, found, strict=True):
             if isinstance(result, Refused | AgentGone):
                 raise type(result)(f"{node}: {result}") from result
             if isinstance(result, BaseException):
@@ -171,10 +171,10 @@ class AgentFleet:
             answers[node] = result
         return answers
 
-    def hang_up(self) -> None:
+    def close_stdin(self) -> None:
         """Close the connections, which makes every agent heal and exit."""
         for link in self._links.values():
-            link.hang_up()
+            link.close_stdin()
 
     async def close(self) -> None:
         """Close the connections and wait until all agents have healed and exited."""
@@ -183,9 +183,9 @@ class AgentFleet:
         await asyncio.gather(*(link.close() for link in self._links.values()))
         self.gone.set()
 
-    def last_words(self) -> str:
+    def exit_message(self) -> str:
         """Return the last output of the agents that were lost."""
-        gone = [f"{node}: {link.last_words()}" for node, link in self._links.items() if link.gone.is_set()]
+        gone = [f"{node}: {link.exit_message()}" for node, link in self._links.items() if link.gone.is_set()]
         return "; ".join(gone) or "no fault agent was lost"
 
 
@@ -212,39 +212,39 @@ def shares(do: str, fields: Answer, nodes: Sequence[str]) -> dict[str, Answer]:
 def merge(answers: Mapping[str, Answer]) -> Answer:
     """Merge the evidence of several hosts: verified if it is everywhere, exercised if it is anywhere, with the longest times."""
     merged: Answer = {}
-    whys: list[str] = []
+    reasons: list[str] = []
     for node, answer in answers.items():
         for name, found in answer.items():
-            value = [f"{node}: {words}" for words in found] if name in ("traces", "left") else found
-            had = merged.get(name)
+            value = [f"{node}: {message}" for message in found] if name in ("traces", "left") else found
+            previous = merged.get(name)
             if name == "why":
-                whys.append(str(value))
-            elif name in ("in_place", "healed") and had is not None:
-                merged[name] = had and value
-            elif name == "exercised" and had is not None:
-                merged[name] = had or value
-            elif name == "mechanism" and had is not None:
-                merged[name] = had if value in had.split(" | ") else f"{had} | {value}"
-            elif name in ("took_ms", "lasted_s") and had is not None:
-                merged[name] = max(had, value)
+                reasons.append(str(value))
+            elif name in ("in_place", "healed") and previous is not None:
+                merged[name] = previous and value
+            elif name == "exercised" and previous is not None:
+                merged[name] = previous or value
+            elif name == "mechanism" and previous is not None:
+                merged[name] = previous if value in previous.split(" | ") else f"{previous} | {value}"
+            elif name in ("took_ms", "lasted_s") and previous is not None:
+                merged[name] = max(previous, value)
             elif name == "applied_ns":
                 merged.setdefault("applied", {})[node] = value  # measured with each host's own monotonic clock
-            elif isinstance(value, list) and isinstance(had, list):
-                merged[name] = had + value
-            elif isinstance(value, dict) and isinstance(had, dict):
-                merged[name] = {**had, **value}
+            elif isinstance(value, list) and isinstance(previous, list):
+                merged[name] = previous + value
+            elif isinstance(value, dict) and isinstance(previous, dict):
+                merged[name] = {**previous, **value}
             else:
                 merged[name] = value
-    if whys:
-        merged["why"] = "; ".join(dict.fromkeys(whys))
+    if reasons:
+        merged["why"] = "; ".join(dict.fromkeys(reasons))
     return merged
 
 
 def summed(answer: Answer, what: str) -> Answer:
     """Recompute the overall `in_place` and `why` from the parts in `answer[what]`, after those were checked again."""
-    whys = [part["why"] for part in answer[what] if part.get("why")]
+    reasons = [part["why"] for part in answer[what] if part.get("why")]
     answer["in_place"] = all(part["in_place"] for part in answer[what])
-    return {**answer, **({"why": "; ".join(dict.fromkeys(whys))} if whys else {})}
+    return {**answer, **({"why": "; ".join(dict.fromkeys(reasons))} if reasons else {})}
 
 
 def mechanisms(by_node: Mapping[str, Mapping[str, Answer]]) -> dict[str, Answer]:
@@ -253,14 +253,14 @@ def mechanisms(by_node: Mapping[str, Mapping[str, Answer]]) -> dict[str, Answer]
     merged: dict[str, Answer] = {}
     for effect in effects:
         each = {node: found.get(effect, {"works": False, "why": "unknown there"}) for node, found in by_node.items()}
-        lacking = {node: found for node, found in each.items() if not found.get("works", True)}
-        if lacking:
-            why = "; ".join(f"{node}: {found.get('why', '')}" for node, found in lacking.items())
-            merged[effect] = {"works": False, "why": why, "mend": next(iter(lacking.values())).get("mend", "")}
+        unsupported = {node: found for node, found in each.items() if not found.get("works", True)}
+        if unsupported:
+            why = "; ".join(f"{node}: {found.get('why', '')}" for node, found in unsupported.items())
+            merged[effect] = {"works": False, "why": why, "mend": next(iter(unsupported.values())).get("mend", "")}
             continue
         names = list(dict.fromkeys(found.get("name", "") for found in each.values()))
-        whys = [f"{node}: {found['why']}" for node, found in each.items() if found.get("why")]
-        merged[effect] = {"name": " | ".join(names), "works": True, "why": "; ".join(whys)}
+        reasons = [f"{node}: {found['why']}" for node, found in each.items() if found.get("why")]
+        merged[effect] = {"name": " | ".join(names), "works": True, "why": "; ".join(reasons)}
     return merged
 
 

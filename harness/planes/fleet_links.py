@@ -34,28 +34,28 @@ class FleetLinks:
     """Link faults that need the agents of several hosts. `each` sends a command to several of them concurrently."""
 
     def __init__(self, each: Each) -> None:
-        self._each = each
-        self._worse: dict[str, dict[Way, bool]] = {}  # fault id -> path -> whether probes arrived on it
+        self._call_each = each
+        self._degraded: dict[str, dict[Way, bool]] = {}  # fault id -> path -> whether probes arrived on it
 
     @staticmethod
-    def begins(fields: Answer) -> dict[str, Answer]:
+    def split_by_sender(fields: Answer) -> dict[str, Answer]:
         """Split a command into node -> its host's fields, giving each pair to its sender."""
         sources = {source for source, _ in fields["pairs"]}
         return {node: {**fields, "pairs": [pair for pair in fields["pairs"] if pair[0] == node]} for node in sorted(sources)}
 
-    async def prove(self, token: str, answer: Answer, cut: Collection[Pair]) -> Answer:
+    async def verify(self, token: str, answer: Answer, cut: Collection[Pair]) -> Answer:
         """Measure the degraded pairs, except blocked ones, and add the results to the evidence."""
-        ways = {Way(*found[:4]): found[4] for found in answer.pop("prove", [])}
-        self._worse[token] = dict.fromkeys(ways, False)
-        seen = await self._trains({way: quality for way, quality in ways.items() if way[:2] not in cut}, whole=False)
-        counted = await self._each("shape-proved", {source: {"token": token} for source in sorted({way.source for way in ways})})
+        paths = {Way(*found[:4]): found[4] for found in answer.pop("prove", [])}
+        self._degraded[token] = dict.fromkeys(paths, False)
+        seen = await self._send_bursts({path: quality for path, quality in paths.items() if path[:2] not in cut}, whole=False)
+        counted = await self._call_each("shape-proved", {source: {"token": token} for source in sorted({path.source for path in paths})})
         passed = {(node, own, peer) for node, found in counted.items() for own, peer, number in found["seen"] if number}
-        for way, found in seen.items():
-            self._worse[token][way] = found["reached"]
-            if not found["why"] and (way.source, way.own, way.peer) not in passed:
-                found["why"] = f"{way.own} to {way.peer}: probes did not pass through the degraded link"
+        for path, found in seen.items():
+            self._degraded[token][path] = found["reached"]
+            if not found["why"] and (path.source, path.own, path.peer) not in passed:
+                found["why"] = f"{path.own} to {path.peer}: probes did not pass through the degraded link"
         for pair in answer["pairs"]:
-            mine = [found for way, found in seen.items() if way[:2] == (pair["src"], pair["dst"])]
+            mine = [found for path, found in seen.items() if path[:2] == (pair["src"], pair["dst"])]
             why = pair.get("why") or next((found["why"] for found in mine if found["why"]), "")
             proved = bool(mine) and all(found["proof"] == "probe" for found in mine)
             measured = {"measured": mine[0]["measured"]} if mine and "measured" in mine[0] else {}
@@ -64,55 +64,57 @@ class FleetLinks:
 
     def holds(self, token: str) -> bool:
         """Return True if this fault is degrading links."""
-        return token in self._worse
+        return token in self._degraded
 
     def forget(self) -> None:
         """Forget all faults, after everything has been healed."""
-        self._worse.clear()
+        self._degraded.clear()
 
-    async def healed(self, token: str, answer: Answer, cut: Collection[Pair]) -> Answer:
+    async def verify_healed(self, token: str, answer: Answer, cut: Collection[Pair]) -> Answer:
         """Verify that the fault's links work normally again, except those that other faults affect."""
-        ways = self._worse.pop(token)
-        still = {way for others in self._worse.values() for way in others}
-        left: dict[Way, Answer] = {way: {} for way in ways if way not in still and way[:2] not in cut}
+        paths = self._degraded.pop(token)
+        still = {path for others in self._degraded.values() for path in others}
+        left: dict[Way, Answer] = {path: {} for path in paths if path not in still and path[:2] not in cut}
         why = ""
         for _ in range(LOOKS):
-            seen = await self._trains(left, whole=True)
-            whys = {way: found["why"] or _silent(way, found, ways[way]) for way, found in seen.items()}
-            left = {way: {} for way, words in whys.items() if words}
-            why = next((words for words in whys.values() if words), "")
+            seen = await self._send_bursts(left, whole=True)
+            reasons = {path: found["why"] or _silent(path, found, paths[path]) for path, found in seen.items()}
+            left = {path: {} for path, words in reasons.items() if words}
+            why = next((words for words in reasons.values() if words), "")
             if not left:
                 return answer
         return {**answer, "in_place": False, "why": "; ".join([*filter(None, [answer.get("why")]), why])}
 
-    async def _trains(self, ways: Mapping[Way, Answer], whole: bool) -> dict[Way, Answer]:
+    async def _send_bursts(self, paths: Mapping[Way, Answer], whole: bool) -> dict[Way, Answer]:
         """Send a probe burst on each path and return the measurements. All agents listen, then all send, then all report."""
-        if not ways:
+        if not paths:
             return {}
-        nonce, ordered = secrets.token_hex(8), sorted(ways)
+        nonce, ordered = secrets.token_hex(8), sorted(paths)
         listen: dict[str, Answer] = {}
-        for way in ordered:
-            listen.setdefault(way.destination, {"nonce": nonce, "addresses": []})["addresses"].append(way.peer)
-        ports = {node: found["ports"] for node, found in (await self._each("train-listen", listen)).items()}
+        for path in ordered:
+            listen.setdefault(path.destination, {"nonce": nonce, "addresses": []})["addresses"].append(path.peer)
+        ports = {node: found["ports"] for node, found in (await self._call_each("train-listen", listen)).items()}
         send: dict[str, Answer] = {}
-        for index, way in enumerate(ordered):
-            if way.peer in ports[way.destination]:
-                share = send.setdefault(way.source, {"nonce": nonce, "paths": []})
-                share["paths"].append([index, way.own, way.peer, ports[way.destination][way.peer], ways[way]])
-        said = await self._each("train-send", send)
-        sent = {index: number for found in said.values() for index, number in found["sent"]}
-        deadline = time.monotonic() + max((found["within_s"] for found in said.values()), default=0.0)
-        hear: dict[str, Answer] = {}
-        for index, way in enumerate(ordered):
-            share = hear.setdefault(way.destination, {"nonce": nonce, "paths": [], "whole": whole})
-            share["paths"].append([index, ways[way], sent.get(index, 0), f"{way.own} to {way.peer}"])
+        for index, path in enumerate(ordered):
+            if path.peer in ports[path.destination]:
+                share = send.setdefault(path.source, {"nonce": nonce, "paths": []})
+                share["paths"].append([index, path.own, path.peer, ports[path.destination][path.peer], paths[path]])
+        send_reports = await self._call_each("train-send", send)
+        sent = {index: number for found in send_reports.values() for index, number in found["sent"]}
+        deadline = time.monotonic() + max((found["within_s"] for found in send_reports.values()), default=0.0)
+        report_requests: dict[str, Answer] = {}
+        for index, path in enumerate(ordered):
+            share = report_requests.setdefault(path.destination, {"nonce": nonce, "paths": [], "whole": whole})
+            share["paths"].append([index, paths[path], sent.get(index, 0), f"{path.own} to {path.peer}"])
         found: dict[Way, Answer] = {}
-        while hear:
+        while report_requests:
             last = time.monotonic() > deadline
-            heard = await self._each("train-heard", {node: {**share, "last": last} for node, share in hear.items()})
-            found |= {ordered[index]: words for answer in heard.values() for index, words in answer["paths"]}
-            hear = {node: share for node, share in hear.items() if not heard[node]["paths"]}
-            await asyncio.sleep(LOOK_S if hear else 0)
+            receive_reports = await self._call_each(
+                "train-heard", {node: {**share, "last": last} for node, share in report_requests.items()}
+            )
+            found |= {ordered[index]: words for answer in receive_reports.values() for index, words in answer["paths"]}
+            report_requests = {node: share for node, share in report_requests.items() if not receive_reports[node]["paths"]}
+            await asyncio.sleep(LOOK_S if report_requests else 0)
         return found
 
     async def reset(self, pairs: Sequence[Pair], places: Mapping[str, Any], cut: Collection[Pair]) -> Answer:
@@ -120,77 +122,79 @@ class FleetLinks:
         start = time.monotonic()
         wanted = sorted({(min(pair), max(pair)) for pair in pairs})
         addresses = {node: [address for _, address in place["addresses"]] for node, place in places.items()}
-        beneath = {(min(pair), max(pair)) for pair in cut}  # no connection is possible there
-        tried = [pair for pair in wanted if pair not in beneath]
-        opened = await self._connects(tried, places) | beneath  # a firewall may forbid some pairs even without a fault
-        before = after = await self._between(wanted, addresses)
+        blocked = {(min(pair), max(pair)) for pair in cut}  # no connection is possible there
+        tried = [pair for pair in wanted if pair not in blocked]
+        opened = await self._connectable_pairs(tried, places) | blocked  # a firewall may forbid some pairs even without a fault
+        before = after = await self._connections_between(wanted, addresses)
         for _ in range(TRIES):
             if not any(after.values()):
                 break
-            await self._each("reset-far", _shares(after))
+            await self._call_each("reset-far", _shares(after))
             deadline = time.monotonic() + ENDED_S
             while True:
-                now = await self._between(wanted, addresses)
+                now = await self._connections_between(wanted, addresses)
                 after = {pair: found & before[pair] for pair, found in now.items()}
                 if time.monotonic() > deadline or not any(after.values()):
                     break
                 await asyncio.sleep(LOOK_S)
-        again = await self._connects(tried, places)
-        shown: list[Answer] = []
+        again = await self._connectable_pairs(tried, places)
+        reports: list[Answer] = []
         for a, b in wanted:
             had, left = len(before[a, b]), len(after[a, b])
             why = f"{left} of {had} connections between {a} and {b} still exist" if left else ""
             why = why or (f"a new connection from {a} to {b} fails" if (a, b) in opened - again else "")
-            shown.append({"src": a, "dst": b, "before": had, "after": left, "in_place": not why, **({"why": why} if why else {})})
-        whys = [each["why"] for each in shown if each.get("why")]
+            reports.append({"src": a, "dst": b, "before": had, "after": left, "in_place": not why, **({"why": why} if why else {})})
+        reasons = [each["why"] for each in reports if each.get("why")]
         evidence = {
             "mechanism": "RST to both ends",
-            "in_place": not whys,
-            "exercised": any(each["before"] > each["after"] for each in shown),
-            "pairs": shown,
+            "in_place": not reasons,
+            "exercised": any(each["before"] > each["after"] for each in reports),
+            "pairs": reports,
             "connections": sum(map(len, before.values())),
             "took_ms": round((time.monotonic() - start) * 1e3, 2),
         }
-        return {**evidence, **({"why": "; ".join(whys)} if whys else {})}
+        return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
 
-    async def _between(self, pairs: Sequence[Pair], addresses: Mapping[str, Sequence[str]]) -> dict[Pair, set[tuple[Any, ...]]]:
+    async def _connections_between(self, pairs: Sequence[Pair], addresses: Mapping[str, Sequence[str]]) -> dict[Pair, set[tuple[Any, ...]]]:
         """Return each pair's connections that exist at either end, as (own address, port, peer address, port) of its first node."""
-        asked: dict[str, Answer] = {}
+        requests: dict[str, Answer] = {}
         for a, b in pairs:
-            asked.setdefault(a, {"addresses": []})["addresses"].append([addresses[a], addresses[b]])
-            asked.setdefault(b, {"addresses": []})["addresses"].append([addresses[b], addresses[a]])
-        seen = {node: [tuple(each) for each in found["connections"]] for node, found in (await self._each("connections", asked)).items()}
+            requests.setdefault(a, {"addresses": []})["addresses"].append([addresses[a], addresses[b]])
+            requests.setdefault(b, {"addresses": []})["addresses"].append([addresses[b], addresses[a]])
+        seen = {
+            node: [tuple(each) for each in found["connections"]] for node, found in (await self._call_each("connections", requests)).items()
+        }
         found: dict[Pair, set[tuple[Any, ...]]] = {}
         for a, b in pairs:
             here = {each for each in seen[a] if each[2] in addresses[b]}
             found[a, b] = here | {(*each[2:], *each[:2]) for each in seen[b] if each[2] in addresses[a]}
         return found
 
-    async def _connects(self, pairs: Sequence[Pair], places: Mapping[str, Any]) -> set[Pair]:
+    async def _connectable_pairs(self, pairs: Sequence[Pair], places: Mapping[str, Any]) -> set[Pair]:
         """Return the pairs between which a new connection succeeds."""
         shared = {node: [str(address) for network, address in place["addresses"] if network == SHARED] for node, place in places.items()}
-        ways = [(a, b, x, y) for a, b in pairs for x in shared[a] for y in shared[b] if (":" in x) == (":" in y)]
-        doors = {b: {"addresses": shared[b]} for _, b, _, _ in ways}
-        ports = {node: found["ports"] for node, found in (await self._each("door", doors)).items()}
-        knocks: dict[str, Answer] = {}
-        for a, b, x, y in ways:
+        paths = [(a, b, x, y) for a, b in pairs for x in shared[a] for y in shared[b] if (":" in x) == (":" in y)]
+        listeners = {b: {"addresses": shared[b]} for _, b, _, _ in paths}
+        ports = {node: found["ports"] for node, found in (await self._call_each("door", listeners)).items()}
+        connect_requests: dict[str, Answer] = {}
+        for a, b, x, y in paths:
             if y in ports[b]:
-                knocks.setdefault(a, {"paths": []})["paths"].append([x, y, ports[b][y]])
-        made = {(node, *each) for node, found in (await self._each("knock", knocks)).items() for each in found["made"]}
-        await self._each("door", {node: {"addresses": []} for node in doors})
-        return {(a, b) for a, b, x, y in ways if (a, x, y) in made}
+                connect_requests.setdefault(a, {"paths": []})["paths"].append([x, y, ports[b][y]])
+        connected = {(node, *each) for node, found in (await self._call_each("knock", connect_requests)).items() for each in found["made"]}
+        await self._call_each("door", {node: {"addresses": []} for node in listeners})
+        return {(a, b) for a, b, x, y in paths if (a, x, y) in connected}
 
 
-def _silent(way: Way, found: Answer, came: bool) -> str:
+def _silent(path: Way, found: Answer, arrived_before: bool) -> str:
     """Return an error message if probes do not arrive now, although they did while the link was degraded."""
-    return f"probes from {way.own} to {way.peer} still do not arrive" if came and not found["reached"] else ""
+    return f"probes from {path.own} to {path.peer} still do not arrive" if arrived_before and not found["reached"] else ""
 
 
 def _shares(left: Mapping[Pair, set[tuple[Any, ...]]]) -> dict[str, Answer]:
     """Return node -> the connections, as it sees them, whose remote ends its agent must reset."""
-    asked: dict[str, Answer] = {}
+    requests: dict[str, Answer] = {}
     for (a, b), found in left.items():
         for each in sorted(found):
-            asked.setdefault(a, {"connections": []})["connections"].append(each)
-            asked.setdefault(b, {"connections": []})["connections"].append((*each[2:], *each[:2]))
-    return asked
+            requests.setdefault(a, {"connections": []})["connections"].append(each)
+            requests.setdefault(b, {"connections": []})["connections"].append((*each[2:], *each[:2]))
+    return requests

@@ -24,9 +24,9 @@ def ended_nodes(mechanism: str, nodes: dict[str, Any], whys: list[str], took_ms:
 
 def together(parts: Sequence[Evidence]) -> Evidence:
     """Merge the evidence from undoing a fault's effects: exercised if any effect was, and undone (`in_place`) if all are."""
-    whole: Evidence = {}
+    merged: Evidence = {}
     for part in parts:
-        whole.update(part)
-    whole["exercised"] = any(part["exercised"] for part in parts)
-    whole["in_place"] = all(part["in_place"] for part in parts)
-    return whole
+        merged.update(part)
+    merged["exercised"] = any(part["exercised"] for part in parts)
+    merged["in_place"] = all(part["in_place"] for part in parts)
+    return merged

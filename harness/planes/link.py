@@ -40,7 +40,7 @@ class AgentLink:
 
     def __init__(self) -> None:
         self.gone = asyncio.Event()
-        self.says: deque[str] = deque(maxlen=20)
+        self.stderr_lines: deque[str] = deque(maxlen=20)
         self._process: asyncio.subprocess.Process | None = None
         self._waiting: dict[int, asyncio.Future[dict[str, Any]]] = {}
         self._tasks: list[asyncio.Task[None]] = []
@@ -54,23 +54,23 @@ class AgentLink:
         self._process = await asyncio.create_subprocess_exec(
             *command, stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True, limit=LINE_LIMIT, pass_fds=keep
         )
-        self._tasks = [asyncio.create_task(each) for each in (self._read(), self._read_says(), self._live())]
+        self._tasks = [asyncio.create_task(each) for each in (self._read(), self._read_stderr(), self._renew_lease())]
 
     async def call(self, do: str, **fields: Any) -> dict[str, Any]:
         """Send a command and return its answer. Raise AgentError if it fails, and AgentGone if the agent is lost."""
         if self.gone.is_set():
-            raise AgentGone(self.last_words())
+            raise AgentGone(self.exit_message())
         self._number += 1
         number = self._number
         answer = self._waiting[number] = asyncio.get_running_loop().create_future()
         self._write({"id": number, "do": do, **fields})
-        asked, limit_s = time.monotonic(), OPEN_LIMIT_S if do == "open" else COMMAND_LIMIT_S
+        sent_at, limit_s = time.monotonic(), OPEN_LIMIT_S if do == "open" else COMMAND_LIMIT_S
         try:
             while not answer.done():  # the agent is sequential, so each answer to another command restarts the timeout
                 allowed_s = stretch(limit_s)
-                left = max(asked, self._answered) + allowed_s - time.monotonic()
+                left = max(sent_at, self._answered) + allowed_s - time.monotonic()
                 if left <= 0:
-                    self.hang_up()  # then the agent heals, or its watchdog if it cannot
+                    self.close_stdin()  # then the agent heals, or its watchdog if it cannot
                     raise AgentGone(f"the fault agent did not answer {do} within {allowed_s:g} s")
                 await asyncio.wait({answer}, timeout=left)
             reply = answer.result()
@@ -81,14 +81,14 @@ class AgentLink:
         done: dict[str, Any] = reply["ok"]
         return done
 
-    def hang_up(self) -> None:
+    def close_stdin(self) -> None:
         """Close the agent's stdin, which makes it heal everything and exit."""
         if self._process is not None and self._process.stdin is not None:
             self._process.stdin.close()
 
     async def close(self) -> None:
         """Close the agent's stdin and wait until it has healed and exited."""
-        self.hang_up()
+        self.close_stdin()
         if self._process is not None:
             try:
                 await Deadline(END_LIMIT_S).run(self._process.wait())
@@ -96,14 +96,14 @@ class AgentLink:
                 with contextlib.suppress(ProcessLookupError):
                     self._process.kill()  # the agent still notices that its stdin is closed
                     await self._process.wait()
-        self._end()
+        self._mark_gone()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
-    def last_words(self) -> str:
+    def exit_message(self) -> str:
         """Return a message about the agent's exit, with its last lines on stderr."""
-        return f"the fault agent has ended: {'; '.join(list(self.says)[-3:]) or 'without a message'}"
+        return f"the fault agent has ended: {'; '.join(list(self.stderr_lines)[-3:]) or 'without a message'}"
 
     def _write(self, line: dict[str, Any]) -> None:
         assert self._process is not None and self._process.stdin is not None
@@ -119,20 +119,20 @@ class AgentLink:
             if future is not None and not future.done():
                 future.set_result(reply)
         await asyncio.sleep(0.05)  # its last output arrives through the other pipe
-        self._end()
+        self._mark_gone()
 
-    async def _read_says(self) -> None:
+    async def _read_stderr(self) -> None:
         assert self._process is not None and self._process.stderr is not None
         while line := await self._process.stderr.readline():
-            self.says.append(line.decode(errors="replace").strip())
+            self.stderr_lines.append(line.decode(errors="replace").strip())
 
-    async def _live(self) -> None:
+    async def _renew_lease(self) -> None:
         while not self.gone.is_set():
             self._write({"alive_until": time.monotonic() + ALIVE_FOR_S})
             await asyncio.sleep(ALIVE_EVERY_S)
 
-    def _end(self) -> None:
+    def _mark_gone(self) -> None:
         self.gone.set()
         for future in self._waiting.values():
             if not future.done():
-                future.set_exception(AgentGone(self.last_words()))
+                future.set_exception(AgentGone(self.exit_message()))

@@ -29,34 +29,36 @@ class Linked(NamedTuple):
     left_whole: Mapping[str, str]
     along: Mapping[str, Sequence[str]]
 
-    def told(self, evidence: Evidence) -> Evidence:
+    def annotate(self, evidence: Evidence) -> Evidence:
         """Return the evidence with the skipped nodes and the additionally affected containers added."""
-        said: Evidence = {"left_whole": dict(self.left_whole)} if self.left_whole else {}
-        return {**evidence, **said, **({"along": {node: list(names) for node, names in self.along.items()}} if self.along else {})}
+        skipped_field: Evidence = {"left_whole": dict(self.left_whole)} if self.left_whole else {}
+        return {**evidence, **skipped_field, **({"along": {node: list(names) for node, names in self.along.items()}} if self.along else {})}
 
 
 async def linked(pairs: Iterable[Pair], places_of: Callable[[set[str]], Awaitable[Places]]) -> Linked:
     """Select the requested pairs that can be affected, extended to nodes that share their addresses. Raise Unsupported if none can."""
-    asked = sorted(set(pairs))
-    if concerns_clients(asked):
+    requested = sorted(set(pairs))
+    if concerns_clients(requested):
         raise Unsupported("only a run's own clients can be cut off, and here there are none")
-    places = await places_of({node for pair in asked for node in pair})
+    places = await places_of({node for pair in requested for node in pair})
     mates = {node: [node, *place["mates"]] for node, place in places.items()}
     if more := {mate for each in mates.values() for mate in each} - set(places):
         places.update(await places_of(more))
-    free = {
+    eligible = {
         (a, b)
-        for a, b in asked
+        for a, b in requested
         if not places[a]["not_its"] and not places[b]["not_its"] and b not in mates[a] and _meet(places[a], places[b])
     }
-    struck = sorted({(a, b) for source, destination in free for a in mates[source] for b in mates[destination]})
-    ends = {node for pair in struck for node in pair}
-    whole = {node: _why(node, asked, places, mates) for pair in asked for node in pair if node not in ends}
-    if not struck:
-        nothing = "; ".join(sorted({f"{min(pair)} and {max(pair)} share no network, so there is no link between them" for pair in asked}))
-        raise Unsupported("; ".join(f"{node}: {why}" for node, why in whole.items() if why) or nothing)
+    affected = sorted({(a, b) for source, destination in eligible for a in mates[source] for b in mates[destination]})
+    ends = {node for pair in affected for node in pair}
+    skipped = {node: _why(node, requested, places, mates) for pair in requested for node in pair if node not in ends}
+    if not affected:
+        nothing = "; ".join(
+            sorted({f"{min(pair)} and {max(pair)} share no network, so there is no link between them" for pair in requested})
+        )
+        raise Unsupported("; ".join(f"{node}: {why}" for node, why in skipped.items() if why) or nothing)
     return Linked(
-        struck, {node: places[node] for node in sorted(ends)}, {node: why for node, why in whole.items() if why}, _along(places, ends)
+        affected, {node: places[node] for node in sorted(ends)}, {node: why for node, why in skipped.items() if why}, _along(places, ends)
     )
 
 
@@ -65,20 +67,20 @@ def fall_with(host: Any, nodes: Sequence[str]) -> dict[str, str]:
     find = getattr(host, "fall_with", None)  # only containers share namespaces
     found, others = find(nodes) if find is not None else ({}, {})
     if others:
-        whys = "; ".join(f"{name} would end too: {why}, but it is not a node" for name, why in others.items())
-        raise Unsupported(f"{whys}. Include it (--service, --containers), and both are ended and started")
+        reasons = "; ".join(f"{name} would end too: {why}, but it is not a node" for name, why in others.items())
+        raise Unsupported(f"{reasons}. Include it (--service, --containers), and both are ended and started")
     return dict(found)
 
 
 async def linked_nodes(nodes: Iterable[str], places_of: Callable[[set[str]], Awaitable[Places]]) -> Linked:
     """Like `select_links`, for faults on a node's whole network. Raise Unsupported if no node has a network of its own."""
     places = await places_of(set(nodes))
-    whole = {node: str(place["not_its"]) for node, place in places.items() if place["not_its"]}
-    free = {mate for node, place in places.items() if node not in whole for mate in (node, *place["mates"])}
-    if not free:
-        raise Unsupported("; ".join(f"{node}: {why}" for node, why in whole.items()))
-    places.update(await places_of(free - set(places)))
-    return Linked([], {node: places[node] for node in sorted(free)}, whole, _along(places, free))
+    skipped = {node: str(place["not_its"]) for node, place in places.items() if place["not_its"]}
+    eligible = {mate for node, place in places.items() if node not in skipped for mate in (node, *place["mates"])}
+    if not eligible:
+        raise Unsupported("; ".join(f"{node}: {why}" for node, why in skipped.items()))
+    places.update(await places_of(eligible - set(places)))
+    return Linked([], {node: places[node] for node in sorted(eligible)}, skipped, _along(places, eligible))
 
 
 def _meet(one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
@@ -87,15 +89,15 @@ def _meet(one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
     return not networks or not others or bool(networks & others)
 
 
-def _along(places: Places, struck: Iterable[str]) -> dict[str, list[str]]:
+def _along(places: Places, affected: Iterable[str]) -> dict[str, list[str]]:
     """Return each group of containers that share a network namespace, keyed by its first node."""
-    found = {node: [*places[node]["mates"], *places[node]["besides"]] for node in sorted(struck)}
+    found = {node: [*places[node]["mates"], *places[node]["besides"]] for node in sorted(affected)}
     return {node: names for node, names in found.items() if names and node <= min([node, *places[node]["mates"]])}
 
 
-def _why(node: str, asked: Sequence[Pair], places: Places, mates: Mapping[str, Sequence[str]]) -> str:
+def _why(node: str, requested: Sequence[Pair], places: Places, mates: Mapping[str, Sequence[str]]) -> str:
     """Return why a node's links cannot be affected, or "" if the reason lies with another node."""
     if places[node]["not_its"]:
         return str(places[node]["not_its"])
-    near = [b if a == node else a for a, b in asked if node in (a, b) and b in mates[a]]
+    near = [b if a == node else a for a, b in requested if node in (a, b) and b in mates[a]]
     return f"it shares a network with {near[0]}, so there is no link between them" if near else ""

@@ -25,13 +25,13 @@ class PendingUndo:
     def __init__(self, emit: Callable[[str, Mapping[str, Any]], None]) -> None:
         self._emit = emit
         self._undo: dict[str, Undo] = {}
-        self._may_end_nodes: dict[str, list[str]] = {}  # fault id -> nodes whose services may exit on their own
+        self._allowed_exits: dict[str, list[str]] = {}  # fault id -> nodes whose services may exit on their own
 
-    def owe(self, token: str, undo: Undo, leaving: Sequence[str] = ()) -> None:
+    def register(self, token: str, undo: Undo, leaving: Sequence[str] = ()) -> None:
         """Register `undo` for this fault. Until it is undone, services on the `leaving` nodes may exit on their own."""
         self._undo[token] = undo
         if leaving:
-            self._may_end(token, list(leaving), "its fault may end it")
+            self._allow_exits(token, list(leaving), "its fault may end it")
 
     def has_undo(self, token: str) -> bool:
         """Return True if the fault has an undo function."""
@@ -40,7 +40,7 @@ class PendingUndo:
     @property
     def tokens(self) -> list[str]:
         """The ids of the faults with pending clean-up."""
-        return list(dict.fromkeys([*self._undo, *self._may_end_nodes]))
+        return list(dict.fromkeys([*self._undo, *self._allowed_exits]))
 
     async def run_undo(self, token: str) -> list[Evidence]:
         """Call the fault's undo function, if it has one, and return its evidence. A failure is returned as evidence too."""
@@ -58,20 +58,20 @@ class PendingUndo:
             self._undo[token] = undo  # the final heal tries again
         return [evidence]
 
-    def may_end(self, token: str, effect: str, nodes: list[str]) -> None:
+    def allow_exits_for(self, token: str, effect: str, nodes: list[str]) -> None:
         """Allow these nodes' services to exit during the fault, if its effect can cause that."""
         if effect in WHY:
-            self._may_end(token, nodes, WHY[effect])
+            self._allow_exits(token, nodes, WHY[effect])
 
-    def _may_end(self, token: str, nodes: list[str], why: str) -> None:
-        self._may_end_nodes[token] = nodes
+    def _allow_exits(self, token: str, nodes: list[str], why: str) -> None:
+        self._allowed_exits[token] = nodes
         self._emit("may-exit", {"token": token, "nodes": nodes, "why": why, "for_good": False})
 
-    def possibly_ended(self, token: str) -> Sequence[str]:
+    def allowed_to_exit(self, token: str) -> Sequence[str]:
         """Return the nodes whose services were allowed to exit during this fault."""
-        return self._may_end_nodes.get(token, ())
+        return self._allowed_exits.get(token, ())
 
     def forget(self, token: str) -> None:
         """End the fault's allowance, so that later exits are findings."""
-        if nodes := self._may_end_nodes.pop(token, []):
+        if nodes := self._allowed_exits.pop(token, []):
             self._emit("may-exit-no-more", {"token": token, "nodes": nodes})

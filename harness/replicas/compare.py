@@ -56,12 +56,12 @@ async def _twice(target: Target, site: Reached, prefix: str) -> Comparison:
     found = Comparison({node.name: node.label or node.name for node in site.nodes})
     before = None
     while True:
-        seen = await look(target, site.accesses(LIMIT_S), prefix, LIMIT_S)
-        apart = differences(seen.dumps, target, site.nodes)
-        entries = {entry for each in apart for entry in each.entries}
-        if before is not None or not apart:
-            found.keys, found.silent = len(set().union(*seen.dumps.values())), dict(seen.silent)
-            found.differences = [kept for each in apart if (kept := each.among(before or set())) is not None]
+        snapshot = await look(target, site.accesses(LIMIT_S), prefix, LIMIT_S)
+        differing = differences(snapshot.dumps, target, site.nodes)
+        entries = {entry for each in differing for entry in each.entries}
+        if before is not None or not differing:
+            found.keys, found.silent = len(set().union(*snapshot.dumps.values())), dict(snapshot.silent)
+            found.differences = [kept for each in differing if (kept := each.restrict_to(before or set())) is not None]
             found.equal = not found.differences and not found.silent
             return found
         before = entries
@@ -73,13 +73,13 @@ def table(compared: Comparison) -> Any:
     from rich.table import Table
     from rich.text import Text
 
-    drawn = Table(box=None, pad_edge=False, header_style="dim")
+    rendered = Table(box=None, pad_edge=False, header_style="dim")
     answered = [node for node in compared.nodes if node not in compared.silent]
     for name in ("key", *(compared.nodes[node] if compared.nodes[node] == node else f"{node} {compared.nodes[node]}" for node in answered)):
-        drawn.add_column(name, overflow="fold")
+        rendered.add_column(name, overflow="fold")
     for each in compared.differences[:SHOWN]:
-        drawn.add_row(Text(each.key), *(Text(_side(each, node)) for node in answered))
-    return drawn
+        rendered.add_row(Text(each.key), *(Text(_side(each, node)) for node in answered))
+    return rendered
 
 
 def _side(difference: Difference, node: str) -> str:
@@ -90,10 +90,10 @@ def _side(difference: Difference, node: str) -> str:
 
 def summary(compared: Comparison) -> list[str]:
     """Return the result as lines of text."""
-    count, all_of_them = len(compared.differences), len(compared.nodes)
+    count, total = len(compared.differences), len(compared.nodes)
     names = {node: node if label == node else f"{node} ({label})" for node, label in compared.nodes.items()}
     lines = [f"{names[node]} did not answer: {why}" for node, why in compared.silent.items()]
-    answered = all_of_them - len(compared.silent)
+    answered = total - len(compared.silent)
     if count > SHOWN:
         lines.append(f"only {SHOWN} of these are shown; --json has all")
     same = f"hold the same {compared.keys} keys" if compared.keys > 1 else "hold the same key" if compared.keys else "hold no key"
@@ -104,7 +104,7 @@ def summary(compared: Comparison) -> list[str]:
     elif compared.equal:
         lines.append(f"EQUAL      {answered} nodes {same}, after {compared.took_s:g} s")
     elif answered > 1:
-        lines.append(f"UNKNOWN    {answered} of {all_of_them} nodes answered; those {same}")
+        lines.append(f"UNKNOWN    {answered} of {total} nodes answered; those {same}")
     else:
-        lines.append(f"UNKNOWN    {answered} of {all_of_them} nodes answered, too few to compare")
+        lines.append(f"UNKNOWN    {answered} of {total} nodes answered, too few to compare")
     return lines

@@ -66,14 +66,14 @@ class ConvergenceResult(msgspec.Struct):
     held: dict[str, list[tuple[float, int]]] = {}
     shrank: list[Shrank] = []
 
-    def see(self, at_s: float, entries: int) -> None:
+    def record_differences(self, at_s: float, entries: int) -> None:
         """Record how many entries differ. Of consecutive equal counts, only the first and last are kept."""
         self.worst = max(self.worst, entries)
         if len(self.course) > 1 and self.course[-1][1] == self.course[-2][1] == entries:
             self.course.pop()
         _add(self.course, at_s, entries)
 
-    def weigh(self, begun_s: float, ended_s: float, dumps: Mapping[str, Dump]) -> None:
+    def record_sizes(self, begun_s: float, ended_s: float, dumps: Mapping[str, Dump]) -> None:
         """Record how many entries each node holds, and any drop since the previous comparison."""
         for node, dump in dumps.items():
             course = self.held.setdefault(node, [])
@@ -91,106 +91,106 @@ class Convergence:
     def __init__(self, target: Target, accesses: Sequence[Access], prefix: str, now: Callable[[], int]) -> None:
         self.target, self.accesses, self.prefix, self.now = target, accesses, prefix, now
         self.nodes = [access.node for access in accesses]
-        self.told = ConvergenceResult()
-        self.broken: dict[Any, Any] = {}  # active faults: index of the invocation -> process
+        self.result = ConvergenceResult()
+        self.active_faults: dict[Any, Any] = {}  # active faults: index of the invocation -> process
         self.heal: Heal | None = None  # the last one; None before the first fault
-        self.struck = False  # whether a fault has taken effect since the last heal
-        self.awake = asyncio.Event()
-        self.left: set[Entry] = set()  # entries that differed after this heal and have not been equal since
+        self.had_fault = False  # whether a fault has taken effect since the last heal
+        self.healed_event = asyncio.Event()
+        self.unrepaired: set[Entry] = set()  # entries that differed after this heal and have not been equal since
         self.compared = 0  # comparisons since this heal in which all nodes answered
         self.looks = 0
         self.apart: list[Difference] = []  # in the last comparison
         self.still_s = 0.0  # time between the first and the last comparison with exactly these differences
         self.waited_for = False  # whether final reads wait for the replicas
-        self._moved_s = 0.0
+        self._changed_s = 0.0
 
     def observe(self, op: Op) -> None:
         """Update the set of active faults from a nemesis operation."""
         if op.f != "heal" and op.type == INVOKE:
-            self.broken[op.index] = op.process
+            self.active_faults[op.index] = op.process
             return
         value = op.value if isinstance(op.value, dict) else {}
         if op.f == "heal" and op.type != INVOKE:
-            ended = [index for index in self.broken if value.get("of") in (index, "all")]
+            ended = [index for index in self.active_faults if value.get("of") in (index, "all")]
         elif op.f != "heal" and (op.type == FAIL or op.f == "restart" or value.get("over")):  # faults without lasting effect
-            ended = [index for index, process in self.broken.items() if process == op.process]
+            ended = [index for index, process in self.active_faults.items() if process == op.process]
         else:
             return
         for index in ended:
-            del self.broken[index]
-        self.struck |= bool(ended) and (op.f == "heal" or op.type != FAIL)  # a refused fault had no effect
-        if self.struck and not self.broken:
-            self.heal, self.compared, self.struck = Heal(round(self.now() / 1e9, 2)), 0, False
-            self.told.heals.append(self.heal)
-            self.awake.set()
+            del self.active_faults[index]
+        self.had_fault |= bool(ended) and (op.f == "heal" or op.type != FAIL)  # a refused fault had no effect
+        if self.had_fault and not self.active_faults:
+            self.heal, self.compared, self.had_fault = Heal(round(self.now() / 1e9, 2)), 0, False
+            self.result.heals.append(self.heal)
+            self.healed_event.set()
 
     @property
     def silent(self) -> Mapping[str, str]:
         """Nodes that did not answer in the last comparison, with the reason."""
-        return self.told.silent
+        return self.result.silent
 
     @property
-    def whole(self) -> Heal | None:
+    def current_heal(self) -> Heal | None:
         """The last heal, or None while a fault is active."""
-        return None if self.broken else self.heal
+        return None if self.active_faults else self.heal
 
     async def watch(self) -> None:
         """Compare until cancelled."""
         while True:
             begun = self.now()
-            if self.waited_for or not self._large():
-                await self._look()
-            apart = self.waited_for or (self.whole is not None and self.whole.equal_after_s is None)
+            if self.waited_for or not self._find_large_nodes():
+                await self._compare()
+            apart = self.waited_for or (self.current_heal is not None and self.current_heal.equal_after_s is None)
             every_s = EVERY_S if not apart else AGAIN_S if self.compared == 1 else APART_EVERY_S
-            rest = min(REST, self.compared) if apart and not self.told.silent else REST  # short waits at first, then longer ones
+            rest = min(REST, self.compared) if apart and not self.result.silent else REST  # short waits at first, then longer ones
             try:
-                await asyncio.wait_for(self.awake.wait(), max(every_s, rest * (self.now() - begun) / 1e9))
+                await asyncio.wait_for(self.healed_event.wait(), max(every_s, rest * (self.now() - begun) / 1e9))
             except TimeoutError:
                 continue
-            self.awake.clear()
+            self.healed_event.clear()
 
     async def conclude(self) -> Mapping[str, Any]:
         """Make the last comparison and return the result as a dict."""
-        told = self.told
-        if not self.waited_for and (large := self._large()):
-            told.silent = dict.fromkeys(large, TOO_MUCH)
-            return msgspec.to_builtins(told, enc_hook=str)  # type: ignore[no-any-return]
-        apart = await self._look()
-        told.still, told.still_keys = sum(len(each.entries) for each in apart), len(apart)
-        told.examples = [each.cut(LONGEST) for each in apart[:SHOWN]]
-        return msgspec.to_builtins(told, enc_hook=str)  # type: ignore[no-any-return]
+        result = self.result
+        if not self.waited_for and (large := self._find_large_nodes()):
+            result.silent = dict.fromkeys(large, TOO_MUCH)
+            return msgspec.to_builtins(result, enc_hook=str)  # type: ignore[no-any-return]
+        apart = await self._compare()
+        result.still, result.still_keys = sum(len(each.entries) for each in apart), len(apart)
+        result.examples = [each.truncate(LONGEST) for each in apart[:SHOWN]]
+        return msgspec.to_builtins(result, enc_hook=str)  # type: ignore[no-any-return]
 
-    def _large(self) -> list[str]:
+    def _find_large_nodes(self) -> list[str]:
         """Return the nodes that held more than MAX_ENTRIES entries in the last comparison."""
-        return [node for node, course in self.told.held.items() if course[-1][1] > LARGE]
+        return [node for node, course in self.result.held.items() if course[-1][1] > LARGE]
 
-    async def _look(self) -> list[Difference]:
-        heal, begun_s, at_s = self.whole, time.monotonic(), self.now() / 1e9
-        seen = await look(self.target, self.accesses, self.prefix, LIMIT_S)
-        self.told.weigh(at_s, self.now() / 1e9, seen.dumps)
-        apart = await asyncio.to_thread(differences, seen.dumps, self.target, self.nodes)  # so that the clients' ops continue
+    async def _compare(self) -> list[Difference]:
+        heal, begun_s, at_s = self.current_heal, time.monotonic(), self.now() / 1e9
+        snapshot = await look(self.target, self.accesses, self.prefix, LIMIT_S)
+        self.result.record_sizes(at_s, self.now() / 1e9, snapshot.dumps)
+        apart = await asyncio.to_thread(differences, snapshot.dumps, self.target, self.nodes)  # so that the clients' ops continue
         entries = {entry for each in apart for entry in each.entries}
         if apart != self.apart or not self.looks:
-            self.apart, self._moved_s = apart, begun_s
-        self.looks, self.still_s = self.looks + 1, begun_s - self._moved_s
-        self.told.keys = len(set().union(*seen.dumps.values()))
-        self.told.see(at_s, len(entries))
-        self.told.silent = dict(seen.silent)
-        if heal is not None and heal is self.whole:  # otherwise a fault or heal came in between
-            self._count(entries, seen, heal)
+            self.apart, self._changed_s = apart, begun_s
+        self.looks, self.still_s = self.looks + 1, begun_s - self._changed_s
+        self.result.keys = len(set().union(*snapshot.dumps.values()))
+        self.result.record_differences(at_s, len(entries))
+        self.result.silent = dict(snapshot.silent)
+        if heal is not None and heal is self.current_heal:  # otherwise a fault or heal came in between
+            self._track_repairs(entries, snapshot, heal)
         return apart
 
-    def _count(self, entries: set[Entry], seen: Look, heal: Heal) -> None:
+    def _track_repairs(self, entries: set[Entry], snapshot: Look, heal: Heal) -> None:
         """Mark entries that are now equal as repaired. Skip comparisons with an unresponsive node, since it may hold anything."""
-        if seen.silent:
+        if snapshot.silent:
             return
         if self.compared:
-            self.left &= entries
-            heal.apart = max(heal.apart, len(self.left))
+            self.unrepaired &= entries
+            heal.apart = max(heal.apart, len(self.unrepaired))
         else:
-            self.left = entries
+            self.unrepaired = entries
         self.compared += 1
-        if not self.left and heal.equal_after_s is None:
+        if not self.unrepaired and heal.equal_after_s is None:
             heal.equal_after_s = round(self.now() / 1e9 - heal.at_s, 2)
 
 

@@ -55,15 +55,15 @@ class Difference(msgspec.Struct, omit_defaults=True):
             return {(self.key, "")}
         return {(self.key, _text(element).decode()) for elements in self.lacks.values() for element in elements}
 
-    def among(self, entries: AbstractSet[Entry]) -> Difference | None:
+    def restrict_to(self, entries: AbstractSet[Entry]) -> Difference | None:
         """Return the difference restricted to these entries, or None if nothing is left."""
         if not self.lacks:
             return self if self.entries <= entries else None
-        lacks = {node: [each for each in lacking if (self.key, _text(each).decode()) in entries] for node, lacking in self.lacks.items()}
-        lacks = {node: lacking for node, lacking in lacks.items() if lacking}
+        lacks = {node: [each for each in absent if (self.key, _text(each).decode()) in entries] for node, absent in self.lacks.items()}
+        lacks = {node: absent for node, absent in lacks.items() if absent}
         return Difference(self.key, lacks=lacks, behind={node: len(lacks.get(node, ())) for node in self.behind}) if lacks else None
 
-    def cut(self, longest: int) -> Difference:
+    def truncate(self, longest: int) -> Difference:
         """Return a copy with each list of missing elements truncated."""
         return Difference(self.key, self.values, {node: elements[:longest] for node, elements in self.lacks.items()}, self.behind)
 
@@ -84,16 +84,16 @@ async def look(target: Target, accesses: Sequence[Access], prefix: str, limit_s:
     """Ask all nodes in parallel for their keys under a prefix, with a timeout for each."""
 
     async def ask(access: Access) -> Dump | str:
-        asking = asyncio.ensure_future(_dump(target, access, prefix))
-        asking.add_done_callback(lambda task: task.cancelled() or task.exception())  # or asyncio warns about abandoned tasks
+        dump_task = asyncio.ensure_future(_dump(target, access, prefix))
+        dump_task.add_done_callback(lambda task: task.cancelled() or task.exception())  # or asyncio warns about abandoned tasks
         try:
-            if not (await asyncio.wait({asking}, timeout=limit_s))[0]:
+            if not (await asyncio.wait({dump_task}, timeout=limit_s))[0]:
                 return f"no answer within {limit_s:g} s"
-            return asking.result()
+            return dump_task.result()
         except Exception as error:  # any error of any client counts as no answer
             return short(error)
         finally:
-            asking.cancel()  # do not wait for it: closing the client of a silent node may take as long as asking it
+            dump_task.cancel()  # do not wait for it: closing the client of a silent node may take as long as asking it
 
     answers = dict(zip([access.node.name for access in accesses], await asyncio.gather(*map(ask, accesses)), strict=True))
     return Look(
@@ -151,8 +151,8 @@ def differences(dumps: Mapping[str, Dump], target: Target, nodes: Sequence[Node]
     """Return the keys that differ between the dumps, sorted. `nodes` lists all nodes of the cluster, whether or not they answered."""
     found = []
     for key in sorted(set().union(*dumps.values()) - _alike([*dumps.values()])):
-        supposed = target.holders(key, nodes)
-        values = {node: held.get(key) for node, held in dumps.items() if (key in held if supposed is None else node in supposed)}
+        holders = target.holders(key, nodes)
+        values = {node: held.get(key) for node, held in dumps.items() if (key in held if holders is None else node in holders)}
         if len({_text(None if value == [] else value) for value in values.values()}) > 1:
             found.append(_difference(key, values))
     return found
@@ -172,21 +172,21 @@ def _difference(key: str, values: dict[str, Any]) -> Difference:
     kinds = set().union(*(map(type, value) for value in lists.values()))
     named = list if len(kinds) == 1 and kinds <= PLAIN else partial(map, _text)  # comparing large sets must be fast
     elements = {node: dict(zip(named(value), value, strict=True)) for node, value in lists.items()}
-    together = {name: element for held in elements.values() for name, element in held.items()}
-    lacks = {node: [together[name] for name in filterfalse(held.__contains__, together)] for node, held in elements.items()}
-    if lacks := {node: lacking for node, lacking in lacks.items() if lacking}:
+    all_elements = {name: element for held in elements.values() for name, element in held.items()}
+    lacks = {node: [all_elements[name] for name in filterfalse(held.__contains__, all_elements)] for node, held in elements.items()}
+    if lacks := {node: absent for node, absent in lacks.items() if absent}:
         return Difference(key, lacks=lacks, behind={node: len(lacks.get(node, ())) for node in lists})
     return Difference(key, values)  # the same elements in a different order, or with duplicates
 
 
 def difference_text(one: Difference) -> str:
     """Describe a difference in one line."""
-    said = [f"{node} {lacks_text(one, node)}" for node in one.lacks]
+    parts = [f"{node} {lacks_text(one, node)}" for node in one.lacks]
     by_value: dict[str, list[str]] = {}
     for node, value in one.values.items():
         by_value.setdefault(short_json(value), []).append(node)
-    said += [f"{value} on {', '.join(nodes)}" for value, nodes in by_value.items()]
-    return f"{as_text(one.key)}: {'; '.join(said)}"
+    parts += [f"{value} on {', '.join(nodes)}" for value, nodes in by_value.items()]
+    return f"{as_text(one.key)}: {'; '.join(parts)}"
 
 
 def lacks_text(one: Difference, node: str) -> str:

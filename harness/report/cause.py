@@ -32,8 +32,8 @@ def cause(results: Results) -> Iterator[tuple[str, str]]:
                 yield "when", _disappeared(at_end, loss)
                 yield "shrank", _shrank(loss)
                 if results.coverage:  # only runs have faults; history files do not
-                    told = loss.during[:1] or loss.since[:1]
-                    yield "meanwhile", _happened(loss.happened, told=told, held=not loss.shrank)
+                    mentioned = loss.during[:1] or loss.since[:1]
+                    yield "meanwhile", _happened(loss.happened, told=mentioned, held=not loss.shrank)
                 yield WROTE, _wrote(loss.happened, results)
                 return
             moments = _common([each.happened for each in at_end.lost])
@@ -69,28 +69,28 @@ def _common(moments: Sequence[Happened]) -> str:
 
 def _disappeared(at_end: AtEnd, loss: Loss) -> str:
     """Describe when the lost items were acknowledged and when they went missing."""
-    there, missing = loss.between_s
+    last_seen, missing = loss.between_s
     first, last = loss.acknowledged_s
     who = "all of them" if loss.count == at_end.on_no_node > 1 else "it" if loss.count == at_end.on_no_node else f"{loss.count:,} of them"
     by = f" to clients of {some(list(loss.by))}" if 0 < len(loss.by) <= 2 else ""
     span = f"between {first:.1f} s and {last:.1f} s" if last - first >= 0.1 else f"at {first:.1f} s"
     during = f", during the {loss.during[0]}" if loss.during else f", after the beginning of the {loss.since[0]}" if loss.since else ""
     were = "was" if loss.count == 1 else "were"
-    seen = f"still there at {there:.1f} s, " if loss.seen else ""
+    seen = f"still there at {last_seen:.1f} s, " if loss.seen else ""
     return f"{who} {were} acknowledged{by} {span}{during}; {seen}missing at {missing:.1f} s"
 
 
 def _shrank(loss: Loss) -> str:
     """Describe drops in the nodes' entry counts, as in `n1 from 1,264 to 0 entries between 11.0 s and 12.8 s, n2 and n3 too`."""
-    said = []
+    parts = []
     for moment in loss.shrank[:SHOWN]:
         worst = min(moment.nodes, key=lambda node: moment.nodes[node][1] - moment.nodes[node][0])
         (before, after), (begin, end) = moment.nodes[worst], moment.between_s
         others = [node for node in moment.nodes if node != worst]
         too = f", {_and(others)} too" if others else ""
-        said.append((begin, f"{worst} from {before:,} to {after:,} entries between {begin:.1f} s and {end:.1f} s{too}"))
-    more = len(loss.shrank) - len(said)
-    return "; ".join([text for _, text in sorted(said)]) + (f"; and {counted(more, 'more time')}" if more else "")
+        parts.append((begin, f"{worst} from {before:,} to {after:,} entries between {begin:.1f} s and {end:.1f} s{too}"))
+    more = len(loss.shrank) - len(parts)
+    return "; ".join([text for _, text in sorted(parts)]) + (f"; and {counted(more, 'more time')}" if more else "")
 
 
 def _turned(example: Example) -> str:
@@ -108,14 +108,14 @@ def _happened(happened: Happened, *, told: Sequence[str] = (), moves: bool = Tru
     """
     faults = [fault for fault in happened.faults if fault not in told]
     moved = [move for at, move in enumerate(happened.primaries) if moves and not _goes_on(move, happened.primaries[at + 1 :])]
-    said = [down.text() for down in happened.all_down]
-    said += faults[: max(1, 4 - len(said) - len(moved))]
-    said += [f"{_moved(move)} (seen at {move['at_s']:g} s){_lacked(move) if held else ''}" for move in moved[:SHOWN]]
-    more = len(faults) + len(happened.all_down) + len(moved) + happened.others - len(said)
+    parts = [down.text() for down in happened.all_down]
+    parts += faults[: max(1, 4 - len(parts) - len(moved))]
+    parts += [f"{_moved(move)} (seen at {move['at_s']:g} s){_lacked(move) if held else ''}" for move in moved[:SHOWN]]
+    more = len(faults) + len(happened.all_down) + len(moved) + happened.others - len(parts)
     after = f"no fault was active then; the last one before was the {happened.earlier}" if happened.earlier else ""
-    if not said:
+    if not parts:
         return "" if told else after or "no fault was in place"
-    return "; ".join(said) + (f"; and {more} more" if more > 0 else "") + (f"; {after}" if after and not told else "")
+    return "; ".join(parts) + (f"; and {more} more" if more > 0 else "") + (f"; {after}" if after and not told else "")
 
 
 def _lacked(move: dict[str, Any]) -> str:
@@ -152,13 +152,13 @@ def _moved(move: dict[str, Any]) -> str:
 def several_primaries(periods: Sequence[Primaries]) -> str:
     """Describe the longest periods with several primaries, as in `n1 and n3 both claimed to be primary from 20.0 s to 35.0 s`."""
     longest = sorted(periods, key=lambda period: period.from_s - (inf if period.to_s is None else period.to_s))[:SHOWN]
-    said = []
+    parts = []
     for period in sorted(longest, key=lambda period: period.from_s):
         until = "the last poll" if period.to_s is None else f"{period.to_s:.1f} s"
         who = f"{_and(period.nodes)} {'both' if len(period.nodes) == 2 else 'all'}"
         usual = f" (the run began with {period.usual} primaries)" if period.usual > 1 else ""
-        said.append(f"{who} claimed to be primary from {period.from_s:.1f} s to {until}{usual}")
-    return "; ".join(said) + (f"; and {counted(more, 'more time')}" if (more := len(periods) - len(longest)) else "")
+        parts.append(f"{who} claimed to be primary from {period.from_s:.1f} s to {until}{usual}")
+    return "; ".join(parts) + (f"; and {counted(more, 'more time')}" if (more := len(periods) - len(longest)) else "")
 
 
 def _and(nodes: Sequence[str]) -> str:
@@ -186,7 +186,7 @@ def _stale(results: Results) -> str:
         return ""
     nodes = {name: each["behind"] for name, each in facts.get("nodes", {}).items()}
     worst = max(nodes, key=lambda node: nodes[node], default="")
-    said = [f"{nodes[worst]:,} of the {count:,} old reads were on {worst}"] if len(nodes) > 1 and nodes[worst] >= MOST * count else []
+    parts = [f"{nodes[worst]:,} of the {count:,} old reads were on {worst}"] if len(nodes) > 1 and nodes[worst] >= MOST * count else []
     first = f" ({facts['before']:,} before the first)" if facts.get("before") else ""
-    came = [f"{number:,} {f'without any{first}' if name == NONE else f'during a {name} fault'}" for name, number in during.items()]
-    return "; ".join([*said, some(came)])
+    counts = [f"{number:,} {f'without any{first}' if name == NONE else f'during a {name} fault'}" for name, number in during.items()]
+    return "; ".join([*parts, some(counts)])

@@ -45,19 +45,19 @@ def line_chart(title: str, x_unit: str, y_unit: str, lines: Mapping[str, Points]
     xs, ys = ([point[axis] for point in points] for axis in (0, 1))
     x = Scale(min(xs), max(max(xs), min(xs) + 1e-9), LEFT, WIDTH - RIGHT)
     low, high = min(0.0, *ys), max(0.0, *ys)
-    room = max((high - low) * 0.05, 0.5)
-    y = Scale(low - room, high + room, HEIGHT - BOTTOM, TOP)
-    drawn = [part for band in bands for part in _band(band, x)]
-    drawn += [*_axis(x, y, x_unit, y_unit)]
+    margin = max((high - low) * 0.05, 0.5)
+    y = Scale(low - margin, high + margin, HEIGHT - BOTTOM, TOP)
+    elements = [part for band in bands for part in _band(band, x)]
+    elements += [*_axis(x, y, x_unit, y_unit)]
     for number, (name, line) in enumerate(lines.items()):
         colour = COLOURS[number % len(COLOURS)]
         path = " ".join(f"{x.at(a)},{y.at(b)}" for a, b in line)
         dashes = f' stroke-dasharray="{max(4, 16 - 4 * number)} {8 * number}"' if number else ""  # so that lines below stay visible
-        drawn.append(f'<polyline points="{path}" fill="none" stroke="{colour}" stroke-width="2"{dashes}/>')
-        drawn.append(
+        elements.append(f'<polyline points="{path}" fill="none" stroke="{colour}" stroke-width="2"{dashes}/>')
+        elements.append(
             _text(WIDTH - RIGHT + 10, TOP + 14 + 18 * number, name if len(name) <= NAME else f"…{name[1 - NAME :]}", "start", colour)
         )
-    return _svg(title, drawn)
+    return _svg(title, elements)
 
 
 def ticks(low: float, high: float, most: int = 6) -> list[float]:
@@ -76,8 +76,8 @@ def _band(band: Band, x: Scale) -> Iterator[str]:
 
 def _axis(x: Scale, y: Scale, x_unit: str, y_unit: str) -> Iterator[str]:
     for value in ticks(y.low, y.high):
-        strong = "#777777" if value == 0 else "#dddddd"
-        yield f'<line x1="{LEFT}" x2="{WIDTH - RIGHT}" y1="{y.at(value)}" y2="{y.at(value)}" stroke="{strong}"/>'
+        grid_colour = "#777777" if value == 0 else "#dddddd"
+        yield f'<line x1="{LEFT}" x2="{WIDTH - RIGHT}" y1="{y.at(value)}" y2="{y.at(value)}" stroke="{grid_colour}"/>'
         yield _text(LEFT - 6, y.at(value) + 4, f"{value:g}", "end")
     for value in ticks(x.low, x.high, 10):
         yield _text(x.at(value), HEIGHT - BOTTOM + 18, f"{value:g}", "middle")
@@ -91,5 +91,5 @@ def _text(x: float, y: float, words: str, anchor: str, colour: str = "#333333") 
 
 def _svg(title: str, parts: Sequence[str]) -> str:
     head = f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" font-family="sans-serif" font-size="12">'
-    ground = f'<rect width="{WIDTH}" height="{HEIGHT}" fill="white"/>'
-    return "\n".join([head, f"<title>{html.escape(title)}</title>", ground, _text(LEFT, 18, title, "start"), *parts, "</svg>"]) + "\n"
+    background = f'<rect width="{WIDTH}" height="{HEIGHT}" fill="white"/>'
+    return "\n".join([head, f"<title>{html.escape(title)}</title>", background, _text(LEFT, 18, title, "start"), *parts, "</svg>"]) + "\n"

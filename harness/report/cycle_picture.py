@@ -50,10 +50,10 @@ def cycle_graph(anomaly: Anomaly, drawing: Drawing) -> networkx.MultiDiGraph:
     import networkx
 
     graph = networkx.MultiDiGraph(title=drawing.title)
-    on_it = {name for edge in drawing.edges for name in (edge["from"], edge["to"])}
+    on_cycle = {name for edge in drawing.edges for name in (edge["from"], edge["to"])}
     values = {}
     for txn in anomaly.witness["txns"]:
-        if txn["name"] in on_it:
+        if txn["name"] in on_cycle:
             graph.add_node(txn["name"], **{field: txn[field] for field in ("process", "ops", "outcome", "value")})
             values[txn["name"]] = txn["value"]
     for edge in drawing.edges:
@@ -85,19 +85,19 @@ def dot(anomalies: Sequence[Anomaly]) -> str:
 def _digraph(graph: networkx.MultiDiGraph) -> str:
     title = _quoted(graph.graph["title"])
     lines = [f"digraph {title} {{", f"  label={title}; node [shape=plaintext, fontname=monospace]; edge [fontname=monospace];"]
-    for name, about in graph.nodes(data=True):
+    for name, attributes in graph.nodes(data=True):
         rows = "".join(
-            f'<tr><td port="m{at}">{html.escape(_text(mop, about["outcome"]))}</td></tr>' for at, mop in enumerate(about["value"])
+            f'<tr><td port="m{at}">{html.escape(_text(mop, attributes["outcome"]))}</td></tr>' for at, mop in enumerate(attributes["value"])
         )
-        head = f"{name}: process {about['process']}, {' '.join(f'#{op}' for op in about['ops'])}"
-        colour = OUTCOMES[about["outcome"]]
+        head = f"{name}: process {attributes['process']}, {' '.join(f'#{op}' for op in attributes['ops'])}"
+        colour = OUTCOMES[attributes["outcome"]]
         lines.append(f'  {name} [label=<<table border="1" cellborder="0" color="{colour}"><tr><td><b>{head}</b></td></tr>{rows}</table>>];')
-    for source, target, about in graph.edges(data=True):
-        ends = (f"{name}:m{port}" if port is not None else name for name, port in zip((source, target), about["ports"], strict=True))
-        colour = KINDS.get(about["kind"], OTHER)
-        style = ", style=dashed" if about["assumed"] else ""
-        tip = f", tooltip={_quoted(about['why'])}"
-        lines.append(f'  {" -> ".join(ends)} [label="{about["kind"]}", color="{colour}", fontcolor="{colour}"{tip}{style}];')
+    for source, target, attributes in graph.edges(data=True):
+        ends = (f"{name}:m{port}" if port is not None else name for name, port in zip((source, target), attributes["ports"], strict=True))
+        colour = KINDS.get(attributes["kind"], OTHER)
+        style = ", style=dashed" if attributes["assumed"] else ""
+        tip = f", tooltip={_quoted(attributes['why'])}"
+        lines.append(f'  {" -> ".join(ends)} [label="{attributes["kind"]}", color="{colour}", fontcolor="{colour}"{tip}{style}];')
     return "\n".join([*lines, "}"]) + "\n"
 
 

@@ -47,18 +47,18 @@ def explain(anomaly: Anomaly, history: History) -> str:
         lines += ["", "  The operations, by their number in the history:", "", *(f"  {line}" for line in listed(ops))]
         if len(anomaly.ops) > len(ops):
             lines.append(f"  … and {len(anomaly.ops) - len(ops)} more")
-    if story := anomaly.witness.get("story"):
+    if explanation := anomaly.witness.get("story"):
         lines += ["", "  The same in the words of the model:", ""]
-        lines += textwrap.wrap(str(story), WIDTH, initial_indent="    ", subsequent_indent="    ")
+        lines += textwrap.wrap(str(explanation), WIDTH, initial_indent="    ", subsequent_indent="    ")
     lines += _edges(anomaly.witness)
     lines += _states(anomaly.witness)
     if anomaly.rules_out:
         lines += ["", *_wrapped("  It rules out: ", anomaly.rules_out)]
-    for says in anomaly.rests_on:
-        lines += ["", *textwrap.wrap(f"It rests on a convention: {says}", WIDTH, initial_indent="  ", subsequent_indent="  ")]
+    for assumption in anomaly.rests_on:
+        lines += ["", *textwrap.wrap(f"It rests on a convention: {assumption}", WIDTH, initial_indent="  ", subsequent_indent="  ")]
     if anomaly.faults:
-        told = [down.text() for down in anomaly.all_down] + anomaly.faults
-        lines += ["", "  Faults that were active then, the likeliest causes first:", *(f"    {fault}" for fault in told)]
+        parts = [down.text() for down in anomaly.all_down] + anomaly.faults
+        lines += ["", "  Faults that were active then, the likeliest causes first:", *(f"    {fault}" for fault in parts)]
     if anomaly.wrote:
         lines += ["", "  What the nodes wrote to their logs then:", *(f"    {line}" for line in logged(anomaly))]
     return "\n".join(map(printable, lines))
@@ -88,27 +88,27 @@ def _ops(history: History, indices: Sequence[int]) -> list[Op]:
     quoted = [history.ops[index : index + 1][0] for index in indices if 0 <= index < len(history)]
     seen = {op.index for op in quoted}
     last: dict[int | str, int] = {}
-    alone: set[int] = set()
+    unpaired: set[int] = set()
     for op in sorted(quoted, key=lambda op: op.index):
         if op.type == INVOKE:
-            alone.add(op.index)
+            unpaired.add(op.index)
             last[op.process] = op.index
         elif op.process in last:
-            alone.discard(last[op.process])
-    return quoted + [op for op in _completions(history, alone) if op.index not in seen]
+            unpaired.discard(last[op.process])
+    return quoted + [op for op in _completions(history, unpaired) if op.index not in seen]
 
 
-def _completions(history: History, alone: set[int]) -> list[Op]:
+def _completions(history: History, unpaired: set[int]) -> list[Op]:
     """Return the completions of these invocations, where they exist. This scans the history once, up to the last of them."""
     open_: dict[int | str, int] = {}
     found: list[Op] = []
-    at = min(alone, default=len(history))
-    while alone and at < len(history):
+    at = min(unpaired, default=len(history))
+    while unpaired and at < len(history):
         for op in history.ops[at : at + BLOCK]:  # reads only as much of a large history as needed
-            if op.type == INVOKE and op.index in alone:
+            if op.type == INVOKE and op.index in unpaired:
                 open_[op.process] = op.index
             elif (begun := open_.pop(op.process, None)) is not None:
-                alone.discard(begun)
+                unpaired.discard(begun)
                 if op.type != INVOKE:
                     found.append(op)
         at += BLOCK
@@ -117,15 +117,15 @@ def _completions(history: History, alone: set[int]) -> list[Op]:
 
 def bars_of(ops: Sequence[Op]) -> list[Bar]:
     """Pair invocations with their completions, and return the bars in invocation order."""
-    place = {index: at for at, index in enumerate(sorted(op.index for op in ops))}
+    rank = {index: at for at, index in enumerate(sorted(op.index for op in ops))}
     open_: dict[int | str, Op] = {}
     bars: list[Bar] = []
     for op in sorted(ops, key=lambda op: op.index):
         if op.type == INVOKE:
             open_[op.process] = op
         elif (invoke := open_.pop(op.process, None)) is not None:
-            bars.append(Bar(invoke, op, place[invoke.index], place[op.index] if op.type in (OK, "fail") else None))
-    bars += [Bar(invoke, None, place[invoke.index], None) for invoke in open_.values()]
+            bars.append(Bar(invoke, op, rank[invoke.index], rank[op.index] if op.type in (OK, "fail") else None))
+    bars += [Bar(invoke, None, rank[invoke.index], None) for invoke in open_.values()]
     return sorted(bars, key=lambda bar: bar.begin)
 
 
@@ -135,11 +135,11 @@ def picture(bars: Sequence[Bar]) -> Iterable[str]:
     step = min(6.0, (BARS - 4) / max(1, last))
     labels = [label(bar) for bar in bars]
     width = min(52, max(map(len, labels)))
-    for bar, its in zip(bars, labels, strict=True):
+    for bar, bar_label in zip(bars, labels, strict=True):
         begin = round(bar.begin * step)
         end = round(bar.end * step) if bar.end is not None else round(last * step) + 2
         line = " " * begin + "├" + "─" * max(0, end - begin - 1) + ("┤" if bar.end is not None else "…")
-        yield f"{its[:width]:<{width}}  {line}"
+        yield f"{bar_label[:width]:<{width}}  {line}"
 
 
 def listed(ops: Iterable[Op]) -> Iterable[str]:
@@ -157,12 +157,12 @@ def _who(op: Op) -> str:
 
 
 def _what(bar: Bar) -> str:
-    asked, done = bar.invoke, bar.done
-    value = done.value if done is not None and done.value is not None else asked.value
+    invocation, done = bar.invoke, bar.done
+    value = done.value if done is not None and done.value is not None else invocation.value
     outcome = "" if done is not None and done.type == OK else " ?" if done is None or done.type != "fail" else " failed"
-    plain = asked.value is not None and not isinstance(asked.value, list | dict)
-    argument = f"{_short(asked.value, 16)} → " if plain and _short(value) != _short(asked.value) else ""
-    return f"{asked.f} {argument}{_short(value, 34)}{outcome}"
+    plain = invocation.value is not None and not isinstance(invocation.value, list | dict)
+    argument = f"{_short(invocation.value, 16)} → " if plain and _short(value) != _short(invocation.value) else ""
+    return f"{invocation.f} {argument}{_short(value, 34)}{outcome}"
 
 
 def _key(key: Any) -> str:
@@ -182,9 +182,9 @@ def _edges(witness: dict[str, Any]) -> list[str]:
         return []
     lines = ["", "  The cycle, edge by edge:", ""]
     for edge in edges:
-        told = textwrap.wrap(str(edge.get("why", "")), WIDTH - 26) or [""]
+        parts = textwrap.wrap(str(edge.get("why", "")), WIDTH - 26) or [""]
         arrow = f"{edge.get('from')} ─{edge.get('kind')}→ {edge.get('to')}"
-        lines += [f"    {arrow:<20} {told[0]}", *(" " * 25 + more for more in told[1:])]
+        lines += [f"    {arrow:<20} {parts[0]}", *(" " * 25 + more for more in parts[1:])]
     first = edges[0].get("from")
     return [*lines, f"    so {first} comes before itself."]
 
@@ -200,9 +200,9 @@ def _states(witness: dict[str, Any]) -> list[str]:
     if following := witness.get("next"):
         lines += ["", f"  Which of them could act next, before #{witness.get('stuck', '?')} returns:"]
         for one in following[:MOST]:
-            told = [f"where it {state}" for state in one.get("possible", [])[:4]]
+            parts = [f"where it {state}" for state in one.get("possible", [])[:4]]
             refused = [f"not where it {no['state']}: {no['why']}" for no in one.get("impossible", [])[:4]]
-            text = f"#{one['call']}: {'; '.join([*told, *refused]) or 'nowhere'}"
+            text = f"#{one['call']}: {'; '.join([*parts, *refused]) or 'nowhere'}"
             lines += textwrap.wrap(text, WIDTH, initial_indent="    ", subsequent_indent="      ")
     return lines
 

@@ -55,8 +55,8 @@ def name_of_run(plan: Plan) -> str:
 
 
 def _put(case: ElementTree.Element, kind: str, text: str, message: str = "", type_: str = "") -> None:
-    about = {"message": _text(message), "type": type_} if type_ else {}
-    ElementTree.SubElement(case, kind, about).text = _text(text)
+    attributes = {"message": _text(message), "type": type_} if type_ else {}
+    ElementTree.SubElement(case, kind, attributes).text = _text(text)
 
 
 def _text(text: str) -> str:

@@ -71,13 +71,13 @@ def labels(results: Results) -> list[tuple[str, str]]:
         parts = parts or [_bare_verdict(results)]
     notes = [note for note in results.notes if note.startswith(INCOMPLETE)]
     parts.append(("warning", "; ".join([*results.warnings, *notes, *failures])))
-    own = RUN_ID.search(results.path)  # a run's keys start with its id, which is noise here
-    told = [
-        (label, text if label == WROTE else named(text.replace(f"{own[1]}-", "") if own else text, results.nodes))
+    run_id = RUN_ID.search(results.path)  # a run's keys start with its id, which is noise here
+    renamed_parts = [
+        (label, text if label == WROTE else named(text.replace(f"{run_id[1]}-", "") if run_id else text, results.nodes))
         for label, text in parts
         if text
     ]
-    return [(label, printable(text)) for label, text in told]
+    return [(label, printable(text)) for label, text in renamed_parts]
 
 
 def _bare_verdict(results: Results) -> tuple[str, str]:
@@ -112,12 +112,14 @@ def _invalid(results: Results) -> Iterator[tuple[str, str]]:
     lost = lost_data(results)
     types = results.broken or sorted(results.counts) or sorted({anomaly.type for anomaly in results.anomalies})
     types = sorted(types, key=lambda type_: WORST.index(type_) if type_ in WORST else len(WORST))
-    ours = [type_ for type_ in types if type_ not in results.meanings]
-    told = [type_ for type_ in ours if lost and (type_ == "lost-write" or (_usual_kind(results, type_) or type_) == "stale-read")]
-    others = [type_ for type_ in types if type_ not in told]
-    said = [_found(results, type_) + _of_all(results, type_) for type_ in others[:1]] or [results.reason or "a checker rejected it"]
-    first, also = (lost, others) if lost else (said, others[1:])
-    names = f" ({', '.join(type_ if type_ == 'lost-write' else _name(results, type_) for type_ in told)})" if told else ""
+    builtin_types = [type_ for type_ in types if type_ not in results.meanings]
+    covered_types = [
+        type_ for type_ in builtin_types if lost and (type_ == "lost-write" or (_usual_kind(results, type_) or type_) == "stale-read")
+    ]
+    others = [type_ for type_ in types if type_ not in covered_types]
+    phrases = [_found(results, type_) + _of_all(results, type_) for type_ in others[:1]] or [results.reason or "a checker rejected it"]
+    first, also = (lost, others) if lost else (phrases, others[1:])
+    names = f" ({', '.join(type_ if type_ == 'lost-write' else _name(results, type_) for type_ in covered_types)})" if covered_types else ""
     yield "INVALID", f"{results.path}: {'; '.join(first[:SENTENCES])}{names}"
     if not any(one.on_no_node or one.on_some_nodes for one in results.at_end):
         yield "at the end", "; ".join(whole(results.at_end)).replace(" at the end", "")
@@ -159,10 +161,10 @@ def _tested(results: Results) -> str:
 
 def _example(results: Results, worst: str) -> Anomaly:
     """Return the violation whose time the summary reports, or else one of the worst type."""
-    its, violations = results.example, [each for each in results.anomalies if not each.allowed]
-    if its is None or needs_none(its):
+    timed_example, violations = results.example, [each for each in results.anomalies if not each.allowed]
+    if timed_example is None or needs_none(timed_example):
         return next((each for each in violations if each.type == worst), results.anomalies[0])
-    same = (each for each in violations if (each.type, each.kind, each.key) == (its.type, its.kind, its.key))
+    same = (each for each in violations if (each.type, each.kind, each.key) == (timed_example.type, timed_example.kind, timed_example.key))
     return next(same, results.anomalies[0])
 
 
@@ -176,10 +178,10 @@ def _found(results: Results, type_: str) -> str:
     kind = _usual_kind(results, type_)
     alike = [anomaly for anomaly in results.anomalies if anomaly.type == type_ and kind in (None, anomaly.kind)]
     usual = min(alike, key=lambda anomaly: bool(anomaly.failed), default=Anomaly(type_, "", kind=kind))
-    said, name = describe_anomaly(usual, results.meanings), _name(results, type_)
-    if not said and type_ in results.meanings:
-        said = textwrap.shorten(usual.message, WIDTH, placeholder=" …")
-    return f"{said} ({name})" if said else name
+    phrases, name = describe_anomaly(usual, results.meanings), _name(results, type_)
+    if not phrases and type_ in results.meanings:
+        phrases = textwrap.shorten(usual.message, WIDTH, placeholder=" …")
+    return f"{phrases} ({name})" if phrases else name
 
 
 def _of_all(results: Results, type_: str) -> str:
@@ -219,18 +221,18 @@ def _in_short(anomaly: Anomaly, as_written: bool = False) -> str:
 def _left(results: Results) -> str:
     """Describe what the run could not restore."""
     damaged = results.coverage.get("damaged")
-    said = [textwrap.shorten(f"{STAY}: {in_words(damaged)}", 2 * WIDTH, placeholder=" … (all are in report.md)")] if damaged else []
+    phrases = [textwrap.shorten(f"{STAY}: {in_words(damaged)}", 2 * WIDTH, placeholder=" … (all are in report.md)")] if damaged else []
     if moved := results.coverage.get("primary_moved"):
-        said.append(f"the primary is {some(moved['now'])} now, and was {some(moved['before'])}: a failover stays when its fault is over")
-    return "; ".join([*results.left_behind, *said])
+        phrases.append(f"the primary is {some(moved['now'])} now, and was {some(moved['before'])}: a failover stays when its fault is over")
+    return "; ".join([*results.left_behind, *phrases])
 
 
 def _valid(results: Results) -> Iterator[tuple[str, str]]:
     ops = (results.checkers.get("stats", {}).get("facts") or {}).get("ops", 0)
     rules = f"the rule{'s' if len(results.rules) > 1 else ''} {some(results.rules)}" if results.rules else "what was promised"
-    said = [f"no violation of {results.expected or rules} was found" + (f" in {counted(ops, 'operation')}" if ops else "")]
-    said += [results.reason] if results.reason else []
-    yield "VALID", f"{results.path}: {'; '.join([*said, *whole(results.at_end), *lost_data(results)])}"
+    phrases = [f"no violation of {results.expected or rules} was found" + (f" in {counted(ops, 'operation')}" if ops else "")]
+    phrases += [results.reason] if results.reason else []
+    yield "VALID", f"{results.path}: {'; '.join([*phrases, *whole(results.at_end), *lost_data(results)])}"
     yield from _tried(results)
 
 
@@ -242,11 +244,11 @@ def _unknown(results: Results) -> Iterator[tuple[str, str]]:
 def _tried(results: Results) -> Iterator[tuple[str, str]]:
     """Yield the parts about the faults that a run was exposed to, and what they missed."""
     faults: dict[str, Any] = results.coverage.get("faults") or {}
-    made = [f"{kind} ×{facts['exercised']}" for kind, facts in faults.items() if facts["possible"] and facts["exercised"]]
-    said = ", ".join(made) + (f" within {seconds:g} s" if (seconds := results.tested.get("seconds")) else "")
+    injected = [f"{kind} ×{facts['exercised']}" for kind, facts in faults.items() if facts["possible"] and facts["exercised"]]
+    phrases = ", ".join(injected) + (f" within {seconds:g} s" if (seconds := results.tested.get("seconds")) else "")
     moved = (results.coverage.get("power") or {}).get("primary_changes")
-    said += f"; the primary changed {times(moved)}" if moved else ""
-    yield "tried", f"{said}; no other kind of fault" if made else "normal operation; no fault" if results.coverage else ""
+    phrases += f"; the primary changed {times(moved)}" if moved else ""
+    yield "tried", f"{phrases}; no other kind of fault" if injected else "normal operation; no fault" if results.coverage else ""
     yield "tested", _tested(results)
     missed = [
         (kind, facts["why"] or ("no effect was measured" if facts["in_place"] else "never in place"))

@@ -88,16 +88,16 @@ def _anomaly(anomaly: Anomaly) -> Iterable[str]:
     if anomaly.ops:
         shown = ", ".join(f"#{index}" for index in anomaly.ops[:12]) + (", …" if len(anomaly.ops) > 12 else "")
         yield f"    ops: {shown}"
-    if told := [*(down.text() for down in anomaly.all_down[:FAULTS]), *anomaly.faults[:FAULTS]]:
-        told += [f"and {more} more"] if (more := len(anomaly.faults) - FAULTS) > 0 else []
-        yield from textwrap.wrap(f"active then: {'; '.join(told)}", WIDTH, initial_indent="    ", subsequent_indent="    ")
+    if entries := [*(down.text() for down in anomaly.all_down[:FAULTS]), *anomaly.faults[:FAULTS]]:
+        entries += [f"and {more} more"] if (more := len(anomaly.faults) - FAULTS) > 0 else []
+        yield from textwrap.wrap(f"active then: {'; '.join(entries)}", WIDTH, initial_indent="    ", subsequent_indent="    ")
     yield from (f"    {line}" for line in logged(anomaly))
 
 
 def _conventions(results: Results) -> Iterable[str]:
     """Yield each assumption that an anomaly depends on, once."""
-    for says in dict.fromkeys(says for anomaly in results.anomalies for says in anomaly.rests_on):
-        yield from textwrap.wrap(f"convention: {says}", WIDTH, initial_indent="  ", subsequent_indent="    ")
+    for assumption in dict.fromkeys(assumption for anomaly in results.anomalies for assumption in anomaly.rests_on):
+        yield from textwrap.wrap(f"convention: {assumption}", WIDTH, initial_indent="  ", subsequent_indent="    ")
 
 
 def _models(results: Results) -> Iterable[str]:
@@ -211,9 +211,9 @@ def _anomaly_section(results: Results) -> Iterator[str]:
 
 def _event_section(events: Sequence[dict[str, Any]], results: Results) -> list[str]:
     shown = [event for event in events if event["event"] not in ("phase", "lag", "offset")]
-    told = ((event, _fields(event)) for event in shown[:200])
-    told = ((event, fields if event["event"] == "nodes" else named(fields, results.nodes)) for event, fields in told)
-    return ["", "## Events", "", *block(f"{event['time'] / 1e9:7.2f} s  {event['event']}  {fields}" for event, fields in told)]
+    entries = ((event, _fields(event)) for event in shown[:200])
+    entries = ((event, fields if event["event"] == "nodes" else named(fields, results.nodes)) for event, fields in entries)
+    return ["", "## Events", "", *block(f"{event['time'] / 1e9:7.2f} s  {event['event']}  {fields}" for event, fields in entries)]
 
 
 def _lag(event: dict[str, Any]) -> str:

@@ -46,8 +46,8 @@ class ClientWorker:
         self.workload, self.open_client, self.node, self.blocking, self.runs = workload, open_client, node, blocking, runs
         self.read_only = workload.read_only
         self.client: Any = None
-        self.at = node  # the node that the client is connected to
-        self.wait_s = 0.0
+        self.connected_node = node  # the node that the client is connected to
+        self.backoff_s = 0.0
         self.not_before = 0.0
         self.lock = threading.Lock()  # protects `client` and the next two: a blocking call runs in its own thread
         self.generation = 0  # incremented by `retire`
@@ -62,7 +62,7 @@ class ClientWorker:
     async def _invoke(self, op: Op, generation: int) -> Op:
         node, client = op.node or self.node, self.client
         self.runs(node)
-        if client is None or self.at != node:
+        if client is None or self.connected_node != node:
             client = None
             try:
                 self._begin_open(generation)
@@ -75,9 +75,9 @@ class ClientWorker:
                 self._close_soon(client)
                 raise
             except Exception as error:
-                return self._no_client(op, error, client, generation)
-            if not self._opened(client, node, generation):
-                return self._ended(op, FAIL, "no-client: given up")
+                return self._handle_open_error(op, error, client, generation)
+            if not self._adopt_client(client, node, generation):
+                return self._make_completion(op, FAIL, "no-client: given up")
         try:
             if type(client).__module__.startswith(SHIPPED):
                 answer = self.workload.apply(client, op)
@@ -88,16 +88,16 @@ class ClientWorker:
         except asyncio.CancelledError:
             raise
         except Exception as error:  # the client's error table classifies it
-            return self._failed(op, error, client, generation)
+            return self._handle_error(op, error, client, generation)
         finally:
             if self.generation == generation:  # the client stays open, so its tasks may keep running
                 self.started = set()
-        return self._completed(op, answer)
+        return self._handle_result(op, answer)
 
     def _invoke_blocking(self, op: Op, generation: int) -> Op:
         node, client = op.node or self.node, self.client
         self.runs(node)
-        if client is None or self.at != node:
+        if client is None or self.connected_node != node:
             client = None
             try:
                 self._begin_open(generation)
@@ -105,14 +105,14 @@ class ClientWorker:
                 client = self.open_client(node)
                 client.open()
             except Exception as error:
-                return self._no_client(op, error, client, generation)
-            if not self._opened(client, node, generation):
-                return self._ended(op, FAIL, "no-client: given up")
+                return self._handle_open_error(op, error, client, generation)
+            if not self._adopt_client(client, node, generation):
+                return self._make_completion(op, FAIL, "no-client: given up")
         try:
             answer = self.workload.apply(client, op)
         except Exception as error:
-            return self._failed(op, error, client, generation)
-        return self._completed(op, answer)
+            return self._handle_error(op, error, client, generation)
+        return self._handle_result(op, answer)
 
     def _begin_open(self, generation: int) -> None:
         with self.lock:
@@ -122,28 +122,28 @@ class ClientWorker:
             client, self.client = self.client, None
         self._close_soon(client)
 
-    def _opened(self, client: Any, node: str, generation: int) -> bool:
+    def _adopt_client(self, client: Any, node: str, generation: int) -> bool:
         """Store the newly opened client. Return False if the call was abandoned meanwhile, and so must not send anything."""
         with self.lock:
             if self.generation == generation:
-                self.client, self.at, self.wait_s, self.not_before, self.opening = client, node, 0.0, 0.0, False
+                self.client, self.connected_node, self.backoff_s, self.not_before, self.opening = client, node, 0.0, 0.0, False
                 return True
         self._close_soon(client)
         return False
 
-    def _no_client(self, op: Op, error: BaseException, client: Any, generation: int) -> Op:
+    def _handle_open_error(self, op: Op, error: BaseException, client: Any, generation: int) -> Op:
         self._close_soon(client)
         with self.lock:
             if self.generation == generation:
                 self.opening = False
                 self._back_off()
-        return self._ended(op, FAIL, f"no-client: {short(error)}")
+        return self._make_completion(op, FAIL, f"no-client: {short(error)}")
 
     def _back_off(self) -> None:
-        self.wait_s = min(BACK_OFF_MAX_S, self.wait_s * 2 or BACK_OFF_S)
-        self.not_before = time.monotonic() + self.wait_s
+        self.backoff_s = min(BACK_OFF_MAX_S, self.backoff_s * 2 or BACK_OFF_S)
+        self.not_before = time.monotonic() + self.backoff_s
 
-    def _failed(self, op: Op, error: BaseException, client: Any, generation: int) -> Op:
+    def _handle_error(self, op: Op, error: BaseException, client: Any, generation: int) -> Op:
         table = getattr(client, "errors", None)
         definite = table.definite if table is not None else ()
         certain = isinstance(error, Definite) or (not isinstance(error, Indefinite) and isinstance(error, definite))
@@ -151,16 +151,16 @@ class ClientWorker:
             self.retire()  # the state of the connection is unknown, so it is not used again
             if isinstance(error, ConnectionRefusedError):
                 self._back_off()
-        return self._ended(op, FAIL if certain or op.f in self.read_only else INFO, short(error))
+        return self._make_completion(op, FAIL if certain or op.f in self.read_only else INFO, short(error))
 
-    def _completed(self, op: Op, answer: Any) -> Op:
+    def _handle_result(self, op: Op, answer: Any) -> Op:
         ext = op.ext
         if isinstance(answer, Result):
             answer, ext = answer
         done = self.workload.complete(op, answer)
         return Op(-1, 0, op.process, done.type, op.f, done.value, done.error, op.node, done.ext if done.ext is not None else ext)
 
-    def _ended(self, op: Op, type_: str, error: str) -> Op:
+    def _make_completion(self, op: Op, type_: str, error: str) -> Op:
         return Op(-1, 0, op.process, type_, op.f, op.value, error, op.node, op.ext)
 
     def retire(self) -> bool:

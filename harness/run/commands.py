@@ -24,18 +24,18 @@ def name_commands(setup: Setup, allowed: bool) -> None:
     shown = "\n".join(line for command in commands for line in _told(command, secrets_of(setup.target)))
     print(f"the schedule runs commands, and nothing undoes them:\n{shown}", file=sys.stderr, flush=True)
     if any(MASK_IN_COMMAND in command["run"] for command in commands):
-        seen = f"a command of {setup.plan.schedule} was stored without its password"
-        raise UsageError(seen, "nothing was started", "give the original schedule: --schedule FILE")
+        message = f"a command of {setup.plan.schedule} was stored without its password"
+        raise UsageError(message, "nothing was started", "give the original schedule: --schedule FILE")
     if not allowed:
-        seen = "the schedule of a replay may be somebody else's, so its commands are not run"
-        raise UsageError(seen, "nothing was started", "read them; if they may run here, add --allow-commands")
+        message = "the schedule of a replay may be somebody else's, so its commands are not run"
+        raise UsageError(message, "nothing was started", "read them; if they may run here, add --allow-commands")
 
 
 def _told(command: Mapping[str, Any], secrets: list[str]) -> Iterator[str]:
     """Yield lines that describe a command, where it runs, and what it leaves behind."""
-    called = f" ({command['name']})" if command["name"] else ""
+    name_suffix = f" ({command['name']})" if command["name"] else ""
     where = "in" if command["where"] == "node" else "on this machine, for"
-    yield f"  line {command['line']}{called}, {where} {as_text(command['target'])}: {_in_one_line(command['run'])}"
+    yield f"  line {command['line']}{name_suffix}, {where} {as_text(command['target'])}: {_in_one_line(command['run'])}"
     yield f"    leaves: {_in_one_line(command['leaves']) or 'not said (leaves = ...)'}"
     if any(secret in command["run"] for secret in secrets):
         yield "    a password is written in it, so a replay needs this file again: better read it from a file or the environment"

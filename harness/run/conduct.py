@@ -93,8 +93,8 @@ class _Conductor:
         code = 0
         failed: SetupError | None = None
         try:
-            async with self.view.shown():
-                await self._phases()
+            async with self.view.display():
+                await self._run_phases()
             if self.plan.keep and not self.interrupted and getattr(self.cluster, "holds", False):
                 await self._hold()
         except LostError as error:
@@ -105,9 +105,9 @@ class _Conductor:
             failed = in_their_names(error, self.view.names)
             raise
         finally:
-            became = await self._down()
+            outcome = await self._tear_down()
             if failed is not None and self.came_up:  # the message must say what happened to the cluster, not what was planned
-                failed.left = "; ".join(words for words in (failed.left, became) if words)
+                failed.left = "; ".join(words for words in (failed.left, outcome) if words)
         return EXIT_INTERRUPTED if self.interrupted else code
 
     async def _hold(self) -> None:
@@ -137,65 +137,73 @@ class _Conductor:
         self.view.say("interrupted: healing, final reads, then the verdict on what was recorded; interrupt again to stop at once")
         self.stop.set()
 
-    async def _phases(self) -> None:
+    async def _run_phases(self) -> None:
         from splitbrain.harness.run.drive import Drive
 
         plan = self.plan
         self.events.phase("cluster-up")
         if (slowdown := measure_slowdown()) >= 2:
             self.view.say(f"this machine is busy: limits for starts and helpers are now {slowdown:g} times as long")
-        await self._within(UP_LIMIT_S, self.cluster.up(), "the cluster did not come up")
+        await self._run_with_deadline(UP_LIMIT_S, self.cluster.up(), "the cluster did not come up")
         self.came_up = True
         names, roles = self.running.names, self.running.roles
         serving = serving_nodes(self.target, self.cluster)
         if not serving:
-            seen = f"no node here is one that clients of {self.target.name} talk to: {', '.join(sorted(set(roles.values())))}"
-            raise SetupError(seen, "nothing was run", "its `serves` says which do; attached containers have their service's name as role")
+            message = f"no node here is one that clients of {self.target.name} talk to: {', '.join(sorted(set(roles.values())))}"
+            raise SetupError(
+                message, "nothing was run", "its `serves` says which do; attached containers have their service's name as role"
+            )
         self.events.emit("nodes", {"nodes": names, "roles": roles, "labels": _labels(self.cluster.nodes), "serving": serving})
-        if beside := apart(self.cluster):
-            self.events.emit("apart", {"nodes": dict(beside)})
+        if without_clients := apart(self.cluster):
+            self.events.emit("apart", {"nodes": dict(without_clients)})
             self.view.say(
-                f"no client talks to {in_short(beside.items())}; they are partitioned too, but chosen only if a node connects to them"
+                f"no client talks to {in_short(without_clients.items())}; they are partitioned too, but chosen only if a node connects to them"
             )
         self.events.emit("cluster", self.cluster.describe())
         self.events.phase("target-up")
         if not plan.attach:
-            await self._within(UP_LIMIT_S, self.cluster.start(names), "the services did not start")
+            await self._run_with_deadline(UP_LIMIT_S, self.cluster.start(names), "the services did not start")
         else:
             await self._preflight()
         ready_s = float(self.target.opt["ready_timeout"]) * MAX_SLOWDOWN + 10  # a backstop: await_ready has the real limit
-        await self._within(ready_s, await_ready(self.target, self.cluster, self.access, self.folder), "the nodes did not become ready")
-        await self._versions(serving)
-        await self._within(UP_LIMIT_S, update_promise(self.setup, self.access(serving[0]), self.events.emit), "the settings were not read")
+        await self._run_with_deadline(
+            ready_s, await_ready(self.target, self.cluster, self.access, self.folder), "the nodes did not become ready"
+        )
+        await self._record_versions(serving)
+        await self._run_with_deadline(
+            UP_LIMIT_S, update_promise(self.setup, self.access(serving[0]), self.events.emit), "the settings were not read"
+        )
         workload = self.setup.make_workload(serving, self.run_id)
         self.events.emit("clients", {"threads": workload.context.concurrency, "rate": plan.rate, "op_timeout_s": plan.op_timeout})
         if plan.steps:
-            await self._directed(serving, workload)
+            await self._run_directed(serving, workload)
             return
         drive = Drive(self.setup, self.running, workload, self.events, self.view, self.folder, self.stop)
-        watching = asyncio.create_task(watch_clocks(self.cluster.plane, names, self.events.emit))
+        clock_task = asyncio.create_task(watch_clocks(self.cluster.plane, names, self.events.emit))
         try:
-            await drive.run(self._recovered)
+            await drive.run(self._await_recovery)
         finally:
-            watching.cancel()
-        await self._figures()
+            clock_task.cancel()
+        await self._record_metrics()
 
     async def _preflight(self) -> None:
         """Let the target refuse an attached system, or warn, before anything is written."""
         try:
-            warnings = await self._within(UP_LIMIT_S, asked(self.target.preflight, own_site(self.cluster)), "the system did not answer")
+            warnings = await self._run_with_deadline(
+                UP_LIMIT_S, asked(self.target.preflight, own_site(self.cluster)), "the system did not answer"
+            )
         except UsageError:
-            self._tell_cluster("needs_tidying", False)  # if the login was refused, cleaning up would fail too
+            self._set_cluster_attribute("needs_tidying", False)  # if the login was refused, cleaning up would fail too
             raise
         for warning in warnings:
             self.events.emit("warning", {"says": warning})
 
-    def _tell_cluster(self, name: str, value: Any) -> None:
+    def _set_cluster_attribute(self, name: str, value: Any) -> None:
         """Set an attribute of the cluster, if it has it. Only clusters that attach to a running system do."""
         if hasattr(self.cluster, name):
             setattr(self.cluster, name, value)
 
-    async def _directed(self, names: Sequence[str], workload: Workload) -> None:
+    async def _run_directed(self, names: Sequence[str], workload: Workload) -> None:
         from splitbrain.harness.run.directing import Directing
 
         def client(node: str) -> Any:
@@ -204,7 +212,7 @@ class _Conductor:
         steps = read_steps(self.plan.steps, names)
         await Directing(steps, names, workload, client, self.events, self.folder, self.view.on_op).run(self.stop)
 
-    async def _figures(self) -> None:
+    async def _record_metrics(self) -> None:
         """Record each node's metrics as an event, skipping nodes that do not answer."""
         if type(self.target).figures is Target.figures:
             return
@@ -213,37 +221,37 @@ class _Conductor:
                 found = await asyncio.wait_for(asked(self.target.figures, self.access(node.name)), stretch(FIGURES_LIMIT_S))
                 self.events.emit("figures", {"node": node.name, "figures": dict(found)})
 
-    async def _versions(self, names: Sequence[str]) -> None:
+    async def _record_versions(self, names: Sequence[str]) -> None:
         """Record the version that each node reports, skipping nodes that do not answer."""
         if type(self.target).version is Target.version:
             return
-        found = await asyncio.gather(*(self._version(name) for name in names))
+        found = await asyncio.gather(*(self._query_version(name) for name in names))
         self.events.emit("versions", {"nodes": {name: version for name, version in zip(names, found, strict=True) if version}})
 
-    async def _version(self, node: str) -> str:
+    async def _query_version(self, node: str) -> str:
         with contextlib.suppress(Exception):  # only for the report, not for the verdict
             return str(await asyncio.wait_for(asked(self.target.version, self.access(node)), stretch(FIGURES_LIMIT_S)))
         return ""
 
-    async def _recovered(self) -> list[dict[str, Any]]:
+    async def _await_recovery(self) -> list[dict[str, Any]]:
         lost = await recovered(self.target, self.cluster, self.access, self.events, self.folder / "logs")
         self.not_recovered = [each["node"] for each in lost]
         return lost
 
-    async def _note_who_serves(self) -> None:
+    async def _record_serving_nodes(self) -> None:
         """Tell an attached cluster which nodes are serving now, so that it can report those that the run leaves down."""
         if self.plan.attach and self.not_recovered is not None:
             down = self.not_recovered
             with contextlib.suppress(Exception):  # the target's code may fail; then the earlier answer stands
                 down = await find_still_down(self.target, self.cluster, self.access, down)
-            self._tell_cluster("serves", {node.name: node.name not in down for node in own_site(self.cluster).nodes})
+            self._set_cluster_attribute("serves", {node.name: node.name not in down for node in own_site(self.cluster).nodes})
 
     def access(self, node: str) -> Access:
         """Return the `Access` that this run's clients get for a node."""
         found = next(n for n in self.cluster.nodes if n.name == node)
         return Access(found, own_site(self.cluster), self.target.opt, self.plan.op_timeout)
 
-    async def _within(self, limit_s: float, step: Awaitable[T], seen: str) -> T:
+    async def _run_with_deadline(self, limit_s: float, step: Awaitable[T], message: str) -> T:
         """Await a step. On timeout raise SetupError, starting with `message`; on an interruption raise KeyboardInterrupt."""
         task = asyncio.ensure_future(step)
         stopped = asyncio.ensure_future(self.stop.wait())
@@ -258,35 +266,37 @@ class _Conductor:
         if self.interrupted:
             raise KeyboardInterrupt
         raise SetupError(
-            f"{seen} within {deadline.limit_s:g} s", f"nothing was run; logs are in {self.folder / 'logs'}", "read them; splitbrain doctor"
+            f"{message} within {deadline.limit_s:g} s",
+            f"nothing was run; logs are in {self.folder / 'logs'}",
+            "read them; splitbrain doctor",
         )
 
-    async def _down(self) -> str:
+    async def _tear_down(self) -> str:
         """Take the cluster down, and return a description of what happened to it."""
         self.events.phase("down")
         keep = self.plan.keep and not self.interrupted
-        theirs = bool(self.plan.attach)
-        became = "the containers that the run attached to stay as they were" if theirs else "the cluster is removed"
-        if keep and not theirs and not getattr(self.cluster, "holds", False):
-            became = "the cluster stays up, as --keep asks"
-        await self._note_who_serves()
+        is_attached = bool(self.plan.attach)
+        outcome = "the containers that the run attached to stay as they were" if is_attached else "the cluster is removed"
+        if keep and not is_attached and not getattr(self.cluster, "holds", False):
+            outcome = "the cluster stays up, as --keep asks"
+        await self._record_serving_nodes()
         deadline = Deadline(DOWN_LIMIT_S)
         try:
             await deadline.run(self.cluster.down(keep))
         except TimeoutError:
-            what = "what the run had made was not removed" if theirs else "the cluster was not removed"
-            became = f"{what} within {deadline.limit_s:g} s"
-            self.events.emit("not-removed", {"says": became})
-            self.events.emit("left-behind", {"says": f"{became}; run `splitbrain heal`"})
-            print(f"{became}.\nWay out: splitbrain heal", file=sys.stderr, flush=True)
+            what = "what the run had made was not removed" if is_attached else "the cluster was not removed"
+            outcome = f"{what} within {deadline.limit_s:g} s"
+            self.events.emit("not-removed", {"says": outcome})
+            self.events.emit("left-behind", {"says": f"{outcome}; run `splitbrain heal`"})
+            print(f"{outcome}.\nWay out: splitbrain heal", file=sys.stderr, flush=True)
         except SetupError as error:
-            became = "see above for what is left"
+            outcome = "see above for what is left"
             self.events.emit("not-removed", {"says": str(error)})
             self.events.emit("left-behind", {"says": f"{error.seen}; run `splitbrain heal`"})
             print(error, file=sys.stderr, flush=True)
         self.events.phase("end")
         left = [str(event["says"]) for event in self.events.seen if event["event"] == "left-behind" and "node" in event]
-        return "; ".join(left) or became
+        return "; ".join(left) or outcome
 
 
 def _list_effects(setup: Setup) -> frozenset[str]:

@@ -32,7 +32,7 @@ class _Client:
 
     def __init__(self, process: int, worker: ClientWorker) -> None:
         self.process, self.worker, self.node = process, worker, worker.node
-        self.began: Op | None = None  # its last request
+        self.invocation: Op | None = None  # its last request
         self.call: asyncio.Task[Op] | None = None  # the task of that request, until it is answered
         self.requests: list[int] = []
         self.number = 0  # the number of that request; 0: none was sent
@@ -53,13 +53,13 @@ class Directing:
     ) -> None:
         self.steps, self.nodes, self.workload, self.open_client = steps, list(nodes), workload, open_client
         self.events, self.folder, self.observe = events, folder, observe
-        self.directors: dict[str, Any] = {}
-        self.came = dict.fromkeys(nodes, 0)  # number of client requests that each node received
+        self.control_clients: dict[str, Any] = {}
+        self.requests_received = dict.fromkeys(nodes, 0)  # number of client requests that each node received
         calls = {step.client: step.node for step in reversed(steps) if isinstance(step, Call)}
         names = dict.fromkeys(step.client for step in steps if isinstance(step, Call))
         self.clients = {name: _Client(i, ClientWorker(workload, open_client, calls[name])) for i, name in enumerate(names)}
         self.held: list[str] = []
-        self.away: set[str] = set()
+        self.isolated: set[str] = set()
 
     async def run(self, stop: asyncio.Event) -> None:
         """Execute all steps. Raise SetupError if a node does not follow them."""
@@ -68,54 +68,58 @@ class Directing:
         self.events.phase("steps")
         try:
             for node in self.nodes:
-                self.directors[node] = self.open_client(node)
-                await self.directors[node].open()
+                self.control_clients[node] = self.open_client(node)
+                await self.control_clients[node].open()
             for number, step in enumerate(self.steps, 1):
                 if stop.is_set():
                     break
-                says = await self._do(step)
-                self.events.emit("step", {"number": number, "action": step.action, "do": name_of(step), "done": not says, "says": says})
+                problem = await self._execute(step)
+                self.events.emit(
+                    "step", {"number": number, "action": step.action, "do": name_of(step), "done": not problem, "says": problem}
+                )
         except (OSError, EOFError, Definite, Indefinite) as error:  # a timeout is an OSError
-            seen = f"the nodes did not follow the steps: {str(error) or type(error).__name__}"
+            message = f"the nodes did not follow the steps: {str(error) or type(error).__name__}"
             raise SetupError(
-                seen, f"the steps before are recorded in {self.folder}", "read the nodes' logs there; quorum_store needs -o directed=true"
+                message,
+                f"the steps before are recorded in {self.folder}",
+                "read the nodes' logs there; quorum_store needs -o directed=true",
             ) from error
         finally:
             for client in self.clients.values():
                 if client.call is not None:
                     client.call.cancel()
                 await client.worker.close()
-            for director in self.directors.values():
+            for director in self.control_clients.values():
                 await director.close()
             self.journal.close()
 
-    async def _do(self, step: Step) -> str:
+    async def _execute(self, step: Step) -> str:
         """Execute a step and wait for its effects. Return why it was impossible, or ""."""
-        says = ""
+        problem = ""
         match step:
             case Call():
-                says = await self._call(step)
+                problem = await self._call(step)
             case Deliver():
-                says = await self._deliver(step)
+                problem = await self._deliver(step)
             case Answered():
-                says = f"{step.client}'s request is not answered" if self.clients[step.client].call is not None else ""
+                problem = f"{step.client}'s request is not answered" if self.clients[step.client].call is not None else ""
             case GiveUp():
                 self._give_up(self.clients[step.client])
             case Round():
                 reach = self.nodes if step.reach is None else step.reach
-                counted = await self.directors[step.node].direct("round", what=step.what, reach=reach)
-                says = f"{step.node} counted no {step.counts}" if step.counts and not counted.get(step.counts) else ""
+                counted = await self.control_clients[step.node].direct("round", what=step.what, reach=reach)
+                problem = f"{step.node} counted no {step.counts}" if step.counts and not counted.get(step.counts) else ""
             case Advance():
                 for node in self.nodes if step.nodes is None else step.nodes:
-                    await self.directors[node].direct("advance", seconds=step.seconds)
+                    await self.control_clients[node].direct("advance", seconds=step.seconds)
             case Hold() | Away() | Back() | Final():
-                await self._rule(step)
+                await self._update_delivery_rules(step)
         await self._settle()
         if isinstance(step, Final):
             for client in self.clients.values():
-                await self._ended(client)
+                await self._await_answer(client)
             self.events.phase("final")
-        return says
+        return problem
 
     async def _call(self, step: Call) -> str:
         client = self.clients[step.client]
@@ -127,62 +131,62 @@ class Directing:
         value = {"value": None, **step.value} if isinstance(step.value, dict) else step.value
         op = Op(-1, self.events.now(), client.process, INVOKE, step.f, value, None, step.node)
         self._record(op)
-        client.began, client.call, client.number = op, asyncio.ensure_future(client.worker.invoke(op)), 0
+        client.invocation, client.call, client.number = op, asyncio.ensure_future(client.worker.invoke(op)), 0
         while not client.number:
             # Check this before asking the node: a client may answer by itself, or have no connection, and send nothing
-            over = client.call.done()
-            came = (await self.directors[step.node].direct("settle"))["came"]
-            if came > self.came[step.node]:
-                self.came[step.node] = client.number = came
-                client.requests.append(came)
-            elif over:
+            is_done = client.call.done()
+            received = (await self.control_clients[step.node].direct("settle"))["came"]
+            if received > self.requests_received[step.node]:
+                self.requests_received[step.node] = client.number = received
+                client.requests.append(received)
+            elif is_done:
                 break
         return ""
 
     async def _deliver(self, step: Deliver) -> str:
         client = self.clients[step.client]
-        meant = {"requests": client.requests, "kind": step.op, **({"to": step.to} if step.to else {})}
-        meant.update({} if step.value is msgspec.UNSET else {"value": step.value})
-        sent = await self.directors[client.node].direct("deliver", **meant)
+        selector = {"requests": client.requests, "kind": step.op, **({"to": step.to} if step.to else {})}
+        selector.update({} if step.value is msgspec.UNSET else {"value": step.value})
+        sent = await self.control_clients[client.node].direct("deliver", **selector)
         return "" if sent else f"{step.client} has no open {step.op}{f' to {step.to}' if step.to else ''}"
 
     def _give_up(self, client: _Client) -> None:
         """Stop waiting for the answer: a read fails, any other op has an unknown outcome."""
-        began = client.began
-        if client.call is None or began is None:
+        invocation = client.invocation
+        if client.call is None or invocation is None:
             return
         client.call.cancel()
         client.call = None
         client.worker.retire()
-        kind = FAIL if began.f in self.workload.read_only else INFO
-        self._record(Op(-1, self.events.now(), client.process, kind, began.f, began.value, "given up", began.node))
+        kind = FAIL if invocation.f in self.workload.read_only else INFO
+        self._record(Op(-1, self.events.now(), client.process, kind, invocation.f, invocation.value, "given up", invocation.node))
         if kind == INFO:
             client.process += len(self.clients)
 
-    async def _rule(self, step: Hold | Away | Back | Final) -> None:
+    async def _update_delivery_rules(self, step: Hold | Away | Back | Final) -> None:
         """Update which message types are held and which nodes are isolated, and send that to all nodes."""
         match step:
             case Hold():
                 self.held = step.ops
             case Away():
-                self.away |= set(step.nodes)
+                self.isolated |= set(step.nodes)
             case Back():
-                self.away -= set(step.nodes)
+                self.isolated -= set(step.nodes)
             case Final():
-                self.held, self.away = [], set()
-        for node, director in self.directors.items():
+                self.held, self.isolated = [], set()
+        for node, director in self.control_clients.items():
             others = [name for name in self.nodes if name != node]
-            await director.direct("hold", ops=self.held, away=others if node in self.away else sorted(self.away))
+            await director.direct("hold", ops=self.held, away=others if node in self.isolated else sorted(self.isolated))
 
     async def _settle(self) -> None:
         """Wait until every node is idle, and record the answers that they sent."""
-        for node, director in self.directors.items():
+        for node, director in self.control_clients.items():
             unanswered = (await director.direct("settle"))["unanswered"]
             for client in self.clients.values():
                 if client.node == node and client.number not in unanswered:
-                    await self._ended(client)
+                    await self._await_answer(client)
 
-    async def _ended(self, client: _Client) -> None:
+    async def _await_answer(self, client: _Client) -> None:
         """Wait for the client's answer and record it."""
         if client.call is None:
             return

@@ -82,11 +82,11 @@ class Drive:
         self.fixed_load: bool = getattr(self.target, "fixed_load", False)  # the load is the user's choice, and ends at the time limit
         self.conditions = workload.conditions()
         self.backends: list[str] = []  # nodes without clients that the clients' nodes connect to
-        self.over = asyncio.Event()  # set to end the load, after an interruption or a confirmed violation
-        self.now_phase = ""
-        self.patience_s = 0.0  # client timeout, if longer than --op-timeout
+        self.stop_load = asyncio.Event()  # set to end the load, after an interruption or a confirmed violation
+        self.current_phase = ""
+        self.extended_timeout_s = 0.0  # client timeout, if longer than --op-timeout
         self.start_ns = self.stored_ns = 0
-        self.struck: list[Op] = []
+        self.nemesis_ops: list[Op] = []
         self.answers: Answers | None = None  # of the final reads, if they may have to be repeated
         self.convergence: Convergence | None = None
         self.plane = ClientPlane(self.cluster.plane, events.emit)
@@ -103,7 +103,7 @@ class Drive:
             self.running.names, mechanisms=mechanisms, known=known, members=members, elections=elections
         )
         if driver.cuts_clients:
-            await self.plane.open_side()
+            await self.plane.start_relay()
         self.events.emit("faults", {"faults": driver.possible(mechanisms)})
         self.events.emit("failover", {"T": self.setup.failover_s, "settle_s": self.settle_s})
         workload = None if self.conditions is None else list(self.conditions)
@@ -113,79 +113,80 @@ class Drive:
             self.events.emit("fixed-load", {})
         header = {"splitbrain": 1, "run": self.folder.name, "workload": self.workload.name, "target": self.target.name}
         journal = Journal(self.folder / "history.jsonl", header)
-        workers = self._workers(driver, recover)
+        workers = self._create_workers(driver, recover)
         interpreter = Interpreter(workers, journal, clock=self.events.now, op_timeout_s=self.plan.op_timeout, observe=self._observe)
         watchers = [asyncio.create_task(self._watch_primaries(interpreter))]
         watchers += [asyncio.create_task(self._watch_ready(node, interpreter)) for fact, node in driver.facts() if fact == "ready"]
-        watchers.append(asyncio.create_task(self._interrupted()))
+        watchers.append(asyncio.create_task(self._stop_on_interrupt()))
         watchers.append(asyncio.create_task(self._find_backends(self.plan.healthy / 2)))
         if self.plan.stop_on_anomaly:
-            watchers.append(asyncio.create_task(self._proved()))
-        looking = asyncio.create_task(self.convergence.watch()) if self.convergence is not None else None
+            watchers.append(asyncio.create_task(self._stop_on_violation()))
+        comparing = asyncio.create_task(self.convergence.watch()) if self.convergence is not None else None
         try:
-            await self._load(interpreter, driver)
-            waited = await self._catch_up()
-            if looking is not None:
-                looking.cancel()
+            await self._run_load(interpreter, driver)
+            waited = await self._wait_for_replicas()
+            if comparing is not None:
+                comparing.cancel()
                 await self._compare_replicas()
-            await self._final(interpreter, waited)
+            await self._run_final_reads(interpreter, waited)
             self.events.emit("lag", msgspec.to_builtins(interpreter.summary()))
         finally:
-            for watcher in [*watchers, *([looking] if looking is not None else [])]:
+            for watcher in [*watchers, *([comparing] if comparing is not None else [])]:
                 watcher.cancel()
             await interpreter.close()
-            await self.plane.close_side()
+            await self.plane.stop_relay()
             journal.close()
             self._store_schedule()
-        for fields in [] if self.over.is_set() else driver.idle(self.struck):
+        for fields in [] if self.stop_load.is_set() else driver.idle(self.nemesis_ops):
             self.events.emit("idle-line", fields)  # report requested faults that were never tried
         if self.healer.lost is not None:
             raise self.healer.lost
 
-    async def _interrupted(self) -> None:
+    async def _stop_on_interrupt(self) -> None:
         await self.stop.wait()
-        self.over.set()
+        self.stop_load.set()
 
-    async def _proved(self) -> None:
+    async def _stop_on_violation(self) -> None:
         """End the load at the first confirmed violation."""
-        proof = await first_proof(self.folder, lambda: bool(self.view.suspicion.first))
-        self.events.emit("proved", msgspec.to_builtins(proof))
-        self.view.say(f"{proof.type} is proved, at {proof.at_s:.1f} s: healing, final reads, then the verdict")
-        self.over.set()
+        violation = await first_proof(self.folder, lambda: bool(self.view.stale_reads.first))
+        self.events.emit("proved", msgspec.to_builtins(violation))
+        self.view.say(f"{violation.type} is proved, at {violation.at_s:.1f} s: healing, final reads, then the verdict")
+        self.stop_load.set()
 
-    def _workers(self, driver: Any, recover: Callable[[], Awaitable[list[dict[str, Any]]]]) -> dict[Thread, Any]:
-        def opening(session: dict[str, Any]) -> Callable[[str], Any]:
+    def _create_workers(self, driver: Any, recover: Callable[[], Awaitable[list[dict[str, Any]]]]) -> dict[Thread, Any]:
+        def make_opener(session: dict[str, Any]) -> Callable[[str], Any]:
             return lambda node: self.setup.client(self._client_access(node)._replace(session=session))
 
         running, failover_s = self.running, self.setup.failover_s
         view = View(running.names, running.roles, self._ask_primaries, Random(self.plan.seed), failover_s, running=running).of(self.cluster)
         view = view._replace(backends=lambda: self.backends)
         blocking = is_blocking(self.target.client_class())
-        runs = self._runs if driver.cuts_clients else lambda node: None
+        runs = self._note_client_activity if driver.cuts_clients else lambda node: None
         workers: dict[Thread, Any] = {
-            i: ClientWorker(self.workload, opening({}), self.serving[i % len(self.serving)], blocking, runs) for i in range(self.threads)
+            i: ClientWorker(self.workload, make_opener({}), self.serving[i % len(self.serving)], blocking, runs)
+            for i in range(self.threads)
         }
         workers.update(driver.workers(self.plane, view))
         workers[NEMESIS] = self.healer = _HealWorker(self.plane, recover, float(self.target.opt["ready_timeout"]))
         return workers
 
-    def _runs(self, node: str) -> None:
+    def _note_client_activity(self, node: str) -> None:
         """Tell the fault backend that a client of this node is about to act."""
-        self.plane.runs(self.access(node).site, node)
+        self.plane.bind_client(self.access(node).site, node)
 
     def _client_access(self, node: str) -> Access:
         """Return the `Access` for a client of this node. It goes through the run's relay if faults may isolate clients."""
         access = self.access(node)
-        return access._replace(site=self.plane.site(access.site, node), timeout_s=max(access.timeout_s, self.patience_s))
+        return access._replace(site=self.plane.site(access.site, node), timeout_s=max(access.timeout_s, self.extended_timeout_s))
 
-    async def _load(self, interpreter: Interpreter, driver: Any) -> None:
+    async def _run_load(self, interpreter: Interpreter, driver: Any) -> None:
         """Run the load through the healthy, fault, heal and settle phases. After an interruption, only heal and settle."""
         plan, now = self.plan, self.events.now()
         self.start_ns = now + round(plan.healthy * SECOND)
         end_ns = self.start_ns + round(plan.time_limit * SECOND)
-        self._enter("healthy")
-        struck = asyncio.get_running_loop().call_later(plan.healthy, self._enter, "fault")
-        settling = asyncio.create_task(self._settle_disks(plan.healthy / 2))
+        self._enter_phase("healthy")
+        struck = asyncio.get_running_loop().call_later(plan.healthy, self._enter_phase, "fault")
+        disk_sync = asyncio.create_task(self._settle_disks(plan.healthy / 2))
         load = pace_load(self.workload, plan.rate, plan.seed, self.fixed_load) if plan.rate else None
         if load is not None and self.fixed_load:
             load = gen.time_limit(plan.healthy + plan.time_limit, load)
@@ -195,9 +196,9 @@ class Drive:
         faults = gen.any_of(_on_nemesis([wait, HEAL_ALL, gen.sleep(loaded_s), settled]), driver.generator(self.start_ns, end_ns))
         limit_s = plan.healthy + plan.time_limit + self.settle_s + self.healer.limit_s + SLACK_S
         both = faults if load is None else (gen.any_of if self.fixed_load else gen.shortest_any)(load, faults)
-        await interpreter.run(both, limit_s, self.over)
+        await interpreter.run(both, limit_s, self.stop_load)
         struck.cancel()
-        settling.cancel()
+        disk_sync.cancel()
         if self.healer.healed_s is None:  # the run was interrupted, perhaps during the heal, or the load ended first
             await interpreter.run(_on_nemesis([HEAL_ALL]), self.healer.limit_s + SLACK_S)
         # An interruption does not shorten the settling, because the final reads depend on it.
@@ -212,30 +213,32 @@ class Drive:
         except Exception:  # the target's code may fail; this is only information, and must not end the run
             log.exception("the replicas could not be compared")
 
-    async def _catch_up(self) -> Waited | None:
+    async def _wait_for_replicas(self) -> Waited | None:
         """Wait for lagging replicas, using the target's `in_sync` or else replica dumps. Return None if neither can tell."""
         limit_s = self.plan.final_wait
         if limit_s and type(self.target).in_sync is not Target.in_sync:
-            alive = [name for name in self.serving if name not in self.healer.gone]  # a node that does not serve is reported separately
+            alive = [
+                name for name in self.serving if name not in self.healer.unrecovered
+            ]  # a node that does not serve is reported separately
             try:
                 return await ask_nodes(self.target, [self.access(name) for name in alive], limit_s, self.view.say)
             except UsageError as error:  # a bug in the target's in_sync: the other ways to wait remain
                 self.events.emit("hook-failed", {"says": f"{error.seen}; the final reads did not use it"})
         return await compare_replicas(self.convergence, limit_s) if limit_s and self.convergence is not None else None
 
-    async def _final(self, interpreter: Interpreter, waited: Waited | None) -> None:
+    async def _run_final_reads(self, interpreter: Interpreter, waited: Waited | None) -> None:
         """Do the final reads. If it is unknown whether the replicas had caught up, repeat reads on which nodes disagree."""
-        self._enter("final")
+        self._enter_phase("final")
         final = self.workload.final()
         if final is None:
             return
         if waited is None and self.plan.final_wait:
             self.answers = Answers(self.workload.read_only - getattr(self.workload, "streams", frozenset()))
         if getattr(self.workload, "grows", False):
-            self.patience_s = stretch(GROWN_S)
-            interpreter.be_patient(self.patience_s)
+            self.extended_timeout_s = stretch(GROWN_S)
+            interpreter.extend_timeout(self.extended_timeout_s)
         await interpreter.run(gen.clients(final), stretch(FINAL_LIMIT_S))
-        if self.answers is not None and self.answers.apart():
+        if self.answers is not None and self.answers.find_disagreements():
             waited = await read_again(
                 self.answers, lambda reads, limit_s: interpreter.run(gen.clients(reads), limit_s), self.threads, self.plan.final_wait
             )
@@ -258,9 +261,9 @@ class Drive:
         if self.backends:
             self.events.emit("backends", {"nodes": self.backends})
 
-    def _enter(self, phase: str) -> None:
-        if PHASES.index(phase) > PHASES.index(self.now_phase):
-            self.now_phase = phase
+    def _enter_phase(self, phase: str) -> None:
+        if PHASES.index(phase) > PHASES.index(self.current_phase):
+            self.current_phase = phase
             self.events.phase(phase)
 
     def _observe(self, op: Op) -> None:
@@ -270,18 +273,18 @@ class Drive:
             if self.answers is not None:
                 self.answers.observe(op)
             return
-        self.struck.append(op)
+        self.nemesis_ops.append(op)
         if self.convergence is not None:
             self.convergence.observe(op)
         if op.process == NEMESIS:
-            self._enter("heal" if op.type == INVOKE else "settle")
+            self._enter_phase("heal" if op.type == INVOKE else "settle")
         if op.type != INVOKE and self.events.now() - self.stored_ns > STORE_EVERY_NS:
             self._store_schedule()
 
     def _store_schedule(self) -> None:
         self.stored_ns = self.events.now()
         with contextlib.suppress(OSError):  # full disk; the history has the same data
-            write_schedule(self.folder / "schedule.toml", self.driver.recorded(self.struck, self.start_ns))
+            write_schedule(self.folder / "schedule.toml", self.driver.recorded(self.nemesis_ops, self.start_ns))
 
     async def _ask_primaries(self) -> Sequence[str]:
         """Return the nodes that claim to be primary now, or () if the target does not answer in time."""
@@ -304,7 +307,7 @@ class Drive:
                 log.info("ready: %s: %s: %s", node, type(error).__name__, error)
                 serves = False
             if serves and not served:
-                interpreter.tell("ready", node)
+                interpreter.notify("ready", node)
             served = serves
             await asyncio.sleep(FACTS_EVERY_S)
 
@@ -323,7 +326,7 @@ class Drive:
                     "primary-changed", {"primaries": found, "before": known, "unseen_s": round((now - (seen_ns or now)) / SECOND, 2)}
                 )
                 if known and set(found) - set(known):  # the first answer is not a change, nor is an old primary that steps down late
-                    interpreter.tell("primary-changed")
+                    interpreter.notify("primary-changed")
                 known = found
             if found:
                 seen_ns = now
@@ -353,7 +356,7 @@ class _HealWorker:
         self.limit_s = (NEMESIS_TIMEOUT_S + ready_s) * MAX_SLOWDOWN  # its deadline: every node may need its full time to become ready
         self.healed_s: float | None = None  # time.monotonic() when the heal finished
         self.lost: LostError | None = None
-        self.gone: frozenset[str] = frozenset()  # nodes that did not serve again
+        self.unrecovered: frozenset[str] = frozenset()  # nodes that did not serve again
 
     async def invoke(self, op: Op) -> Op:
         """Heal everything. The completion holds the evidence for each fault that was still active."""
@@ -365,7 +368,7 @@ class _HealWorker:
         except (SplitbrainError, OSError, TimeoutError) as error:  # a node cannot be started: still check whether it serves
             evidence = _not_healed(str(error).partition("\n")[0] or type(error).__name__)
         lost = await self.recover()
-        self.gone = frozenset(str(each["node"]) for each in lost)
+        self.unrecovered = frozenset(str(each["node"]) for each in lost)
         self.healed_s = time.monotonic()
         value = {**op.value, "result": "healed" if evidence["healed"] else "failed", "evidence": evidence, "not_recovered": lost}
         why = "; ".join(evidence["left"]) or None

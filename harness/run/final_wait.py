@@ -48,21 +48,21 @@ async def ask_nodes(target: Target, accesses: Sequence[Access], limit_s: float, 
                 raise UsageError(bug, way_out="correct that method") from error
             return short(error)
         if answer is not None and not isinstance(answer, str):
-            seen = f"the target's in_sync returned {answer!r:.60}, which is neither None nor text"
-            raise UsageError(seen, way_out="return None if the node has caught up, else what it lacks")
+            message = f"the target's in_sync returned {answer!r:.60}, which is neither None nor text"
+            raise UsageError(message, way_out="return None if the node has caught up, else what it lacks")
         return answer
 
-    begun, behind, said = time.monotonic(), dict[str, str](), False
+    begun, behind, announced = time.monotonic(), dict[str, str](), False
     while True:
         answers = await asyncio.gather(*map(ask, accesses))
-        still = {access.node.name: answer for access, answer in zip(accesses, answers, strict=True) if answer is not None}
+        lagging = {access.node.name: answer for access, answer in zip(accesses, answers, strict=True) if answer is not None}
         waited_s = time.monotonic() - begun
-        if not still or waited_s >= limit_s:
-            return Waited("in_sync", round(waited_s, 2), limit_s, LIMIT if still else IN_SYNC, still or behind)
-        behind = still
-        if not said and waited_s > SAY_AFTER_S:
-            said = True
-            say(f"final reads wait {limit_s:g} s at most for {', '.join(f'{node} ({why})' for node, why in still.items())}")
+        if not lagging or waited_s >= limit_s:
+            return Waited("in_sync", round(waited_s, 2), limit_s, LIMIT if lagging else IN_SYNC, lagging or behind)
+        behind = lagging
+        if not announced and waited_s > SAY_AFTER_S:
+            announced = True
+            say(f"final reads wait {limit_s:g} s at most for {', '.join(f'{node} ({why})' for node, why in lagging.items())}")
         await asyncio.sleep(min(ASK_EVERY_S, max(0.0, limit_s - waited_s)))
 
 
@@ -70,15 +70,15 @@ async def compare_replicas(looks: Convergence, limit_s: float) -> Waited | None:
     """Wait until all replicas are equal, stop making progress, or the time is up. Return None if some node gave no dump."""
     begun, before = time.monotonic(), looks.looks
     looks.waited_for = True
-    looks.awake.set()
+    looks.healed_event.set()
     while True:
         waited_s = time.monotonic() - begun
         if looks.looks > before and looks.silent:
             return None
         equal = looks.looks > before and not looks.apart
-        still = looks.looks > before and looks.still_s >= REPLICAS_STILL_S
-        if equal or still or waited_s >= limit_s:
-            ended = IN_SYNC if equal else STANDSTILL if still else LIMIT
+        stalled = looks.looks > before and looks.still_s >= REPLICAS_STILL_S
+        if equal or stalled or waited_s >= limit_s:
+            ended = IN_SYNC if equal else STANDSTILL if stalled else LIMIT
             behind = {node: lacks_text(one, node) for one in reversed(looks.apart) for node in one.lacks}
             return Waited("replicas", round(waited_s, 2), limit_s, ended, behind)
         await asyncio.sleep(0.05)
@@ -104,11 +104,11 @@ class Answers:
         elif (pending := self._open.pop(op.process, None)) is not None and op.type == OK:
             self.given[pending[0]][pending[1]] = hash(_text(_unordered(op.value)))
 
-    def apart(self) -> dict[Hashable, dict[str, Hashable]]:
+    def find_disagreements(self) -> dict[Hashable, dict[str, Hashable]]:
         """Return the reads that nodes answered differently, or that only some of them answered."""
         return {question: dict(by_node) for question, by_node in self.given.items() if len(set(by_node.values())) > 1}
 
-    def again(self, questions: Mapping[Hashable, Mapping[str, Hashable]], threads: int) -> gen.Generator:
+    def build_retries(self, questions: Mapping[Hashable, Mapping[str, Hashable]], threads: int) -> gen.Generator:
         """Return a generator that repeats these reads on each node, distributed over the threads."""
         nodes = sorted({node for by_node in questions.values() for node in by_node})
         work: list[list[gen.Generator]] = [[] for _ in range(min(threads, len(nodes)))]
@@ -123,18 +123,18 @@ async def read_again(answers: Answers, read: Callable[[gen.Generator, float], Aw
 
     `read` runs a generator for at most the given number of seconds.
     """
-    begun = moved = time.monotonic()
-    apart, pause_s = answers.apart(), PAUSE_S
-    while apart:
+    begun = last_progress = time.monotonic()
+    disputed, pause_s = answers.find_disagreements(), PAUSE_S
+    while disputed:
         now = time.monotonic()
-        if now - begun >= limit_s or now - moved >= READS_STILL_S:
+        if now - begun >= limit_s or now - last_progress >= READS_STILL_S:
             ended = LIMIT if now - begun >= limit_s else STANDSTILL
             return Waited("reads", round(now - begun, 2), limit_s, ended)
         await asyncio.sleep(min(pause_s, max(0.0, limit_s - (now - begun))))
-        await read(answers.again(apart, threads), max(1.0, limit_s - (time.monotonic() - begun)))
-        before, apart, pause_s = apart, answers.apart(), min(2 * pause_s, LONGEST_PAUSE_S)
-        if apart != before:
-            moved = time.monotonic()
+        await read(answers.build_retries(disputed, threads), max(1.0, limit_s - (time.monotonic() - begun)))
+        before, disputed, pause_s = disputed, answers.find_disagreements(), min(2 * pause_s, LONGEST_PAUSE_S)
+        if disputed != before:
+            last_progress = time.monotonic()
     return Waited("reads", round(time.monotonic() - begun, 2), limit_s, IN_SYNC)
 
 

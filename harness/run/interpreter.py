@@ -85,16 +85,16 @@ class Interpreter:
         threads = tuple(workers)
         self.process_of: dict[Thread, int | str] = {thread: thread for thread in threads}
         self.ctx = Context(0, frozenset(threads), threads, self.process_of, clients)
-        self.flights: dict[Thread, _Flight] = {}
+        self.in_flight: dict[Thread, _Flight] = {}
         # Timeout queues for clients and for nemeses. Within each, operations have the same timeout, so appending keeps it
         # sorted by deadline.
-        self.wheels: tuple[deque[_Flight], deque[_Flight]] = (deque(), deque())
+        self.timeout_queues: tuple[deque[_Flight], deque[_Flight]] = (deque(), deque())
         self.done: deque[tuple[_Flight, Op]] = deque()
-        self.told: deque[Op] = deque()
+        self.notifications: deque[Op] = deque()
         self.wake = asyncio.Event()
         self.lags: deque[int] = deque(maxlen=100_000)
         self.totals = Summary()
-        self.threads_of: dict[Thread, _BlockingThread] = {}
+        self.blocking_threads: dict[Thread, _BlockingThread] = {}
         self.loop: asyncio.AbstractEventLoop | None = None
         self.stop: asyncio.Event | None = None
 
@@ -129,20 +129,20 @@ class Interpreter:
             self.journal.flush()
         return self.summary()
 
-    def be_patient(self, op_timeout_s: float) -> None:
+    def extend_timeout(self, op_timeout_s: float) -> None:
         """Raise the timeout of later client operations. Call this only between two generators.
 
         Clients are reopened, because they have timeouts of their own.
         """
-        assert not self.flights, "ops of before would expire late"
+        assert not self.in_flight, "ops of before would expire late"
         self.timeout_ns = max(self.timeout_ns, round(op_timeout_s * SECOND))
         for thread, worker in self.workers.items():
             if isinstance(thread, int):
                 worker.retire()
 
-    def tell(self, f: str, value: Any = None) -> None:
+    def notify(self, f: str, value: Any = None) -> None:
         """Notify the generator of an event that is not an operation, such as a new primary. It is not recorded in the history."""
-        self.told.append(Op(-1, self.clock(), FACT, INVOKE, f, value))
+        self.notifications.append(Op(-1, self.clock(), FACT, INVOKE, f, value))
         self.wake.set()
 
     async def _run(self, current: Generator, end: int) -> None:
@@ -155,14 +155,14 @@ class Interpreter:
                 self.totals.out_of_time = now >= end
                 self._abandon_all(current)
                 return
-            op, following = current.op(ctx)
+            op, successor = current.op(ctx)
             if op is None:
-                if not self.flights:
+                if not self.in_flight:
                     return
                 due = 0
                 await self._wait(self._next_deadline(end, now))
             elif op is PENDING:
-                current, due = (following if following is not None else current), 0
+                current, due = (successor if successor is not None else current), 0
                 await self._wait(min(PENDING_WAIT_NS, self._next_deadline(end, now)))
             elif op.time > now:
                 # Keep `current`: generators are pure, and a completion in the meantime may change the next operation.
@@ -171,7 +171,7 @@ class Interpreter:
             else:
                 # A generator that is asked late may return the current time, so measure against the time it first announced.
                 self._note_lag(now - (min(due, op.time) or op.time))
-                current = self._dispatch(op, following if following is not None else NOTHING, now)
+                current = self._dispatch(op, successor if successor is not None else NOTHING, now)
                 due = 0
                 burst += 1
                 if burst >= BURST:
@@ -180,13 +180,13 @@ class Interpreter:
 
     def _next_deadline(self, end: int, now: int) -> int:
         """Return the nanoseconds until the next operation times out or the run ends."""
-        heads = [wheel[0].deadline for wheel in self.wheels if wheel]
+        heads = [queue[0].deadline for queue in self.timeout_queues if queue]
         return max(0, min([end, *heads]) - now)
 
     async def _wait(self, ns: int) -> None:
         """Sleep until something completes or is notified, for at most `ns` nanoseconds."""
         self.journal.flush()
-        if self.done or self.told:
+        if self.done or self.notifications:
             return
         self.wake.clear()
         assert self.loop is not None
@@ -208,7 +208,7 @@ class Interpreter:
         at = ctx.free.index(thread)
         ctx.free = ctx.free[:at] + ctx.free[at + 1 :]
         if op.type in (SLEEP, LOG):
-            self._idle(op, thread)
+            self._run_pseudo_op(op, thread)
             return current
         assert op.type == INVOKE, f"{op} is not an invocation"
         worker = self.workers[thread]
@@ -225,10 +225,10 @@ class Interpreter:
         limit_ns = round(getattr(worker, "limit_s", NEMESIS_TIMEOUT_S) * SECOND) if nemesis else self.timeout_ns
         # Only the final heal has a longer limit, and it is the last operation, so the timeout queue stays sorted.
         flight = _Flight(op, thread, now + limit_ns)
-        self.flights[thread] = flight
+        self.in_flight[thread] = flight
         if worker.blocking:
-            self.wheels[nemesis].append(flight)
-            self._thread_for(thread).put(flight)
+            self.timeout_queues[nemesis].append(flight)
+            self._get_blocking_thread(thread).put(flight)
             return current
         try:
             answer = worker.invoke(op)
@@ -237,34 +237,34 @@ class Interpreter:
         if isinstance(answer, Op):
             self.done.append((flight, answer))
         else:
-            self.wheels[nemesis].append(flight)
+            self.timeout_queues[nemesis].append(flight)
             assert self.loop is not None
             flight.task = self.loop.create_task(answer) if isinstance(answer, CoroutineType) else asyncio.ensure_future(answer)
-            flight.task.add_done_callback(partial(self._landed, flight))
+            flight.task.add_done_callback(partial(self._on_task_done, flight))
         return current
 
-    def _idle(self, op: Op, thread: Thread) -> None:
+    def _run_pseudo_op(self, op: Op, thread: Thread) -> None:
         """Execute a sleep or log operation. These occupy their thread but are not recorded."""
         flight = _Flight(op, thread, 1 << 62)
         self.ctx.idled += 1
-        self.flights[thread] = flight
+        self.in_flight[thread] = flight
         if op.type == LOG:
             if self.say is not None:
                 self.say(str(op.value))
             self.done.append((flight, op))
             return
         assert self.loop is not None
-        self.loop.call_later(float(op.value), self._finish, flight, op)
+        self.loop.call_later(float(op.value), self._queue_completion, flight, op)
 
-    def _landed(self, flight: _Flight, task: asyncio.Future[Op]) -> None:
+    def _on_task_done(self, flight: _Flight, task: asyncio.Future[Op]) -> None:
         if task.cancelled():
-            self._finish(flight, _unknown(self.workers[flight.thread], flight.op, "cancelled"))
+            self._queue_completion(flight, _unknown(self.workers[flight.thread], flight.op, "cancelled"))
         elif (error := task.exception()) is not None:
-            self._finish(flight, _unknown(self.workers[flight.thread], flight.op, f"{type(error).__name__}: {error}"))
+            self._queue_completion(flight, _unknown(self.workers[flight.thread], flight.op, f"{type(error).__name__}: {error}"))
         else:
-            self._finish(flight, task.result())
+            self._queue_completion(flight, task.result())
 
-    def _finish(self, flight: _Flight, op: Op) -> None:
+    def _queue_completion(self, flight: _Flight, op: Op) -> None:
         self.done.append((flight, op))
         self.wake.set()
 
@@ -272,18 +272,18 @@ class Interpreter:
         """Process queued completions, notifications and timeouts. Return the updated generator."""
         while self.done:
             flight, op = self.done.popleft()
-            if self.flights.get(flight.thread) is flight:  # else it was abandoned, and the late answer is dropped
+            if self.in_flight.get(flight.thread) is flight:  # else it was abandoned, and the late answer is dropped
                 current = self._complete(flight, op, current)
-        while self.told:
-            current = current.update(self.ctx, self.told.popleft())
-        if self.wheels[0] or self.wheels[1]:
+        while self.notifications:
+            current = current.update(self.ctx, self.notifications.popleft())
+        if self.timeout_queues[0] or self.timeout_queues[1]:
             current = self._expire(current)
         return current
 
     def _complete(self, flight: _Flight, op: Op, current: Generator) -> Generator:
         """Record a completion and free its thread. Return the updated generator."""
         ctx, thread = self.ctx, flight.thread
-        del self.flights[thread]
+        del self.in_flight[thread]
         ctx.free = (*ctx.free, thread)
         if flight.op.type in (SLEEP, LOG):
             ctx.idled += 1
@@ -311,11 +311,11 @@ class Interpreter:
     def _expire(self, current: Generator) -> Generator:
         """Abandon the operations that are past their deadline. Return the updated generator."""
         now = self.clock()
-        for wheel in self.wheels:
+        for queue in self.timeout_queues:
             # Completed operations are not removed from the queue eagerly. They are skipped when they reach its head.
-            while wheel and (wheel[0].deadline <= now or self.flights.get(wheel[0].thread) is not wheel[0]):
-                flight = wheel.popleft()
-                if self.flights.get(flight.thread) is flight:
+            while queue and (queue[0].deadline <= now or self.in_flight.get(queue[0].thread) is not queue[0]):
+                flight = queue.popleft()
+                if self.in_flight.get(flight.thread) is flight:
                     self.totals.abandoned += 1
                     current = self._complete(flight, self._abandon(flight, "timeout"), current)
         return current
@@ -327,30 +327,30 @@ class Interpreter:
             flight.task.cancel()
         elif worker.blocking:
             # A blocking call cannot be cancelled. Leave its OS thread behind; the next operation gets a new one.
-            self.threads_of.pop(flight.thread).abandon()
+            self.blocking_threads.pop(flight.thread).abandon()
         if worker.retire():
             return _completion(flight.op, FAIL, f"no-client: {why}")
         return _unknown(self.workers[flight.thread], flight.op, why)
 
     def _abandon_all(self, current: Generator) -> None:
-        for flight in list(self.flights.values()):
+        for flight in list(self.in_flight.values()):
             if flight.op.type in (SLEEP, LOG):
-                del self.flights[flight.thread]
+                del self.in_flight[flight.thread]
                 self.ctx.idled += 1
                 self.ctx.free = (*self.ctx.free, flight.thread)
             else:
                 current = self._complete(flight, self._abandon(flight, "the run was stopped"), current)
 
-    def _thread_for(self, thread: Thread) -> _BlockingThread:
-        found = self.threads_of.get(thread)
+    def _get_blocking_thread(self, thread: Thread) -> _BlockingThread:
+        found = self.blocking_threads.get(thread)
         if found is None:
             assert self.loop is not None
-            found = self.threads_of[thread] = _BlockingThread(self.workers[thread], self.loop, self._finish)
+            found = self.blocking_threads[thread] = _BlockingThread(self.workers[thread], self.loop, self._queue_completion)
         return found
 
     async def close(self) -> None:
         """Close all workers, waiting at most two seconds."""
-        for blocking in self.threads_of.values():
+        for blocking in self.blocking_threads.values():
             blocking.abandon()
         closing = [worker.close() for worker in self.workers.values()]
         with contextlib.suppress(TimeoutError):

@@ -96,13 +96,13 @@ def _guarded(conduct: Callable[[], int], folder: Path) -> int:
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
     except BaseException as error:  # also sys.exit() in a library
-        if (users := mistake(error)) is not None:
-            _report_error(folder, str(users))
+        if (user_error := mistake(error)) is not None:
+            _report_error(folder, str(user_error))
             return EXIT_USAGE
-        says = f"Splitbrain itself failed: {short(error)}"
-        _record_failure(folder, says, "".join(traceback.format_exception(error)))
+        message = f"Splitbrain itself failed: {short(error)}"
+        _record_failure(folder, message, "".join(traceback.format_exception(error)))
         way_out = f"the details are in {folder / CRASH}; please report them"
-        _report_error(folder, str(SplitbrainError(says, "this is a bug in Splitbrain", way_out)))
+        _report_error(folder, str(SplitbrainError(message, "this is a bug in Splitbrain", way_out)))
         return EXIT_INTERNAL
     finally:
         mask_files(folder)  # here, since only this process knows the passwords that it found in containers

@@ -37,12 +37,12 @@ class LiveView:
         self.recent: deque[tuple[int, int, str]] = deque()  # (completion time, latency ns, type)
         self.faults: dict[int, str] = {}
         self.notes: deque[str] = deque(maxlen=4)
-        self.struck: Counter[str] = Counter()
-        self.answered: dict[str, int] = {}  # node -> when an operation on it succeeded last
+        self.injected: Counter[str] = Counter()
+        self.last_ok: dict[str, int] = {}  # node -> when an operation on it succeeded last
         self._live: Any = None
         self.names: Mapping[str, str] = {}  # node -> its name in its own cluster
-        self.suspicion = Suspicion()
-        self.suspects = expected in RECENT  # under weaker models a stale read is allowed
+        self.stale_reads = Suspicion()
+        self.detects_stale_reads = expected in RECENT  # under weaker models a stale read is allowed
 
     def on_op(self, op: Op) -> None:
         """Update the view with a recorded operation."""
@@ -50,16 +50,16 @@ class LiveView:
         if not op.is_client:
             self._on_fault(op)
             return
-        if self.suspects and not self.suspicion.first:
-            self.suspicion.see(op)
-            if self.suspicion.first and self.text_only:
-                self.say(f"found at {self.suspicion.first}")
+        if self.detects_stale_reads and not self.stale_reads.first:
+            self.stale_reads.observe(op)
+            if self.stale_reads.first and self.text_only:
+                self.say(f"found at {self.stale_reads.first}")
         if op.type == INVOKE:
             self.opened[op.process] = op.time
             return
         self.counts.setdefault(op.f, Counter())[op.type] += 1
-        if op.node and (op.type == OK or op.node not in self.answered):
-            self.answered[op.node] = op.time
+        if op.node and (op.type == OK or op.node not in self.last_ok):
+            self.last_ok[op.node] = op.time
         self.recent.append((op.time, op.time - self.opened.pop(op.process, op.time), op.type))
         while self.recent and self.recent[0][0] < op.time - WINDOW_NS:
             self.recent.popleft()
@@ -76,7 +76,7 @@ class LiveView:
             else:
                 self.faults.pop(of, None)  # type: ignore[arg-type]
         elif op.type == OK:
-            self.struck[op.f] += 1
+            self.injected[op.f] += 1
             self.faults[index] = f"{op.f} {describe_value(op.value)}".strip()
             if isinstance(op.value, dict) and op.value.get("over"):
                 self.faults.pop(index)
@@ -109,7 +109,7 @@ class LiveView:
             self.notes.append(line)
 
     @contextlib.asynccontextmanager
-    async def shown(self) -> AsyncIterator[None]:
+    async def display(self) -> AsyncIterator[None]:
         """Display the view while the context is active."""
         if self.text_only:
             yield
@@ -151,22 +151,26 @@ class LiveView:
             ops.add_row(Text(printable(f)), f"[green]{counts['ok']}[/]", f"[yellow]{counts['fail']}[/]", f"[magenta]{counts['info']}[/]")
         active = [f"● {printable(named(text, self.names))}" for text in self.faults.values()]
         faults = [Text(text, style="red") for text in active] or [Text("no fault is active", style="dim")]
-        struck = ", ".join(f"{kind} ×{count}" for kind, count in sorted(self.struck.items()))
+        fault_counts = ", ".join(f"{kind} ×{count}" for kind, count in sorted(self.injected.items()))
         lines: list[Any] = [
             Text(f"{self.phase}  {(self.now - self.phase_since) / 1e9:5.1f} s   (run {self.now / 1e9:.1f} s)", style="bold"),
-            *self._progress(),
-            Text(self._rates()),
-            *self._nodes(),
-            *([Text(printable(f"found at {named(self.suspicion.first, self.names)}"), style="bold red")] if self.suspicion.first else []),
+            *self._render_progress(),
+            Text(self._format_rates()),
+            *self._render_nodes(),
+            *(
+                [Text(printable(f"found at {named(self.stale_reads.first, self.names)}"), style="bold red")]
+                if self.stale_reads.first
+                else []
+            ),
             ops,
             *faults,
-            *([Text(f"so far: {struck}", style="dim")] if struck else []),
+            *([Text(f"so far: {fault_counts}", style="dim")] if fault_counts else []),
             *(Text(printable(named(note, self.names)), style="yellow") for note in self.notes),
         ]
         title = f"{Path(self.plan.target).name} on {self.plan.cluster}, {self.plan.workload or 'default workload'}, seed {self.plan.seed}"
         return Panel(Group(*lines), title=Text(printable(title)), title_align="left", border_style="dim")
 
-    def _progress(self) -> list[Any]:
+    def _render_progress(self) -> list[Any]:
         """Return a progress bar if the length of the phase is known."""
         from rich.padding import Padding
         from rich.progress_bar import ProgressBar
@@ -177,19 +181,19 @@ class LiveView:
         bar = ProgressBar(total=lasts, completed=min(lasts, (self.now - self.phase_since) / 1e9), width=60)
         return [Padding(bar, 0)]  # a bar alone does not end its line
 
-    def _nodes(self) -> list[Any]:
+    def _render_nodes(self) -> list[Any]:
         """Return a line that says which nodes answer, and for how long the others have not."""
         from rich.text import Text
 
         if not self.recent or self.now - self.recent[-1][0] > SILENT_NS:  # no requests are completing, so silence means nothing
             return []
-        silent = {node: self.now - last for node, last in sorted(self.answered.items()) if self.now - last > SILENT_NS}
-        up = [node for node in sorted(self.answered) if node not in silent]
-        told = [f"answering: {', '.join(up) or 'none'}"] if self.answered else []
-        told += [f"silent: {', '.join(f'{node} ({ns / 1e9:.0f} s)' for node, ns in silent.items())}"] if silent else []
-        return [Text(named("   ".join(told), self.names), style="yellow" if silent else "")] if told else []
+        silent = {node: self.now - last for node, last in sorted(self.last_ok.items()) if self.now - last > SILENT_NS}
+        up = [node for node in sorted(self.last_ok) if node not in silent]
+        parts = [f"answering: {', '.join(up) or 'none'}"] if self.last_ok else []
+        parts += [f"silent: {', '.join(f'{node} ({ns / 1e9:.0f} s)' for node, ns in silent.items())}"] if silent else []
+        return [Text(named("   ".join(parts), self.names), style="yellow" if silent else "")] if parts else []
 
-    def _rates(self) -> str:
+    def _format_rates(self) -> str:
         if not self.recent:
             return "no operation has completed yet"
         span_s = max(0.5, min(WINDOW_NS, self.now) / 1e9)
@@ -197,7 +201,5 @@ class LiveView:
         rate = len(self.recent) / span_s
         if not latencies:
             return f"{rate:.0f} ops/s, none of them ok in the last 5 s"
-        half, high = latencies[len(latencies) // 2], latencies[min(len(latencies) - 1, len(latencies) * 99 // 100)]
-        return (
-            f"{rate:.0f} ops/s; latency of ok ops: median {half / 1e6:.1f} ms, 99 % {high / 1e6:.1f} ms, worst {latencies[-1] / 1e6:.1f} ms"
-        )
+        median, high = latencies[len(latencies) // 2], latencies[min(len(latencies) - 1, len(latencies) * 99 // 100)]
+        return f"{rate:.0f} ops/s; latency of ok ops: median {median / 1e6:.1f} ms, 99 % {high / 1e6:.1f} ms, worst {latencies[-1] / 1e6:.1f} ms"

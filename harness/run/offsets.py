@@ -36,22 +36,22 @@ async def watch_clocks(plane: FaultPlane, nodes: Sequence[str], emit: Emit) -> N
                 pids = {node: place["pids"] for node, place in (await plane.places(nodes)).items()}
             sent = time.time_ns()
             answer = await plane.read("offsets", nodes=pids)
-            shown = from_here(answer["nodes"], sent, time.time_ns())
+            fields = from_here(answer["nodes"], sent, time.time_ns())
         except Exception as error:  # lost host, restarting agent: these figures are only for the report
-            shown = {"nodes": {}, "unread": dict.fromkeys(nodes, str(error).partition("\n")[0] or type(error).__name__)}
-        pids = {node: found for node, found in pids.items() if node in shown["nodes"]}
-        emit("offset", shown)
+            fields = {"nodes": {}, "unread": dict.fromkeys(nodes, str(error).partition("\n")[0] or type(error).__name__)}
+        pids = {node: found for node, found in pids.items() if node in fields["nodes"]}
+        emit("offset", fields)
         await asyncio.sleep(max(0.0, EVERY_S - (time.monotonic() - begun)))
 
 
 def from_here(found: Mapping[str, Any], sent: int, back: int) -> dict[str, Any]:
     """Convert agents' clock readings into the fields of an `offset` event. `sent` and `back` bracket the request on our clock, in ns."""
     boot = BOOT.read_text().strip() if BOOT.exists() else ""  # a controller without Linux does not share its clock with an agent
-    shown: dict[str, Any] = {"nodes": {}}
+    fields: dict[str, Any] = {"nodes": {}}
     for node, read in found.items():
         if "why" in read:
-            shown.setdefault("unread", {})[node] = read["why"]
+            fields.setdefault("unread", {})[node] = read["why"]
             continue
         low, high = (0, 0) if read["boot"] == boot else (read["now"] - back, read["now"] - sent)
-        shown["nodes"][node] = [round((read["low"] + low) / 1e6, 3), round((read["high"] + high) / 1e6, 3)]
-    return shown
+        fields["nodes"][node] = [round((read["low"] + low) / 1e6, 3), round((read["high"] + high) / 1e6, 3)]
+    return fields

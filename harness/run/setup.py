@@ -49,12 +49,12 @@ class Setup(NamedTuple):
     def schedule(self, nodes: Sequence[str], **known: Any) -> Any:
         """Return the driver of the plan's faults for these nodes, passing `known` on to it. Raise UsageError for an impossible fault."""
         plan = self.plan
-        asked = {"nemesis": plan.nemesis, "schedule": plan.schedule, "interval_s": plan.interval, "seed": plan.seed}
-        asked["own"] = plan.own_faults
+        arguments = {"nemesis": plan.nemesis, "schedule": plan.schedule, "interval_s": plan.interval, "seed": plan.seed}
+        arguments["own"] = plan.own_faults
         if not plan.schedule and (draw := getattr(self.target, "draw_faults", None)) is not None:
-            asked["lines"], asked["nemesis"] = draw(plan, nodes)  # the target samples some faults itself, and leaves the rest
+            arguments["lines"], arguments["nemesis"] = draw(plan, nodes)  # the target samples some faults itself, and leaves the rest
         known.setdefault("elections", self.has_elections(len(nodes)))
-        return find("schedules", "driver")(**asked, failover_s=self.failover_s, time_limit_s=plan.time_limit, nodes=nodes, **known)
+        return find("schedules", "driver")(**arguments, failover_s=self.failover_s, time_limit_s=plan.time_limit, nodes=nodes, **known)
 
     def client(self, access: Access) -> Any:
         """Create an unopened client of the target, with the methods that the workload calls."""
@@ -86,8 +86,8 @@ def _check_steps(setup: Setup) -> None:
     plan, target = setup.plan, setup.target
     if not plan.steps:
         return
-    if lacking := missing(target.client_class(), Directed):
-        raise UsageError(f"{target.name}'s client has no {lacking[0]}: its nodes follow no steps", way_out="splitbrain spec replay")
+    if missing_methods := missing(target.client_class(), Directed):
+        raise UsageError(f"{target.name}'s client has no {missing_methods[0]}: its nodes follow no steps", way_out="splitbrain spec replay")
     read_steps(plan.steps, node_names(plan.nodes))
 
 
@@ -123,5 +123,5 @@ def _check_cluster(setup: Setup) -> None:
     if target.network is not None and plan.cluster != "local":
         raise UsageError(f"nodes of {target.name} have no sockets, so they run on the local cluster alone", way_out="--cluster local")
     if plan.keep and not setup.cluster.keeps:
-        seen = f"nodes of the {plan.cluster} cluster end with the run, they cannot be kept"
-        raise UsageError(seen, way_out="--keep with --cluster docker")
+        message = f"nodes of the {plan.cluster} cluster end with the run, they cannot be kept"
+        raise UsageError(message, way_out="--keep with --cluster docker")

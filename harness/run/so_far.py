@@ -39,12 +39,12 @@ async def first_proof(folder: Path, hint: Callable[[], bool]) -> Proof:
     `hint` is polled between checks. The first time it is true, the next check starts immediately.
     """
     hinted = False
-    with tempfile.TemporaryDirectory(prefix="splitbrain-") as copy, contextlib.closing(_Judge(folder, Path(copy))) as judge:
+    with tempfile.TemporaryDirectory(prefix="splitbrain-") as copy, contextlib.closing(_Judge(folder, Path(copy))) as checker:
         while True:
             begun = time.monotonic()
-            proof = await judge.ask()
-            if proof.type:
-                return proof
+            violation = await checker.ask()
+            if violation.type:
+                return violation
             until = time.monotonic() + max(EVERY_S, IDLE * (time.monotonic() - begun))
             while time.monotonic() < until and (hinted or not hint()):
                 await asyncio.sleep(LOOK_S)
@@ -121,8 +121,8 @@ def _serve(folder: Path, copy: Path) -> None:
     answers = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # a user's checker may print
     for _ in sys.stdin.buffer:
-        proof = judge_so_far(folder, copy)
-        answers.write(msgspec.json.encode(msgspec.structs.replace(proof, says=proof.says[:LONGEST])) + b"\n")
+        violation = judge_so_far(folder, copy)
+        answers.write(msgspec.json.encode(msgspec.structs.replace(violation, says=violation.says[:LONGEST])) + b"\n")
         answers.flush()
 
 

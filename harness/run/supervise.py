@@ -49,8 +49,8 @@ def supervise(enclose: Callable[[Main], int], main: Main) -> Ended:
 
         def recorded() -> int:
             faulthandler.enable(stacks)
-            conductor, code = os.getpid(), main()
-            if os.getpid() == conductor:  # not a fork that a client library made
+            run_pid, code = os.getpid(), main()
+            if os.getpid() == run_pid:  # not a fork that a client library made
                 record[:] = bytes((1, code & 0xFF))
             return code
 
@@ -135,9 +135,9 @@ def _describe(status: int, traceback: str) -> str:
     """Describe what ended the process and where. Through namespaces, a signal arrives as 128 + its number."""
     if not 128 < status < 128 + signal.NSIG:
         return f"the run's process exited with code {status} before the run was over, as when a client library calls exit()"
-    says = f"the run's process was killed by {name_signal(status - 128)}"
+    message = f"the run's process was killed by {name_signal(status - 128)}"
     if status - 128 == signal.SIGKILL:
-        return f"{says}, as when memory runs out"
+        return f"{message}, as when memory runs out"
     _, found, current = traceback.partition("Current thread")
     frame = _FRAME.search(current.partition("\n\n")[0]) if found else None
-    return f"{says} in {frame[3]} ({'/'.join(frame[1].split('/')[-2:])}, line {frame[2]})" if frame else says
+    return f"{message} in {frame[3]} ({'/'.join(frame[1].split('/')[-2:])}, line {frame[2]})" if frame else message

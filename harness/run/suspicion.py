@@ -36,14 +36,14 @@ class Suspicion:
         self._open: dict[int | str, tuple[int, int]] = {}  # process -> (invocation index, the key's `added` or `newest` at that time)
         self._keys: dict[Hashable, _Watched] = {}  # least recently used first
 
-    def see(self, op: Op) -> None:
+    def observe(self, op: Op) -> None:
         """Process one recorded operation. Do nothing once a stale read was found."""
         if self.first:
             return
         key, value = (op.value["key"], op.value.get("value")) if has_named_key(op.value) else (None, op.value)
         if not isinstance(key, Hashable):
             return
-        watched = self._watched(key)
+        watched = self._get_key_state(key)
         if op.f in OTHERS:
             watched.given_up = True
         if watched.given_up:
@@ -52,15 +52,15 @@ class Suspicion:
             known = watched.added or watched.newest
             self._open[op.process] = (op.index, known if op.f == "read" else 0)
         elif (begun := self._open.pop(op.process, None)) is not None and op.type == OK:
-            self._judge(op, key, value, watched, *begun)
+            self._on_ok(op, key, value, watched, *begun)
 
-    def _watched(self, key: Hashable) -> _Watched:
+    def _get_key_state(self, key: Hashable) -> _Watched:
         watched = self._keys[key] = self._keys.pop(key) if key in self._keys else _Watched()
         if len(self._keys) > KEYS:
             _forget_half(self._keys)
         return watched
 
-    def _judge(self, op: Op, key: Hashable, value: Any, watched: _Watched, begun: int, known: int) -> None:
+    def _on_ok(self, op: Op, key: Hashable, value: Any, watched: _Watched, begun: int, known: int) -> None:
         what = f" of {key}" if key is not None else ""
         if op.f == "add":
             watched.added += 1

@@ -72,17 +72,17 @@ def about(count: int) -> str:
 
 def _of_logs(lines: Mapping[str, Sequence[Line]]) -> Iterator[Timed]:
     """Yield a feature for each log template, noting whether one node or several logged it, and for the order of new templates."""
-    shapes = sorted((line.time, node, shape(line.text)) for node, some in lines.items() for line in some)
+    templates = sorted((line.time, node, shape(line.text)) for node, some in lines.items() for line in some)
     nodes: dict[str, set[str]] = {}
     firsts = []
-    for time, node, text in shapes:
+    for time, node, text in templates:
         if text not in nodes:
             firsts.append((time, node, text))
         nodes.setdefault(text, set()).add(node)
     yield from ((f"log {text}: on {'one node' if len(nodes[text]) == 1 else 'several'}", time) for time, _, text in firsts)
     # Keep only the first new template after each quiet gap. Within a burst, the order is noise.
-    begun = [*islice(firsts, 1), *(after for before, after in pairwise(firsts) if after[0] - before[0] >= APART_NS)]
-    for (_, one, first), (time, other, second) in pairwise(begun):
+    burst_starts = [*islice(firsts, 1), *(after for before, after in pairwise(firsts) if after[0] - before[0] >= APART_NS)]
+    for (_, one, first), (time, other, second) in pairwise(burst_starts):
         yield f"order {first} > {second}: {'same' if one == other else 'other'} node", time
 
 

@@ -63,54 +63,54 @@ class Book:
         self.path = path
         self.runs: list[Tried] = []
         self.seen: Counter[str] = Counter()  # feature -> runs that showed it
-        self.varied: Counter[int] = Counter()  # run -> how often its schedule was varied
+        self.mutation_counts: Counter[int] = Counter()  # run -> how often its schedule was varied
         for run in read_rows(path, Tried):
-            self._take(run)
+            self._index(run)
 
-    def _take(self, run: Tried) -> None:
+    def _index(self, run: Tried) -> None:
         self.runs.append(run)
         self.seen.update(run.features)
-        self.varied[run.parent] += 1
+        self.mutation_counts[run.parent] += 1
 
-    def new(self, features: Sequence[str] | frozenset[str]) -> list[str]:
+    def find_new(self, features: Sequence[str] | frozenset[str]) -> list[str]:
         """Return the features that no run has shown yet."""
         return sorted(feature for feature in features if feature not in self.seen)
 
     def add(self, run: Tried) -> None:
         """Store a finished run."""
         add_row(self.path, run)
-        self._take(run)
+        self._index(run)
 
-    def choose(self, rng: Random) -> Tried | None:
+    def choose_parent(self, rng: Random) -> Tried | None:
         """Choose a run whose schedule to mutate, favouring runs with rare features. Return None if no run has shown anything new."""
-        kept = [run for run in self.runs if run.new and run.lines]
-        if not kept:
+        candidates = [run for run in self.runs if run.new and run.lines]
+        if not candidates:
             return None
         # A feature seen in n runs weighs 1/n², so rare ones dominate. Each mutation of a run lowers its weight, so that
         # others get a turn.
-        weights = [sum(self.seen[feature] ** -2 for feature in run.features) / (1 + self.varied[run.number]) for run in kept]
-        return rng.choices(kept, weights)[0]
+        weights = [sum(self.seen[feature] ** -2 for feature in run.features) / (1 + self.mutation_counts[run.number]) for run in candidates]
+        return rng.choices(candidates, weights)[0]
 
-    def prospects(self) -> Prospects:
+    def score_traits(self) -> Prospects:
         """Return the score of each trait of a step, based on the runs so far."""
         return Prospects(((run.steps, run.features) for run in self.runs), self.seen)
 
-    def varying_pays(self) -> float:
+    def estimate_mutation_share(self) -> float:
         """Return the share of mutation in the recent yield of mutated and composed schedules, in features seen only once per run."""
 
-        def brought(runs: Sequence[Tried]) -> float:
+        def yield_per_run(runs: Sequence[Tried]) -> float:
             return (1 + sum(self.seen[feature] == 1 for run in runs for feature in run.features)) / (1 + len(runs))
 
-        varied = brought([run for run in self.runs if run.parent][-RECENT:])
-        return varied / (varied + brought([run for run in self.runs if run.steps][-RECENT:]))
+        varied = yield_per_run([run for run in self.runs if run.parent][-RECENT:])
+        return varied / (varied + yield_per_run([run for run in self.runs if run.steps][-RECENT:]))
 
     @property
-    def unseen(self) -> float:
+    def novelty_rate(self) -> float:
         """The estimated probability that a feature of the next run is new (the Good-Turing estimate)."""
         once = sum(count == 1 for count in self.seen.values())
         return once / max(1, sum(self.seen.values()))
 
-    def anomalies(self) -> dict[str, list[Tried]]:
+    def group_by_anomaly(self) -> dict[str, list[Tried]]:
         """Return the runs that showed each type of violation."""
         found: dict[str, list[Tried]] = {}
         for run in self.runs:

@@ -58,14 +58,14 @@ class _Placed(NamedTuple):
 def moves_of(plan: Plan) -> Moves:
     """Find the plan's moves by sampling a long random schedule."""
     setup = set_up(msgspec.structs.replace(plan))
-    long = msgspec.structs.replace(plan, time_limit=DRAWS * max(plan.interval, 3 * setup.failover_s, 2.0))
+    long_plan = msgspec.structs.replace(plan, time_limit=DRAWS * max(plan.interval, 3 * setup.failover_s, 2.0))
     has_primary = type(setup.target).primaries is not Target.primaries and len(setup.nodes) > 1
     found: dict[str, list[dict[str, Any]]] = {}
-    for line in setup._replace(plan=long).schedule(setup.nodes).strikes():
+    for line in setup._replace(plan=long_plan).schedule(setup.nodes).strikes():
         if line["target"] == PRIMARY and not has_primary:
             line["target"] = ONE
-        whom = {PRIMARY: "the primary"}.get(line["target"], line["target"])
-        name = " ".join(filter(None, (line["fault"], line.get("shape"), whom and f"of {whom}")))
+        selector = {PRIMARY: "the primary"}.get(line["target"], line["target"])
+        name = " ".join(filter(None, (line["fault"], line.get("shape"), selector and f"of {selector}")))
         found.setdefault(name, []).append(line)
     return Moves([Move(name, drawn) for name, drawn in found.items()], len(setup.nodes), setup.failover_s, plan.time_limit)
 
@@ -78,7 +78,7 @@ def composed(moves: Moves, prospects: Prospects, tried: Collection[str], rng: Ra
     while True:
         choices = [(move, _placed(move, placed, moves, not untried, rng)) for move in untried or moves.moves]
         # The square root flattens the random weights, so that rare moves still get their turn.
-        weights = [math.sqrt(len(move.drawn)) * math.prod(map(prospects.of, each.step.traits)) for move, each in choices]
+        weights = [math.sqrt(len(move.drawn)) * math.prod(map(prospects.score, each.step.traits)) for move, each in choices]
         move, chosen = rng.choices(choices, weights)[0]
         if placed and chosen.step.at_s + SHORTEST_S > moves.limit_s:
             break
@@ -87,17 +87,17 @@ def composed(moves: Moves, prospects: Prospects, tried: Collection[str], rng: Ra
     return Made([each.line for each in placed], how), [each.step for each in placed]
 
 
-def _placed(move: Move, before: Sequence[_Placed], moves: Moves, close: bool, rng: Random) -> _Placed:
+def _placed(move: Move, before: Sequence[_Placed], moves: Moves, may_overlap: bool, rng: Random) -> _Placed:
     """Create a random step with this move after the steps `before`. If `may_overlap` is true, it may touch or overlap the last one."""
     line = dict(rng.choice(move.drawn))
-    fault, whom, length = line["fault"], line["target"], rng.choice(list(LENGTHS_T))
+    fault, selector, length = line["fault"], line["target"], rng.choice(list(LENGTHS_T))
     at_s, for_s = 0.0, max(SHORTEST_S, rng.uniform(*LENGTHS_T[length]) * moves.failover_s)
     traits = [move.name, f"{length} {fault}"]
     if before:
         last = before[-1]
-        when = rng.choice(WHENS if last.step.fault != fault else (AFTER, MEETS)) if close else AFTER
+        when = rng.choice(WHENS if last.step.fault != fault else (AFTER, MEETS)) if may_overlap else AFTER
         at_s = _moment(when, before, moves.failover_s, rng)
-        where = rng.choice(("the same node", "another node")) if whom == ONE and last.whom in (ONE, PRIMARY) and moves.nodes > 1 else ""
+        where = rng.choice(("the same node", "another node")) if selector == ONE and last.whom in (ONE, PRIMARY) and moves.nodes > 1 else ""
         if where:
             line["target"] = last.line["name"] if where == "the same node" else f"one of others of {last.line['name']}"
         traits += [f"{when}, {where}", f"{fault} {when} {last.step.fault}, {where}"]
@@ -107,7 +107,7 @@ def _placed(move: Move, before: Sequence[_Placed], moves: Moves, close: bool, rn
         for_s = SHORTEST_S
     else:
         line["for"] = round(for_s, 3)
-    return _Placed(Step(fault, traits, round(at_s, 3), round(for_s, 3)), line, whom)
+    return _Placed(Step(fault, traits, round(at_s, 3), round(for_s, 3)), line, selector)
 
 
 def _moment(when: str, before: Sequence[_Placed], failover_s: float, rng: Random) -> float:

@@ -59,27 +59,27 @@ class Searching:
     """Runs a search, resuming from its folder. `told` is called with each finished run and its new features, `say` with other messages."""
 
     def __init__(self, search: Search, told: Callable[[Tried, list[str]], None], say: Callable[[str], None] = print) -> None:
-        self.search, self.told, self.say = search, told, say
-        self.book = Book(search.folder / "runs.jsonl")
+        self.search, self.on_run, self.say = search, told, say
+        self.corpus = Book(search.folder / "runs.jsonl")
         self.lock = threading.Lock()
-        self.begun = max((run.number for run in self.book.runs), default=0)
-        self.before_s = max((run.at_s for run in self.book.runs), default=0.0)
+        self.last_number = max((run.number for run in self.corpus.runs), default=0)
+        self.before_s = max((run.at_s for run in self.corpus.runs), default=0.0)
         self.since = time.monotonic()
-        self.failed, self.broke = 0, False
+        self.failed, self.aborted = 0, False
         self.moves = moves_of(search.plan) if search.plan.nemesis and not search.random else None
         # names of the moves used so far, including by runs in progress
-        self.tried = {step.traits[0] for run in self.book.runs for step in run.steps}
+        self.tried = {step.traits[0] for run in self.corpus.runs for step in run.steps}
 
     @property
     def spent_s(self) -> float:
         """The total seconds spent searching, including earlier invocations."""
         return self.before_s + time.monotonic() - self.since
 
-    def take_over(self) -> None:
+    def adopt_orphaned_runs(self) -> None:
         """Add the runs that finished after an earlier search process had died."""
         for schedule in self.search.folder.glob("schedule-*.toml"):
             schedule.unlink()
-        seeds = {run.seed for run in self.book.runs}
+        seeds = {run.seed for run in self.corpus.runs}
         for path in sorted(self.search.folder.glob("runs/*/results.json")):
             try:
                 results = msgspec.json.decode(path.read_bytes(), type=Results)
@@ -87,9 +87,9 @@ class Searching:
                 continue
             if not path.parent.is_symlink() and results.valid is not None and results.seed is not None and results.seed not in seeds:
                 seeds.add(results.seed)
-                self.begun = max(self.begun + 1, results.seed - self.search.plan.seed)
+                self.last_number = max(self.last_number + 1, results.seed - self.search.plan.seed)
                 ended = Ended(results.exit_code, {**msgspec.to_builtins(results), "path": str(path.parent)}, "")
-                self._keep(self.begun, Next(Made((), "left by an earlier search")), results.seed, ended, path.parent)
+                self._record_run(self.last_number, Next(Made((), "left by an earlier search")), results.seed, ended, path.parent)
 
     def run(self, until: float, enough: Callable[[], bool] = lambda: False) -> None:
         """Search until time.monotonic() reaches `until`, or `enough()` is true.
@@ -106,40 +106,44 @@ class Searching:
 
     def _work(self, until: float, enough: Callable[[], bool]) -> None:
         try:
-            while time.monotonic() < until and not self.broke:
+            while time.monotonic() < until and not self.aborted:
                 with self.lock:
                     if enough():
                         return
-                    self.begun += 1
-                    number = self.begun
-                    faults = self._next(number)
-                self._one(number, faults)
+                    self.last_number += 1
+                    number = self.last_number
+                    faults = self._choose_schedule(number)
+                self._run_one(number, faults)
         except BaseException:
-            self.broke = True  # stops the other jobs, or the error would only surface at the deadline
+            self.aborted = True  # stops the other jobs, or the error would only surface at the deadline
             raise
 
-    def _next(self, number: int) -> Next:
+    def _choose_schedule(self, number: int) -> Next:
         """Choose the schedule for a run: first each move once, then mostly composed or mutated ones, by their recent yield."""
         plan, moves, rng = self.search.plan, self.moves, Random(f"{self.search.plan.seed} {number}")
         untried = moves is not None and any(move.name not in self.tried for move in moves.moves)
         if self.search.random or (not untried and rng.random() < FRESH):
             return Next()
-        parent = self.book.choose(rng) if len(self.book.runs) >= FIRST and not untried else None
-        if moves is not None and moves.moves and (parent is None or rng.random() > min(1 - LEAST, max(LEAST, self.book.varying_pays()))):
-            made, steps = composed(moves, self.book.prospects(), self.tried, rng)
+        parent = self.corpus.choose_parent(rng) if len(self.corpus.runs) >= FIRST and not untried else None
+        if (
+            moves is not None
+            and moves.moves
+            and (parent is None or rng.random() > min(1 - LEAST, max(LEAST, self.corpus.estimate_mutation_share())))
+        ):
+            made, steps = composed(moves, self.corpus.score_traits(), self.tried, rng)
             self.tried.update(step.traits[0] for step in steps)
             return Next(made, steps=steps)
         if parent is None:
             return Next()
-        others = [run.lines for run in self.book.runs if run.new]
+        others = [run.lines for run in self.corpus.runs if run.new]
         return Next(varied(parent.lines, others, parent.roles(plan.nodes), plan.time_limit, rng), parent.number)
 
-    def _one(self, number: int, faults: Next) -> None:
+    def _run_one(self, number: int, faults: Next) -> None:
         """Execute one run and record it."""
         folder, made = self.search.folder, faults.made
         seed = self.search.plan.seed + number
-        known = bool(self.book.anomalies())  # after the first anomaly, stopping early would hide other kinds
-        plan = msgspec.structs.replace(self.search.plan, seed=seed, store=str(folder / "runs"), stop_on_anomaly=not known)
+        has_anomalies = bool(self.corpus.group_by_anomaly())  # after the first anomaly, stopping early would hide other kinds
+        plan = msgspec.structs.replace(self.search.plan, seed=seed, store=str(folder / "runs"), stop_on_anomaly=not has_anomalies)
         schedule = folder / f"schedule-{number}.toml"
         if made is not None:
             schedule.write_text(tomli_w.dumps({"drawn": True, "line": [dict(line) for line in made.lines]}))
@@ -152,15 +156,15 @@ class Searching:
             raise KeyboardInterrupt
         if ended.folder is None:
             self.failed += 1
-            seen, _, way_out = ended.says.partition("\nWay out: ")
-            if not self.book.runs or self.failed >= MOST_FAILED:
-                raise SetupError(f"no run can begin: {seen}", way_out=way_out)
-            self.say(f"run {number} has no verdict: {seen}")
+            message, _, way_out = ended.says.partition("\nWay out: ")
+            if not self.corpus.runs or self.failed >= MOST_FAILED:
+                raise SetupError(f"no run can begin: {message}", way_out=way_out)
+            self.say(f"run {number} has no verdict: {message}")
             return  # the schedule was invalid or the run was lost; go on with another
         self.failed = 0
-        self._keep(number, faults, seed, ended, ended.folder)
+        self._record_run(number, faults, seed, ended, ended.folder)
 
-    def _keep(self, number: int, faults: Next, seed: int, ended: Ended, folder: Path) -> None:
+    def _record_run(self, number: int, faults: Next, seed: int, ended: Ended, folder: Path) -> None:
         """Add a finished run to the corpus. Keep its folder only if it shows a new type of anomaly."""
         events, history = read_events(folder / "events.jsonl"), read_history(folder / "history.jsonl")
         found = first_seen(folder, history, events)
@@ -169,13 +173,13 @@ class Searching:
         steps = credited(faults.steps, lines, [found[feature] for feature in features], self.moves.failover_s) if self.moves else []
         broken = list(ended.results["broken"])
         with self.lock:
-            new = self.book.new(features)
-            keep = any(kind not in self.book.anomalies() for kind in broken)
+            new = self.corpus.find_new(features)
+            keep = any(kind not in self.corpus.group_by_anomaly() for kind in broken)
             row = Tried(
                 number, faults.parent, how, lines, seed, features, len(new), round(self.spent_s, 1), ended.results["valid"], broken,
                 first_violation_s(ended), folder.name if keep else "", roles_in(events), self.search.plan.time_limit, steps,
             )  # fmt: skip
-            self.book.add(row)
-            self.told(row, new)
+            self.corpus.add(row)
+            self.on_run(row, new)
         if not keep:
             shutil.rmtree(folder)  # the stored schedule and seed can reproduce it

@@ -49,7 +49,7 @@ def files_of(folder: Path, anomaly: str) -> tuple[Path, Path]:
 def waiting(book: Book, folder: Path) -> dict[str, Tried]:
     """Return the run to shrink for each anomaly that still needs it. If one did not reproduce, a later run that showed it is tried."""
     known, found = shrunk(folder), {}
-    for kind, runs in book.anomalies().items():
+    for kind, runs in book.group_by_anomaly().items():
         row = known.get(kind)
         if row is None:
             if not files_of(folder, kind)[1].exists():
@@ -70,18 +70,18 @@ def shrink_all(book: Book, search: Search, until: float, say: Callable[[str], No
         shrinking = Shrinking(kind, search.folder / "runs", search.jobs, limit, lambda line: say(f"  {line}"))
         case = _case(search, kind, run)
         try:
-            rate = shrinking.begin(case, FIRST).rate
+            rate = shrinking.measure_baseline(case, FIRST).rate
         except SetupError as error:
             say(f"  {error.seen}")
             add_row(search.folder / "shrunk.jsonl", Shrunk(kind, run.number, 0, 0, True))
             continue
         if rate.shown:
-            case = shrinking.smallest(case, make_target(case.plan).min_nodes)
-            write_case(case if shrinking.over else shrinking.confirmed(case)[0], *files_of(search.folder, kind))
-            rate = shrinking.kept
+            case = shrinking.minimize(case, make_target(case.plan).min_nodes)
+            write_case(case if shrinking.is_out_of_time else shrinking.confirm(case)[0], *files_of(search.folder, kind))
+            rate = shrinking.best_rate
         else:
             say("  it did not show again")
-        add_row(search.folder / "shrunk.jsonl", Shrunk(kind, run.number, *rate, not shrinking.over))
+        add_row(search.folder / "shrunk.jsonl", Shrunk(kind, run.number, *rate, not shrinking.is_out_of_time))
 
 
 def _case(search: Search, kind: str, run: Tried) -> Small:
@@ -93,4 +93,4 @@ def _case(search: Search, kind: str, run: Tried) -> Small:
         smaller = {name: getattr(stored, name) for name in SHRUNK}
         return Small(msgspec.structs.replace(search.plan, **smaller), load_toml(schedule).get("line", []))
     lines = [tidy(line, list(run.roles(search.plan.nodes))) for line in run.lines]
-    return Small(search.plan, lines).but(seed=run.seed, time_limit=run.time_limit or search.plan.time_limit)
+    return Small(search.plan, lines).with_changes(seed=run.seed, time_limit=run.time_limit or search.plan.time_limit)

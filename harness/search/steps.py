@@ -63,8 +63,8 @@ class Prospects:
 
     def __init__(self, runs: Iterable[tuple[Sequence[Step], Sequence[str]]], seen: Mapping[str, int]) -> None:
         self.tries: Counter[str] = Counter()
-        self.struck: Counter[str] = Counter()
-        self.once: defaultdict[str, int] = defaultdict(int)
+        self.injected: Counter[str] = Counter()
+        self.singletons: defaultdict[str, int] = defaultdict(int)
         all_once = all_steps = 0
         for steps, features in runs:
             for step in steps:
@@ -72,14 +72,14 @@ class Prospects:
                 all_once, all_steps = all_once + once, all_steps + 1
                 for trait in step.traits:
                     self.tries[trait] += 1
-                    self.struck[trait] += step.struck
-                    self.once[trait] += once
-        self.usual = (all_once + 1) / (all_steps + 1)
+                    self.injected[trait] += step.struck
+                    self.singletons[trait] += once
+        self.mean_singletons = (all_once + 1) / (all_steps + 1)
 
-    def of(self, trait: str) -> float:
+    def score(self, trait: str) -> float:
         """Return the trait's weight: 1 if it yields as much as the average step or was never tried, and more if it yields more."""
         tries = self.tries.get(trait, 0)
-        if tries >= GIVEN_UP and not self.struck[trait]:
+        if tries >= GIVEN_UP and not self.injected[trait]:
             return SELDOM
         # Features seen once per try, relative to the average step, smoothed by one imaginary average try.
-        return (FLOOR + (self.once.get(trait, 0) / self.usual + 1) / (tries + 1)) / (FLOOR + 1)
+        return (FLOOR + (self.singletons.get(trait, 0) / self.mean_singletons + 1) / (tries + 1)) / (FLOOR + 1)

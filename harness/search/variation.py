@@ -31,7 +31,7 @@ def varied(parent: Sequence[Line], others: Sequence[Sequence[Line]], nodes: Sequ
     """Apply one to four mutations to a schedule. Faults may be copied from `others`. If roles are given, permuting nodes preserves them."""
     roles = nodes if isinstance(nodes, Mapping) else dict.fromkeys(nodes, "node")
     lines, how = [dict(line) for line in parent], []
-    ways: list[Callable[[list[dict[str, Any]]], str]] = [
+    operators: list[Callable[[list[dict[str, Any]]], str]] = [
         lambda now: _move(now, limit_s, rng),
         lambda now: _stretch(now, limit_s, rng),
         lambda now: _aim(now, roles, rng),
@@ -43,7 +43,7 @@ def varied(parent: Sequence[Line], others: Sequence[Sequence[Line]], nodes: Sequ
         lambda now: _again(now, limit_s, rng),
     ]
     for _ in range(rng.choice((1, 2, 2, 3, 4))):
-        how.append(rng.choice(ways)(lines))
+        how.append(rng.choice(operators)(lines))
     kept = sorted((line for line in lines if seconds_of(line["at"]) < limit_s), key=lambda line: seconds_of(line["at"]))
     return Made(kept[: max(MOST_FAULTS, len(parent))] or parent, ", ".join(word for word in how if word) or "the same again")
 
@@ -61,20 +61,20 @@ def _move(lines: list[dict[str, Any]], limit_s: float, rng: Random) -> str:
 
 
 def _stretch(lines: list[dict[str, Any]], limit_s: float, rng: Random) -> str:
-    some = [line for line in lines if "for" in line]
-    if not some:
+    candidates = [line for line in lines if "for" in line]
+    if not candidates:
         return ""
-    line = rng.choice(some)
+    line = rng.choice(candidates)
     line["for"] = _text(min(limit_s, max(SHORTEST_S, seconds_of(line["for"]) * 4 ** rng.uniform(-1, 1))))
     return f"{line['fault']} of another length"
 
 
 def _aim(lines: list[dict[str, Any]], roles: Roles, rng: Random) -> str:
     """Move a fault to other nodes, or to whichever node is the primary at that time."""
-    some = [line for line in lines if line.get("target")]
-    if not some:
+    candidates = [line for line in lines if line.get("target")]
+    if not candidates:
         return ""
-    line = rng.choice(some)
+    line = rng.choice(candidates)
     if rng.random() < 0.3 and line["fault"] in OF_A_NODE and "exact" not in line:
         line["target"] = "primary-or-one"
         if line.get("shape") == "custom":
@@ -101,10 +101,10 @@ def _shuffle(line: dict[str, Any], roles: Roles, rng: Random) -> None:
 
 def _spread(lines: list[dict[str, Any]], nodes: Sequence[str], rng: Random) -> str:
     """Apply a fault to a random number of random nodes."""
-    some = [line for line in lines if line["fault"] in OF_A_NODE and "pairs" not in line and "exact" not in line]
-    if not some:
+    candidates = [line for line in lines if line["fault"] in OF_A_NODE and "pairs" not in line and "exact" not in line]
+    if not candidates:
         return ""
-    line = rng.choice(some)
+    line = rng.choice(candidates)
     most = max(1, len(nodes) - 1) if line["fault"] == "partition" else len(nodes)
     line["target"] = sorted(rng.sample(list(nodes), rng.randint(1, most)))
     return f"{line['fault']} of {counted(len(line['target']), 'node')}"
@@ -112,10 +112,10 @@ def _spread(lines: list[dict[str, Any]], nodes: Sequence[str], rng: Random) -> s
 
 def _follow(lines: list[dict[str, Any]], others: Sequence[Sequence[Line]], roles: Roles, rng: Random) -> str:
     """Add a fault on random nodes just when another ends, before the system has recovered from that one."""
-    some = [line for other in (lines, *others) for line in other]
+    candidates = [line for other in (lines, *others) for line in other]
     if not lines:
         return ""
-    before, line = rng.choice(lines), dict(rng.choice(some))
+    before, line = rng.choice(lines), dict(rng.choice(candidates))
     line["at"] = _text(max(0.0, seconds_of(before["at"]) + seconds_of(before.get("for", 0)) + rng.gauss(0, 0.2)))
     _shuffle(line, roles, rng)
     lines.append(line)
@@ -133,10 +133,10 @@ def _meet(lines: list[dict[str, Any]], rng: Random) -> str:
 
 
 def _borrow(lines: list[dict[str, Any]], others: Sequence[Sequence[Line]], rng: Random) -> str:
-    some = [line for other in others for line in other]
-    if not some:
+    candidates = [line for other in others for line in other]
+    if not candidates:
         return ""
-    lines.append(dict(rng.choice(some)))
+    lines.append(dict(rng.choice(candidates)))
     return f"{lines[-1]['fault']} too"
 
 

@@ -56,10 +56,10 @@ def target_checkers(folder: Path, plan: Plan, others: Sequence[CheckerSpec], all
         if not isinstance(error, NeedsCode) and (file is None or Path(file[0]).is_file()):
             raise
         # A run of an earlier release: its stored verdict names the checkers that it had.
-        had = _checkers_of_verdict(folder)
-        if had is not None and not had <= {spec.name for spec in others}:
+        recorded = _checkers_of_verdict(folder)
+        if recorded is not None and not recorded <= {spec.name for spec in others}:
             raise
-        return None if had is None else []
+        return None if recorded is None else []
 
 
 def _read_checkers(folder: Path, allow_code: bool) -> list[CheckerSpec] | None:
@@ -74,8 +74,8 @@ def _read_checkers(folder: Path, allow_code: bool) -> list[CheckerSpec] | None:
         try:
             find("checkers", spec.name)(**spec.options)
         except (TypeError, ValueError, LookupError, AttributeError) as error:
-            seen = f"{folder / FILE} has invalid options for the checker {spec.name}: {error}"
-            raise UsageError(seen, way_out="remove that file") from error
+            message = f"{folder / FILE} has invalid options for the checker {spec.name}: {error}"
+            raise UsageError(message, way_out="remove that file") from error
     return specs
 
 
@@ -103,13 +103,13 @@ def _code_of(spec: CheckerSpec) -> Iterator[str]:
 
 
 def _strings(value: Any) -> Iterator[str]:
-    waiting = [value]
-    while waiting:
-        each = waiting.pop()
+    stack = [value]
+    while stack:
+        each = stack.pop()
         if isinstance(each, str):
             yield each
         elif isinstance(each, dict | list | tuple):
-            waiting += each.values() if isinstance(each, dict) else each
+            stack += each.values() if isinstance(each, dict) else each
 
 
 def _rename(spec: CheckerSpec, change: Any) -> CheckerSpec:

@@ -65,8 +65,8 @@ class EventLog:
             while line:
                 line = line[os.write(self._fd, line) :]
         except OSError as error:
-            seen = f"{self._path} cannot be written: {error.strerror}"
-            raise SetupError(seen, "what was written before is kept", "free some space") from error
+            message = f"{self._path} cannot be written: {error.strerror}"
+            raise SetupError(message, "what was written before is kept", "free some space") from error
         for listener in self.listeners:
             listener(event)
 
@@ -86,17 +86,17 @@ def read_events(path: Path) -> list[dict[str, Any]]:
     if not path.is_file():
         return []
     events: list[dict[str, Any]] = []
-    bad = 0
+    damaged_line = 0
     for number, line in enumerate(path.read_bytes().split(b"\n"), 1):
         event = _event(line)
         if event is None:
-            bad = bad or (number if line else 0)
+            damaged_line = damaged_line or (number if line else 0)
             continue
-        if bad:
+        if damaged_line:
             events.append(
-                {"time": events[-1]["time"] if events else 0, "event": "damaged", "says": f"line {bad} of {path.name} is damaged"}
+                {"time": events[-1]["time"] if events else 0, "event": "damaged", "says": f"line {damaged_line} of {path.name} is damaged"}
             )
-            bad = 0
+            damaged_line = 0
         events.append(event)
     return events
 

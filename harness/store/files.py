@@ -21,14 +21,14 @@ MASKED_WHEN_WRITTEN = ("plan.toml", "checks.json", "history.jsonl", "events.json
 def replace_file(path: Path, content: str | bytes | Iterable[bytes]) -> None:
     """Write a file atomically, replacing a link in its place. Raise OSError if that fails."""
     data = content.encode(errors="backslashreplace") if isinstance(content, str) else content
-    part = path.with_name(f".{path.name}.{os.urandom(4).hex()}")
+    temporary = path.with_name(f".{path.name}.{os.urandom(4).hex()}")
     try:
-        with part.open("xb") as file:
+        with temporary.open("xb") as file:
             file.writelines([data] if isinstance(data, bytes) else data)
-        part.replace(path)
+        temporary.replace(path)
     finally:
         with contextlib.suppress(OSError):
-            part.unlink(missing_ok=True)
+            temporary.unlink(missing_ok=True)
 
 
 def is_plain_file(path: Path) -> bool:

@@ -29,15 +29,15 @@ class Journal:
         self.path = path
         self.index = 0
         self._encode = msgspec.json.Encoder().encode
-        self._waiting: list[bytes] = []
-        self._whole: int | None = None  # set after a write error, from when on nothing more is written
-        self._full = 0
+        self._pending: list[bytes] = []
+        self._truncated_size: int | None = None  # set after a write error, from when on nothing more is written
+        self._errno = 0
         try:
             self._fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
         except OSError as error:
             raise SetupError(f"{path} cannot be written: {error.strerror}", "nothing was run", "free some space, or --store DIR") from error
         if header is not None:
-            self._waiting.append(self._encode(header) + b"\n")
+            self._pending.append(self._encode(header) + b"\n")
             self.flush()
 
     def record(self, op: Op) -> None:
@@ -50,34 +50,34 @@ class Journal:
         except (TypeError, ValueError, OverflowError, RecursionError) as error:
             raise NotJson(f"{op.f} of process {op.process} has a value that is not JSON: {error}", way_out="give JSON values") from error
         self.index += 1
-        self._waiting.append(line + b"\n")
+        self._pending.append(line + b"\n")
 
     def flush(self) -> None:
         """Write the queued lines. Raise SetupError on a full disk; earlier lines stay intact, and no line is written after a gap."""
-        if not self._waiting:
+        if not self._pending:
             return
-        data = b"".join(self._waiting)
+        data = b"".join(self._pending)
         try:
-            if self._whole is not None:
-                raise OSError(self._full, os.strerror(self._full))
+            if self._truncated_size is not None:
+                raise OSError(self._errno, os.strerror(self._errno))
             while data:
                 data = data[os.write(self._fd, data) :]
         except OSError as error:
-            self._cut(error)
-            seen = f"{self.path} cannot be written: {error.strerror}"
+            self._truncate(error)
+            message = f"{self.path} cannot be written: {error.strerror}"
             raise SetupError(
-                seen, "the history up to here is stored", f"free some space, then splitbrain check {self.path.parent}"
+                message, "the history up to here is stored", f"free some space, then splitbrain check {self.path.parent}"
             ) from error
-        self._waiting.clear()
+        self._pending.clear()
 
-    def _cut(self, error: OSError) -> None:
+    def _truncate(self, error: OSError) -> None:
         """Remove a partially written line."""
-        if self._whole is None:
-            self._whole, self._full = self._lines(), error.errno or 0
+        if self._truncated_size is None:
+            self._truncated_size, self._errno = self._measure_complete_size(), error.errno or 0
             with contextlib.suppress(OSError):
-                os.ftruncate(self._fd, self._whole)
+                os.ftruncate(self._fd, self._truncated_size)
 
-    def _lines(self) -> int:
+    def _measure_complete_size(self) -> int:
         """Return the file's size up to the end of its last complete line."""
         data = self.path.read_bytes()
         return data.rfind(b"\n") + 1

@@ -72,22 +72,22 @@ class ServiceLines:
     def __init__(self, folder: Path, events: Sequence[Mapping[str, Any]]) -> None:
         start = next((event for event in events if event["event"] == "start" and isinstance(event.get("wall_ns"), int)), None)
         known = start is not None and events[-1]["time"] < DAY_NS - EARLY_NS  # a line has only the time of day
-        self._midnight = (start["wall_ns"] - start["time"]) % DAY_NS if start is not None else 0
+        self._start_time_of_day = (start["wall_ns"] - start["time"]) % DAY_NS if start is not None else 0
         files = (node / SERVICE for node in _node_folders(folder))
-        self._left = dict.fromkeys(filter(is_plain_file, files), MOST_BYTES) if known else {}
+        self._budgets = dict.fromkeys(filter(is_plain_file, files), MOST_BYTES) if known else {}
 
     def between(self, begin: int, end: int) -> Iterator[Line]:
         """Yield each node's lines between two times (ns since the start of the run)."""
-        for path, left in self._left.items():
+        for path, left in self._budgets.items():
             with path.open("rb") as file:
                 start = self._seek(file, path.stat().st_size, begin)
                 while raw := file.readline(BLOCK):
-                    time = self._time(raw)
+                    time = self._parse_time(raw)
                     if file.tell() - start > left or (time is not None and time > end):
                         break
                     if time is not None and time >= begin:
                         yield Line(time, path.parent.name, raw[STAMP:].decode(errors="replace").strip())
-                self._left[path] = left - (file.tell() - start)
+                self._budgets[path] = left - (file.tell() - start)
 
     def _seek(self, file: BinaryIO, size: int, begin: int) -> int:
         """Seek, by binary search, to the start of a line shortly before the time `begin`, and return that offset."""
@@ -96,18 +96,18 @@ class ServiceLines:
             middle = (low + high) // 2
             file.seek(middle)
             file.readline()
-            time = self._time(file.readline())
+            time = self._parse_time(file.readline())
             low, high = (middle, high) if time is not None and time < begin else (low, middle)
         file.seek(low)
         if low:
             file.readline()
         return file.tell()
 
-    def _time(self, line: bytes) -> int | None:
+    def _parse_time(self, line: bytes) -> int | None:
         """Return a line's time in ns since the start of the run, or None if it does not begin with one."""
         try:
             hours, minutes, seconds, thousandths = int(line[:2]), int(line[3:5]), int(line[6:8]), int(line[9:12])
         except ValueError:
             return None
         of_day = ((hours * 60 + minutes) * 60 + seconds) * 1_000_000_000 + thousandths * 1_000_000
-        return (of_day - self._midnight + EARLY_NS) % DAY_NS - EARLY_NS
+        return (of_day - self._start_time_of_day + EARLY_NS) % DAY_NS - EARLY_NS

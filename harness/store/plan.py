@@ -98,8 +98,8 @@ class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
 
 def check_attach(plan: Plan) -> None:
     """Raise UsageError if the options for attaching conflict or are incomplete, so that one would be ignored."""
-    every = {"--compose": plan.compose, "--label": plan.label, "--containers": plan.containers}
-    given = [option for option, value in every.items() if value]
+    selectors = {"--compose": plan.compose, "--label": plan.label, "--containers": plan.containers}
+    given = [option for option, value in selectors.items() if value]
     if len(given) > 1:
         raise UsageError(f"{' and '.join(given)} both select what to attach to", way_out="give one of them")
     if plan.service and not plan.compose:
@@ -243,30 +243,30 @@ def locate_files(plan: Plan, beside: Path | None = None) -> None:
     Relative names are searched in the current folder, then next to the plan and in its parent folders (a run's plan is in store/RUN/). A
     link to the folder is resolved, since `latest` points to the new run before store/latest/schedule.toml is read.
     """
-    places = _places(beside)
-    plan.target, plan.workload, plan.schedule = (_located(name, places) for name in (plan.target, plan.workload, plan.schedule))
-    plan.nemesis = [_located(name, places) for name in plan.nemesis]
-    own = [*(_located(name, places) for name in plan.own_faults), *(name for name in plan.nemesis if ".py" in name)]
+    folders = _places(beside)
+    plan.target, plan.workload, plan.schedule = (_located(name, folders) for name in (plan.target, plan.workload, plan.schedule))
+    plan.nemesis = [_located(name, folders) for name in plan.nemesis]
+    own = [*(_located(name, folders) for name in plan.own_faults), *(name for name in plan.nemesis if ".py" in name)]
     plan.own_faults = list(dict.fromkeys(own))
-    plan.target_options = {name: _located_option(value, places) for name, value in plan.target_options.items()}
+    plan.target_options = {name: _located_option(value, folders) for name, value in plan.target_options.items()}
 
 
-def _located_option(value: Any, places: Sequence[Path]) -> Any:
+def _located_option(value: Any, folders: Sequence[Path]) -> Any:
     """Make an option's value absolute if it begins with ./ or ../ and names a file in one of the folders."""
     if not isinstance(value, str) or not value.startswith(("./", "../")):
         return value
-    found = next((place / value for place in places if os.path.isfile(place / value)), None)
+    found = next((base / value for base in folders if os.path.isfile(base / value)), None)
     return os.path.normpath(found) if found is not None else value
 
 
-def _located(name: str, places: Sequence[Path]) -> str:
+def _located(name: str, folders: Sequence[Path]) -> str:
     if isinstance(name, Untrusted):  # it was located when it was marked
         return name
-    stem, ending, wanted = next((parts for ending in (".py", ".toml") if (parts := name.rpartition(ending))[1]), ("", "", ""))
-    if wanted[:1] not in ("", ":"):
+    stem, ending, class_suffix = next((parts for ending in (".py", ".toml") if (parts := name.rpartition(ending))[1]), ("", "", ""))
+    if class_suffix[:1] not in ("", ":"):
         return name
-    found = next((place / (stem + ending) for place in places if ending and os.path.isfile(place / (stem + ending))), None)
-    return f"{os.path.realpath(found.parent)}/{found.name}{wanted}" if found is not None else name
+    found = next((base / (stem + ending) for base in folders if ending and os.path.isfile(base / (stem + ending))), None)
+    return f"{os.path.realpath(found.parent)}/{found.name}{class_suffix}" if found is not None else name
 
 
 def format_plan(plan: Plan) -> str:

@@ -61,7 +61,7 @@ def adopt_run(folder: Path, sent: Mapping[str, str]) -> None:
     """
     try:
         plan = read_plan(folder / "plan.toml", locate=False)
-        local = {os.path.normpath(there): here for there, here in sent.items()}
+        local = {os.path.normpath(remote): local_name for remote, local_name in sent.items()}
         if all(os.path.normpath(name) in local for name in names_of_code(plan)):
             rename_files(plan, lambda name: _absolute(local.get(os.path.normpath(name), name)))
             plan.store = str(folder.parent)

@@ -42,8 +42,8 @@ def written(store: Path, left: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        seen = f"the store {store} cannot be written: {error.strerror or error}"
-        raise SetupError(seen, left, "free some space, or name another folder: --store DIR") from error
+        message = f"the store {store} cannot be written: {error.strerror or error}"
+        raise SetupError(message, left, "free some space, or name another folder: --store DIR") from error
 
 
 def run_folder(store: Path, name: str) -> Path:
@@ -54,8 +54,8 @@ def run_folder(store: Path, name: str) -> Path:
     found = [path.name for path in runs(store)]
     if name and (matching := [run for run in found if name in run]) and len(matching) == 1:
         return store / matching[0]
-    there = ", ".join(found[-5:]) or "none"
-    raise UsageError(f"no run {name!r} is stored in {store}", way_out=f"the latest runs are: {there}; see `splitbrain list runs`")
+    latest = ", ".join(found[-5:]) or "none"
+    raise UsageError(f"no run {name!r} is stored in {store}", way_out=f"the latest runs are: {latest}; see `splitbrain list runs`")
 
 
 def runs(store: Path) -> list[Path]:

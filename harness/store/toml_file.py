@@ -34,8 +34,8 @@ def load_toml(path: Path) -> dict[str, Any]:
     except RecursionError:
         tables = None
     except UnicodeDecodeError as error:
-        where, what, way_out = old_encoding(path, data, error)
-        raise UsageError(f"{where}: {what}", way_out=way_out) from error
+        where, what, hint = old_encoding(path, data, error)
+        raise UsageError(f"{where}: {what}", way_out=hint) from error
     except tomllib.TOMLDecodeError:
         raise
     except ValueError as error:  # a number with thousands of digits

@@ -83,8 +83,8 @@ def _roots() -> Iterator[Path]:
     if os.path.isabs(base):
         yield Path(base, "splitbrain")
     temporary = os.environ.get("TMPDIR", "")
-    of_base = hashlib.sha256(base.encode(errors="replace")).hexdigest()[:8]
-    yield Path(temporary if os.path.isabs(temporary) else "/tmp", f"splitbrain-state-{os.geteuid()}-{of_base}")
+    base_hash = hashlib.sha256(base.encode(errors="replace")).hexdigest()[:8]
+    yield Path(temporary if os.path.isabs(temporary) else "/tmp", f"splitbrain-state-{os.geteuid()}-{base_hash}")
 
 
 def _is_private(folder: Path) -> bool:

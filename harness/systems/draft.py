@@ -78,14 +78,14 @@ def draft(containers: Iterable[Container]) -> str:
     """Return the text of the draft. Raise UsageError if no container listens on a port."""
     listening = [(os.path.basename(each.processes[0][0]), each) for each in containers if each.ports and any(each.processes[:1])]
     if not listening:
-        says = "no container of an unknown system listens on a port, so there is nothing to write a target for"
-        raise UsageError(says, way_out="splitbrain look shows what is known, docker ps what runs")
+        message = "no container of an unknown system listens on a port, so there is nothing to write a target for"
+        raise UsageError(message, way_out="splitbrain look shows what is known, docker ps what runs")
     program = Counter(program for program, _ in listening).most_common(1)[0][0]
-    seen = next(each for each_program, each in listening if each_program == program)
+    container = next(each for each_program, each in listening if each_program == program)
     words = re.findall(r"[A-Za-z0-9]+", program) or ["system"]
     name = "".join(word.capitalize() for word in words)
     name = name if name[0].isalpha() else f"System{name}"
-    return DRAFT.format(title=program, port=seen.ports[0], name=name, lower="_".join(words).lower(), program=program)
+    return DRAFT.format(title=program, port=container.ports[0], name=name, lower="_".join(words).lower(), program=program)
 
 
 def write(path: Path, containers: Iterable[Container]) -> None:

@@ -63,21 +63,21 @@ class Projects:
                 left[name] = done.stdout.strip()[-SAID:]
             del self._up[name]
         if left:
-            seen = "; ".join(f"the compose project {name} was not taken down: {said}" for name, said in left.items())
+            message = "; ".join(f"the compose project {name} was not taken down: {output}" for name, output in left.items())
             raise SetupError(
-                seen,
+                message,
                 way_out="; ".join(shlex.join([*_choose_program(), "-p", name, "-f", files[name], "down", "--volumes"]) for name in left),
             )
 
     def _compose(self, name: str, *words: str) -> subprocess.CompletedProcess[str]:
         path = self._up[name]
-        asked = [*_choose_program(), "--project-name", name, "--file", str(path), *words]
+        command = [*_choose_program(), "--project-name", name, "--file", str(path), *words]
         out = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "stdin": subprocess.DEVNULL}
         try:
-            return subprocess.run(asked, cwd=path.parent, text=True, **out)  # type: ignore[call-overload, no-any-return]
+            return subprocess.run(command, cwd=path.parent, text=True, **out)  # type: ignore[call-overload, no-any-return]
         except FileNotFoundError as error:
-            seen = "neither `docker compose` nor `docker-compose` is there"
-            raise SetupError(seen, "nothing was started", "install Docker Compose") from error
+            message = "neither `docker compose` nor `docker-compose` is there"
+            raise SetupError(message, "nothing was started", "install Docker Compose") from error
 
 
 def _await_project(name: str) -> str:
@@ -86,10 +86,10 @@ def _await_project(name: str) -> str:
     from splitbrain.harness.clusters.docker.watch import read_last_line
 
     wanted, deadline = {"label": [f"com.docker.compose.project={name}"]}, Deadline(READY_S)
-    with contextlib.closing(Engine()) as engine, engine.asking(f"waiting for the compose project {name}"):
+    with contextlib.closing(Engine()) as engine, engine.translate_errors(f"waiting for the compose project {name}"):
         while True:
-            shown = [engine.api.inspect_container(each["Id"]) for each in engine.api.containers(all=True, filters=wanted)]
-            waiting = [(each, problem) for each in shown if (problem := _find_problem(each["State"]))]
+            containers = [engine.api.inspect_container(each["Id"]) for each in engine.api.containers(all=True, filters=wanted)]
+            waiting = [(each, problem) for each in containers if (problem := _find_problem(each["State"]))]
             failed = [(each, problem) for each, problem in waiting if problem != STARTING]
             if not waiting:
                 return ""

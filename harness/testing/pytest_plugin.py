@@ -57,16 +57,16 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
                 _show(report, judged, str(call.excinfo.value) if call.excinfo else "")
 
 
-def _show(report: pytest.TestReport, judged: Judged, said: str) -> None:
+def _show(report: pytest.TestReport, judged: Judged, failure_message: str) -> None:
     """Add a verdict below the traceback, which JUnit XML includes. If it caused the failure, also put it in the summary line."""
     longrepr: Any = report.longrepr
     if not hasattr(longrepr, "addsection"):  # --tb=native and other plugins' forms
         report.sections.append((TITLE, str(judged)))
         return
     longrepr.addsection(TITLE, str(judged))
-    told = repr(judged)
-    if getattr(longrepr, "reprcrash", None) is not None and told[:COMPARED] in said:
-        longrepr.reprcrash.message = told.strip("<>")
+    verdict_repr = repr(judged)
+    if getattr(longrepr, "reprcrash", None) is not None and verdict_repr[:COMPARED] in failure_message:
+        longrepr.reprcrash.message = verdict_repr.strip("<>")
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -53,7 +53,7 @@ class Holder(Protocol):
     """Manages all active effects of one kind."""
 
     @property
-    def tokens(self) -> Sequence[str]:
+    def fault_ids(self) -> Sequence[str]:
         """The ids of the active faults."""
         ...
 
@@ -64,15 +64,15 @@ class Holder(Protocol):
         """
         ...
 
-    def traces(self) -> list[str]:
+    def describe_active(self) -> list[str]:
         """Return a description of each active effect."""
         ...
 
-    def each_second(self) -> None:
+    def tick(self) -> None:
         """Renew leases and check the effects. Called every second."""
         ...
 
-    def renew(self, places: dict[str, Any]) -> None:
+    def reapply(self, places: dict[str, Any]) -> None:
         """Apply the active effects to restarted nodes, which have new pids, a new namespace and possibly a new address."""
         ...
 
@@ -87,15 +87,15 @@ class Effects:
         self.shapes: Shapes | None = None
         self.flaps: Flaps | None = None
         self.host_probes = HostProbes()
-        self.kept: list[Connection] = []  # on an ssh host: the harness's own connections, which no fault may affect
-        self.real = RealClock(ledger)
+        self.protected_connections: list[Connection] = []  # on an ssh host: the harness's own connections, which no fault may affect
+        self.real_clock = RealClock(ledger)
         self.dns = Dns(ledger)
         self.disks = Disks(ledger, self.pauses)
         cpu = Cpu(ledger)
         self.limits = Limits(ledger, [cpu, Memory(ledger), Fds(ledger), Scheduling(ledger)])
         self.pauses.exempt = cpu.throttle.exempt
-        self._troubles: dict[str, str] = {}  # fault id -> the first error in its periodic work
-        self.holders: list[Holder] = [self.pauses, self.clocks, self.real, self.limits, self.disks, self.dns]
+        self._periodic_errors: dict[str, str] = {}  # fault id -> the first error in its periodic work
+        self.managers: list[Holder] = [self.pauses, self.clocks, self.real_clock, self.limits, self.disks, self.dns]
         self.commands: dict[str, Command] = {
             "cut": self._cut,
             "shape": self._shape,
@@ -105,19 +105,19 @@ class Effects:
             "pause": lambda ask: self.pauses.pause(ask["token"], ask["nodes"]),
             "skew": lambda ask: self.clocks.skew(ask["token"], ask["clocks"], ask["nodes"]),
             "limit": lambda ask: self.limits.limit(ask["token"], ask["limits"], ask["nodes"]),
-            "renew": self._renew,
-            "down": self._down,
+            "renew": self._reapply,
+            "down": self._announce_down,
             "others": lambda ask: {"others": interference(ledger.claims, ask["nodes"])},
             "offsets": lambda ask: offsets(ask["nodes"]),
             **self.disks.commands,
             "listen": lambda ask: self.host_probes.listen(ask["addresses"]),
-            "speak": lambda ask: self.host_probes.speak(ask["nonce"], ask["paths"]),
-            "heard": self._heard,
-            "keep": self._keep,
-            "shape-proved": lambda ask: self.shapes.proved(ask["token"]) if isinstance(self.shapes, HostLinks) else {},
+            "speak": lambda ask: self.host_probes.send(ask["nonce"], ask["paths"]),
+            "heard": self._collect_probes,
+            "keep": self._protect_connections,
+            "shape-proved": lambda ask: self.shapes.start_counting(ask["token"]) if isinstance(self.shapes, HostLinks) else {},
             **Trains().commands,
-            **HostResets(self.kept).commands,
-            "set-clock": lambda ask: self.real.bump(ask["token"], ask["clocks"]),
+            **HostResets(self.protected_connections).commands,
+            "set-clock": lambda ask: self.real_clock.bump(ask["token"], ask["clocks"]),
         }
 
     def open(self, run: str, lease_s: float, ask: dict[str, Any]) -> dict[str, dict[str, Any]]:
@@ -125,41 +125,41 @@ class Effects:
         found: dict[str, dict[str, Any]] = {"pause": pause_mechanism(), "process": {"name": "signals, by the cluster", "works": True}}
         found["command"] = {"name": "a shell, by the cluster", "works": True}
         if ask.get("links", True):
-            way: Mechanism | None
+            backend: Mechanism | None
             if ask.get("links") == "receiver":
-                way, refused = choose_at_receiver(run, lease_s, self.ledger, ask.get("keep", ()))
+                backend, reason = choose_at_receiver(run, lease_s, self.ledger, ask.get("keep", ()))
             else:
-                way, refused = choose(run, lease_s, self.ledger)
-            if way is not None:
-                self.cuts = Cuts(self.ledger, way)
+                backend, reason = choose(run, lease_s, self.ledger)
+            if backend is not None:
+                self.cuts = Cuts(self.ledger, backend)
                 self.flaps = Flaps(self.cuts)
-                self.holders[:0] = [self.flaps, self.cuts]  # first, because flapping must stop before its links are unblocked
+                self.managers[:0] = [self.flaps, self.cuts]  # first, because flapping must stop before its links are unblocked
                 self._open_shapes(run, lease_s, ask, found)
-            found["flap"] = {"name": f"{way.mechanism}, on and off" if way else "", "works": way is not None, "why": refused}
-            found["links"] = {"name": way.mechanism if way else "", "works": way is not None, "why": refused}
-        self.ledger.alive()  # on a busy machine these checks may take longer than a lease
+            found["flap"] = {"name": f"{backend.mechanism}, on and off" if backend else "", "works": backend is not None, "why": reason}
+            found["links"] = {"name": backend.mechanism if backend else "", "works": backend is not None, "why": reason}
+        self.ledger.send_heartbeat()  # on a busy machine these checks may take longer than a lease
         found["dns"] = dns_mechanism()
         found["clock"] = clock_mechanism()
-        self.ledger.alive()
+        self.ledger.send_heartbeat()
         if ask.get("links") == "receiver":  # an ssh host; elsewhere the nodes share the machine's clock
             found["clock:real"] = real_clock_mechanism()
         found.update(self.limits.open())
-        self.ledger.alive()
+        self.ledger.send_heartbeat()
         return {**found, **self.disks.mechanisms(ask.get("volumes"))}
 
     def _cut(self, ask: dict[str, Any]) -> dict[str, Any]:
         assert self.cuts is not None, "the plane asks for no cut where links cannot be cut"
-        return dict(self.cuts.cut(ask["token"], [(a, b) for a, b in ask["pairs"]], ask["nodes"]))
+        return dict(self.cuts.block(ask["token"], [(a, b) for a, b in ask["pairs"]], ask["nodes"]))
 
-    def _down(self, ask: dict[str, Any]) -> dict[str, Any]:
+    def _announce_down(self, ask: dict[str, Any]) -> dict[str, Any]:
         """Announce the containers that this run keeps down, and return those that other runs keep down (name -> run id)."""
         self.ledger.claims.announce(DOWN, ask["names"])
         return {"others": {name: run for run, names in self.ledger.claims.announced(DOWN).items() for name in names}}
 
     def _reset(self, ask: dict[str, Any]) -> dict[str, Any]:
         others = OtherHarnesses(self.ledger.claims)
-        degraded = others.degraded | (self.shapes.now if self.shapes is not None else set())
-        return Resets(degraded, lambda pairs: others.who(pairs, CUT)).reset([(a, b) for a, b in ask["pairs"]], ask["nodes"])
+        degraded = others.degraded | (self.shapes.degraded_pairs if self.shapes is not None else set())
+        return Resets(degraded, lambda pairs: others.runs_affecting(pairs, CUT)).reset([(a, b) for a, b in ask["pairs"]], ask["nodes"])
 
     def _open_shapes(self, run: str, lease_s: float, ask: dict[str, Any], found: dict[str, dict[str, Any]]) -> None:
         """Choose a mechanism for degrading links, and let the managers of blocked and degraded links see each other's state."""
@@ -167,17 +167,17 @@ class Effects:
         assert cuts is not None
         if ask.get("links") == "receiver":
             self.dns.own_host = True
-            self.kept += [*ask.get("keep", ()), *([words] if (words := own_connection()) else [])]
-            self.shapes, mechanisms = choose_host_links(run, lease_s, self.ledger, self.kept)
+            self.protected_connections += [*ask.get("keep", ()), *([connection] if (connection := own_connection()) else [])]
+            self.shapes, mechanisms = choose_host_links(run, lease_s, self.ledger, self.protected_connections)
         else:
-            self.shapes, mechanisms = choose_shapes(run, lease_s, self.ledger, cuts.on_bridge, lambda: cuts.now)
+            self.shapes, mechanisms = choose_shapes(run, lease_s, self.ledger, cuts.on_bridge, lambda: cuts.blocked_pairs)
         found.update(mechanisms, reset=reset_mechanism())
         if self.shapes is not None:
             shapes = self.shapes
-            cuts.degraded = lambda: shapes.now
+            cuts.degraded = lambda: shapes.degraded_pairs
             if cuts.on_bridge:  # otherwise links are blocked at the receiver, after our forwarder has delivered
-                cuts.on_change = shapes.cut
-            self.holders.insert(0, shapes)
+                cuts.on_change = shapes.set_blocked
+            self.managers.insert(0, shapes)
 
     def _flap(self, ask: dict[str, Any]) -> dict[str, Any]:
         assert self.flaps is not None, "the plane asks for no flapping where links cannot be cut"
@@ -187,58 +187,58 @@ class Effects:
         assert self.shapes is not None, "the plane asks for no shape where links cannot be degraded"
         return self.shapes.shape(ask["token"], [(a, b) for a, b in ask["pairs"]], ask["quality"], ask["nodes"])
 
-    def _keep(self, ask: dict[str, Any]) -> dict[str, Any]:
-        self.kept += ask["connections"]
+    def _protect_connections(self, ask: dict[str, Any]) -> dict[str, Any]:
+        self.protected_connections += ask["connections"]
         if self.cuts is not None:
-            self.cuts.allow(ask["connections"])
+            self.cuts.protect(ask["connections"])
         return {}
 
-    def _heard(self, ask: dict[str, Any]) -> dict[str, Any]:
+    def _collect_probes(self, ask: dict[str, Any]) -> dict[str, Any]:
         if self.cuts is not None:
             self.cuts.note_probes({(source, destination): number for source, destination, number in ask["sent"]})
-        return self.host_probes.heard(ask["nonce"], [(source, destination) for source, destination, _ in ask["sent"]], ask["wait_s"])
+        return self.host_probes.collect(ask["nonce"], [(source, destination) for source, destination, _ in ask["sent"]], ask["wait_s"])
 
-    def _renew(self, ask: dict[str, Any]) -> dict[str, Any]:
-        for holder in self.holders:
-            self._look_after(holder, partial(holder.renew, ask["nodes"]))
+    def _reapply(self, ask: dict[str, Any]) -> dict[str, Any]:
+        for manager in self.managers:
+            self._run_guarded(manager, partial(manager.reapply, ask["nodes"]))
         return {}
 
-    def _look_after(self, holder: Holder, act: Callable[[], None]) -> None:
+    def _run_guarded(self, manager: Holder, action: Callable[[], None]) -> None:
         """Run a manager's periodic work. An error affects neither the agent nor other managers; it is reported when the fault ends."""
         try:
-            act()
+            action()
         except Exception as error:
-            for token in holder.tokens:
-                if token not in self._troubles:
-                    print(f"{type(holder).__name__}: {describe(error)}", file=sys.stderr, flush=True)
-                self._troubles.setdefault(token, describe(error))
+            for token in manager.fault_ids:
+                if token not in self._periodic_errors:
+                    print(f"{type(manager).__name__}: {describe(error)}", file=sys.stderr, flush=True)
+                self._periodic_errors.setdefault(token, describe(error))
 
     @property
-    def busy(self) -> bool:
+    def needs_sweep(self) -> bool:
         """Whether `sweep` needs to be called."""
-        return self.clocks.busy or self.limits.busy or bool(self.shapes is not None and self.shapes.tokens)
+        return self.clocks.needs_sweep or self.limits.needs_sweep or bool(self.shapes is not None and self.shapes.fault_ids)
 
     @property
-    def due(self) -> float:
+    def next_due(self) -> float:
         """The time (time.monotonic) at which `run_due` must next be called."""
-        return self.flaps.due if self.flaps is not None else math.inf
+        return self.flaps.next_due if self.flaps is not None else math.inf
 
-    def turn(self) -> None:
+    def run_due(self) -> None:
         """Do the work that is scheduled for an exact time: toggle flapping links."""
         if self.flaps is not None:
-            self._look_after(self.flaps, self.flaps.turn)
+            self._run_guarded(self.flaps, self.flaps.run_due)
 
     def sweep(self) -> None:
         """Do the periodic work that is needed more often than once a second."""
-        self._look_after(self.clocks, self.clocks.sweep)
-        self._look_after(self.limits, self.limits.sweep)
-        if self.shapes is not None and self.shapes.tokens:
-            self._look_after(self.shapes, self.shapes.look)
+        self._run_guarded(self.clocks, self.clocks.sweep)
+        self._run_guarded(self.limits, self.limits.sweep)
+        if self.shapes is not None and self.shapes.fault_ids:
+            self._run_guarded(self.shapes, self.shapes.sync_foreign_blocks)
 
     @property
-    def tokens(self) -> list[str]:
+    def fault_ids(self) -> list[str]:
         """The ids of all active faults."""
-        return list(dict.fromkeys(token for holder in self.holders for token in holder.tokens))
+        return list(dict.fromkeys(token for manager in self.managers for token in manager.fault_ids))
 
     def undo(self, token: str) -> dict[str, Any]:
         """Undo the fault with id `token` in every manager, and return the merged evidence.
@@ -246,25 +246,25 @@ class Effects:
         The fault was exercised if any of its effects was. It is undone ("in_place") only if all of them are.
         """
         merged: dict[str, Any] = {"exercised": False, "in_place": True}
-        for holder in self.holders:
-            if token in holder.tokens:
+        for manager in self.managers:
+            if token in manager.fault_ids:
                 try:
-                    figures = holder.undo(token)
+                    evidence = manager.undo(token)
                 except Exception as error:  # the other managers must still undo their part
-                    figures = {"exercised": False, "in_place": False, "why": describe(error)}
-                exercised, in_place = merged["exercised"] or figures["exercised"], merged["in_place"] and figures["in_place"]
-                merged.update(figures, exercised=exercised, in_place=in_place)
+                    evidence = {"exercised": False, "in_place": False, "why": describe(error)}
+                exercised, in_place = merged["exercised"] or evidence["exercised"], merged["in_place"] and evidence["in_place"]
+                merged.update(evidence, exercised=exercised, in_place=in_place)
         if merged.pop("void", False):  # a flapping link that never came up was merely blocked
             merged["exercised"] = False
-        if trouble := self._troubles.pop(token, ""):
-            merged["why"] = "; ".join(filter(None, [merged.get("why"), f"an error interrupted it: {trouble}"]))
+        if periodic_error := self._periodic_errors.pop(token, ""):
+            merged["why"] = "; ".join(filter(None, [merged.get("why"), f"an error interrupted it: {periodic_error}"]))
         return merged
 
-    def traces(self) -> list[str]:
+    def describe_active(self) -> list[str]:
         """Return a description of each active effect."""
-        return [trace for holder in self.holders for trace in holder.traces()]
+        return [trace for manager in self.managers for trace in manager.describe_active()]
 
-    def each_second(self) -> None:
+    def tick(self) -> None:
         """Let every manager renew its leases and check its effects. Called every second."""
-        for holder in self.holders:
-            self._look_after(holder, holder.each_second)
+        for manager in self.managers:
+            self._run_guarded(manager, manager.tick)

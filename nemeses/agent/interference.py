@@ -20,18 +20,18 @@ LIMITS = "limits what it may use:"
 
 def interference(claims: Claims, places: dict[str, dict[str, Any]]) -> list[str]:
     """Return one sentence for each fault of another harness on one of these nodes."""
-    said: dict[str, None] = {}
+    sentences: dict[str, None] = {}
     links = OtherHarnesses(claims)
     for node, place in places.items():
         processes = {f"{process.pid}:{process.started}": process.pid for process in members(place["pids"], place["netns"])}
-        for kind, where, runs in claims.of_others():
+        for kind, where, runs in claims.foreign_claims():
             if where in processes or any(_in_group(pid, where) for pid in list(processes.values())[:1]):
-                said.update(dict.fromkeys(f"another harness (run {run}) {DOES.get(kind, LIMITS)} {node}" for run in runs))
-        mine = {plain(address) for _, address in place["addresses"]}
-        for what, affected, words in ((CUT, links.cut, "cuts links of"), (DEGRADED, links.degraded, "degrades links of")):
-            pairs = {pair for pair in affected if mine & set(pair)}
-            said.update(dict.fromkeys(f"another harness (run {run}) {words} {node}" for run in links.who(pairs, what)))
-    return list(said)
+                sentences.update(dict.fromkeys(f"another harness (run {run}) {DOES.get(kind, LIMITS)} {node}" for run in runs))
+        addresses = {plain(address) for _, address in place["addresses"]}
+        for topic, affected, verb in ((CUT, links.blocked, "cuts links of"), (DEGRADED, links.degraded, "degrades links of")):
+            pairs = {pair for pair in affected if addresses & set(pair)}
+            sentences.update(dict.fromkeys(f"another harness (run {run}) {verb} {node}" for run in links.runs_affecting(pairs, topic)))
+    return list(sentences)
 
 
 def _in_group(pid: int, where: str) -> bool:

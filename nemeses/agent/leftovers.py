@@ -30,15 +30,15 @@ CLAIMED = (clocks, cpu_turns, group_values, machine, pauses, rlimits, scheduling
 
 def heal(run: str, pids: list[int]) -> tuple[list[str], list[str]]:
     """Remove a dead run's effects and volumes, if any. Return descriptions of (what was removed, what could not be)."""
-    done, left = undo_effects(run, pids)
-    removed, kept = volumes.drop(run)
-    return done + removed, left + kept
+    done, failures = undo_effects(run, pids)
+    removed, failed = volumes.drop(run)
+    return done + removed, failures + failed
 
 
 def undo_effects(run: str, pids: list[int], place: str = "") -> tuple[list[str], list[str]]:
     """Like `heal`, but keep the nodes' volumes, for a run that is still alive. `place` locates the record ("" for the default)."""
     done: list[str] = []
-    left: list[str] = []
+    failures: list[str] = []
     for table in (BridgeTable(run, 0), InetTable(run, 0)):
         try:
             if table.exists():
@@ -46,56 +46,56 @@ def undo_effects(run: str, pids: list[int], place: str = "") -> tuple[list[str],
                 done.append(f"the table {table.name}")
         except NftError as error:
             if "not there" not in str(error):  # if nft is not installed, there is no table either
-                left.append(f"the table {table.name}: {error}")
-    removed, kept = heal_links(run, pids)
+                failures.append(f"the table {table.name}: {error}")
+    removed, failed = heal_links(run, pids)
     done += removed
-    left += kept
-    every = [_claims(run, each) for each in ((place,) if place else ("", HOST))]
-    removed, kept = _rules(run, pids, place)
+    failures += failed
+    all_claims = [_claims(run, each) for each in ((place,) if place else ("", HOST))]
+    removed, failed = _rules(run, pids, place)
     done += removed
-    left += kept
-    for claims in every:
-        given, kept = claims.end()
-        done += given
-        left += kept
-    done += [said for process in map(identify, pids) if process is not None for said in _unclaimed(process, every)]
+    failures += failed
+    for claims in all_claims:
+        restored, failed = claims.release_all()
+        done += restored
+        failures += failed
+    done += [message for process in map(identify, pids) if process is not None for message in _unclaimed(process, all_claims)]
     for what, why in (*former_marks.leftovers(run), *cgroups.leftovers(run)):
         if why:
-            left.append(f"{what}: {why}")
+            failures.append(f"{what}: {why}")
         else:
             done.append(what)
-    return done, left
+    return done, failures
 
 
 def _claims(run: str, place: str) -> Claims:
     claims = Claims()
-    claims.begin(run, 0.0, place)
+    claims.configure(run, 0.0, place)
     return claims
 
 
 def _rules(run: str, pids: list[int], place: str) -> tuple[list[str], list[str]]:
     """Remove the routing rules that block links where nft is unavailable, from our network namespace and those of the nodes."""
     done: list[str] = []
-    left: list[str] = []
-    of_others = {pair for each in {place, "", HOST} for pair in OtherHarnesses(_claims(run, each)).cut}
-    spaces = {namespace(pid, "net"): f"/proc/{pid}/ns/net" for pid in pids}
-    for netns in ("", *(path for space, path in spaces.items() if space not in ("", namespace(os.getpid(), "net")))):
+    failures: list[str] = []
+    blocked_by_others = {pair for each in {place, "", HOST} for pair in OtherHarnesses(_claims(run, each)).blocked}
+    namespaces = {namespace(pid, "net"): f"/proc/{pid}/ns/net" for pid in pids}
+    for netns in ("", *(path for space, path in namespaces.items() if space not in ("", namespace(os.getpid(), "net")))):
         try:
-            done += [f"the rule against {source}" for source in remove_leftovers(netns, of_others)]
+            done += [f"the rule against {source}" for source in remove_leftovers(netns, blocked_by_others)]
         except OSError as error:
-            left.append(f"rules against other nodes in {netns or 'our network namespace'}: {error}")
-    return done, left
+            failures.append(f"rules against other nodes in {netns or 'our network namespace'}: {error}")
+    return done, failures
 
 
-def _unclaimed(process: Process, every: list[Claims]) -> list[str]:
+def _unclaimed(process: Process, all_claims: list[Claims]) -> list[str]:
     """Resume a process and unpatch its clock unless another run claims that state. This covers entries that the record has lost."""
     done = []
     where = where_of(process)
-    if halted(process.pid) and not any(claims.others("stop", where) for claims in every):
+    if halted(process.pid) and not any(claims.other_claimants("stop", where) for claims in all_claims):
         with contextlib.suppress(ProcessLookupError):  # a process that has just exited also counts as halted
             os.kill(process.pid, signal.SIGCONT)
             done.append(f"process {process.pid} was stopped")
     with contextlib.suppress(OSError, vdso.Unpatchable):  # we may not read the process, or it has exited
-        if not any(claims.others("clock", where) for claims in every) and vdso.remove(process.pid):
+        if not any(claims.other_claimants("clock", where) for claims in all_claims) and vdso.remove(process.pid):
             done.append(f"the clock of process {process.pid} was wrong")
     return done

@@ -44,7 +44,7 @@ class Agent:
             "open": self.open,
             "undo": lambda ask: self.effects.undo(ask["token"]),
             "heal": self.heal,
-            "traces": lambda ask: {"traces": self.effects.traces()},
+            "traces": lambda ask: {"traces": self.effects.describe_active()},
         }
 
     def open(self, ask: dict[str, Any]) -> dict[str, Any]:
@@ -58,7 +58,7 @@ class Agent:
         set_slowdown(float(ask.get("slowdown", 1.0)))
         lease_s = float(ask.get("lease_s", stretch(LEASE_S)))
         place = str(ask.get("record") or "")
-        self.ledger.note("run", ask["run"], lease_s, place)
+        self.ledger.record("run", ask["run"], lease_s, place)
         self.silence_s = float(ask.get("silence_s", stretch(SILENCE_S)))
         if ask.get("sweep"):  # the previous watchdog may have died too, leaving processes stopped
             undo_effects(ask["run"], [pid for pids in ask["sweep"].values() for pid in pids], place)
@@ -67,37 +67,37 @@ class Agent:
 
     def heal(self, ask: dict[str, Any]) -> dict[str, Any]:
         """Undo all faults. Return the evidence for each, and any effects that remain."""
-        figures = {token: self.effects.undo(token) for token in self.effects.tokens}
-        left = self.effects.traces()
-        return {"healed": not left, "left": left, "tokens": figures}
+        evidence = {token: self.effects.undo(token) for token in self.effects.fault_ids}
+        remaining = self.effects.describe_active()
+        return {"healed": not remaining, "left": remaining, "tokens": evidence}
 
     def answer(self, line: bytes) -> None:
         """Execute one command and write the reply. An error becomes a reply too, because exiting would end all other faults."""
-        ask = json.loads(line)
-        if ask["do"] == "beat":
+        request = json.loads(line)
+        if request["do"] == "beat":
             return
         try:
-            reply = json.dumps({"id": ask["id"], "ok": self.commands[ask["do"]](ask)})
+            reply = json.dumps({"id": request["id"], "ok": self.commands[request["do"]](request)})
         except Exception as error:
-            reply = json.dumps({"id": ask["id"], "error": describe(error)})
+            reply = json.dumps({"id": request["id"], "error": describe(error)})
         os.write(1, reply.encode() + b"\n")
 
-    def each_second(self) -> None:
+    def tick(self) -> None:
         """Send the watchdog a heartbeat, renew leases and check the active effects. Called every second."""
-        self.ledger.alive()
+        self.ledger.send_heartbeat()
         try:
             self.ledger.claims.renew()
         except OSError as error:
             print(f"the record of claims was not renewed: {describe(error)}", file=sys.stderr, flush=True)
-        self.effects.each_second()
+        self.effects.tick()
 
 
 def serve(agent: Agent, life: int) -> str:
     """Handle commands until stdin closes or goes silent, or the pipe `life` shows that the watchdog has died. Return the reason."""
     now = time.monotonic()
-    heard, due, sweep, rest = now, now, now, b""
+    last_input, next_tick, next_sweep, partial_line = now, now, now, b""
     while True:
-        wait = min(due, sweep if agent.effects.busy else due, agent.effects.due) - time.monotonic()
+        wait = min(next_tick, next_sweep if agent.effects.needs_sweep else next_tick, agent.effects.next_due) - time.monotonic()
         ready = select.select([STDIN, life], [], [], max(0.0, wait))[0]
         if life in ready:
             return "its watchdog is gone"
@@ -105,24 +105,24 @@ def serve(agent: Agent, life: int) -> str:
             data = os.read(STDIN, 65536)
             if not data:
                 return "its stdin ended"
-            *lines, rest = (rest + data).split(b"\n")
+            *lines, partial_line = (partial_line + data).split(b"\n")
             for line in lines:
                 agent.answer(line)
-                if time.monotonic() >= due:  # several commands in a row may take longer than a lease
-                    agent.each_second()
-                    due = time.monotonic() + EACH_S
-            heard = time.monotonic()
+                if time.monotonic() >= next_tick:  # several commands in a row may take longer than a lease
+                    agent.tick()
+                    next_tick = time.monotonic() + EACH_S
+            last_input = time.monotonic()
         now = time.monotonic()
-        if now - heard > agent.silence_s and not select.select([STDIN], [], [], 0)[0]:  # the agent itself may have been stalled
+        if now - last_input > agent.silence_s and not select.select([STDIN], [], [], 0)[0]:  # the agent itself may have been stalled
             return f"nothing was heard for {agent.silence_s:g} s"
-        if now >= due:
-            agent.each_second()
-            due = time.monotonic() + EACH_S
-        if now >= agent.effects.due:
-            agent.effects.turn()
-        if agent.effects.busy and now >= sweep:
+        if now >= next_tick:
+            agent.tick()
+            next_tick = time.monotonic() + EACH_S
+        if now >= agent.effects.next_due:
+            agent.effects.run_due()
+        if agent.effects.needs_sweep and now >= next_sweep:
             agent.effects.sweep()
-            sweep = time.monotonic() + SWEEP_S
+            next_sweep = time.monotonic() + SWEEP_S
 
 
 class _Ended(BaseException):
@@ -150,7 +150,7 @@ def main(arguments: list[str]) -> int:
         return heal_leftovers(arguments[1], [int(text) for text in arguments[2:]])
     if arguments[:1] == ["down"]:
         claims = Claims()
-        claims.begin(arguments[1], 0.0)
+        claims.configure(arguments[1], 0.0)
         print(json.dumps(claims.announced(DOWN)))
         return 0
     if arguments[:1] == ["inside"]:
@@ -173,15 +173,15 @@ def main(arguments: list[str]) -> int:
     except LeaseLost:
         why = "other harnesses took it for dead, and undid its faults"
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
-    left = ledger.undo()
-    print(f"the fault agent ends: {why}" + (f"; left: {left}" if left else ""), file=sys.stderr, flush=True)
-    os._exit(0 if not left else 1)
+    remaining = ledger.undo()
+    print(f"the fault agent ends: {why}" + (f"; left: {remaining}" if remaining else ""), file=sys.stderr, flush=True)
+    os._exit(0 if not remaining else 1)
 
 
 def heal_leftovers(run: str, pids: list[int]) -> int:
     """Undo what a dead run left behind and print the result as JSON. Return 1 if anything remains, else 0."""
     from .leftovers import heal
 
-    done, left = heal(run, pids)
-    print(json.dumps({"removed": done, "left": left}))
-    return 1 if left else 0
+    done, remaining = heal(run, pids)
+    print(json.dumps({"removed": done, "left": remaining}))
+    return 1 if remaining else 0

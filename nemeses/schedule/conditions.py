@@ -53,7 +53,7 @@ class Count(NamedTuple):
     least: int
     since: Moment | None = None
 
-    def meets(self, op: Op) -> bool:
+    def matches(self, op: Op) -> bool:
         """Return True if this completion counts."""
         return op.type == self.outcome and (self.f == EVERY_F or self.f in (op.f, op.f + "s"))
 
@@ -71,34 +71,36 @@ def condition(text: str, where: str, lines: Mapping[str, int], total: int, nodes
     `lines` maps line names to indexes, and `total` is the number of lines. `nodes` is empty if they are not known yet, and `known` holds
     the user's own names for them.
     """
-    words = " ".join(text.split())
-    if (found := _READY.search(words)) and len(named := meant(found[1], known)) == 1:
-        words = f"{words[: found.start(1)]}{named[0].key}{words[found.end(1) :]}"
-    if found := _COUNT.fullmatch(words):
+    normalized = " ".join(text.split())
+    if (found := _READY.search(normalized)) and len(named := meant(found[1], known)) == 1:
+        normalized = f"{normalized[: found.start(1)]}{named[0].key}{normalized[found.end(1) :]}"
+    if found := _COUNT.fullmatch(normalized):
         f, outcome, relation, number, since = found.groups()
         base = _moment(since, where, lines, total, nodes) if since else None
-        return Condition(words, Count(f, OUTCOMES[outcome], int(number) + (relation == ">"), base))
-    return Condition(words, _moment(words, where, lines, total, nodes))
+        return Condition(normalized, Count(f, OUTCOMES[outcome], int(number) + (relation == ">"), base))
+    return Condition(normalized, _moment(normalized, where, lines, total, nodes))
 
 
-def _moment(words: str, where: str, lines: Mapping[str, int], total: int, nodes: Sequence[str]) -> Moment:
-    if words in ("primary-changed", "primary changed"):
+def _moment(normalized: str, where: str, lines: Mapping[str, int], total: int, nodes: Sequence[str]) -> Moment:
+    if normalized in ("primary-changed", "primary changed"):
         return Moment("primary-changed")
-    if words == "heal":
+    if normalized == "heal":
         return Moment("heal")
-    if found := _READY.fullmatch(words):
+    if found := _READY.fullmatch(normalized):
         if nodes and found[1] not in nodes:
             raise UsageError(f"{where}: {found[1]!r} is no node", way_out=f"nodes are {', '.join(nodes)}")
         return Moment("ready", found[1])
-    if found := _LINE.fullmatch(words):
+    if found := _LINE.fullmatch(normalized):
         number, name, what = found.groups()
         if number is not None and 1 <= int(number) <= total:
             return Moment(what, int(number) - 1)
         if name in lines:
             return Moment(what, lines[name])
-        there = ", ".join([*lines, f"line 1 to line {total}"])
-        raise UsageError(f"{where}: no line is called {name or f'line {number}'!r}", way_out=f'lines have name = "..."; there are: {there}')
-    raise UsageError(f"{where}: {words!r} is no condition", way_out=WAY_OUT)
+        available = ", ".join([*lines, f"line 1 to line {total}"])
+        raise UsageError(
+            f"{where}: no line is called {name or f'line {number}'!r}", way_out=f'lines have name = "..."; there are: {available}'
+        )
+    raise UsageError(f"{where}: {normalized!r} is no condition", way_out=WAY_OUT)
 
 
 def facts_of(conditions: Sequence[Condition]) -> set[Moment]:

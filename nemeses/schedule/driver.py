@@ -67,11 +67,11 @@ class ScheduleDriver:
         self.seed, self.time_limit_s, self.nodes = seed, time_limit_s, nodes
         mixed = any(name in MIXES for name in nemesis)
         nemesis = [name for name in nemesis if name not in MIXES]
-        made = {name: find("faults", name)() for name in dict.fromkeys([*names("faults"), *(own if schedule else ()), *nemesis])}
-        self.faults: dict[str, Fault] = {fault.name: fault for fault in made.values()}
-        kinds = [made[name].name for name in nemesis]  # a name may be a user's file: ./frost.py:Frost
-        here = {name: _possible((mechanisms or {}).get(fault.effect)) for name, fault in self.faults.items()}
-        impossible = frozenset(name for name, found in here.items() if mechanisms is not None and not found["possible"])
+        instances = {name: find("faults", name)() for name in dict.fromkeys([*names("faults"), *(own if schedule else ()), *nemesis])}
+        self.faults: dict[str, Fault] = {fault.name: fault for fault in instances.values()}
+        kinds = [instances[name].name for name in nemesis]  # a name may be a user's file: ./frost.py:Frost
+        availability = {name: _possible((mechanisms or {}).get(fault.effect)) for name, fault in self.faults.items()}
+        impossible = frozenset(name for name, found in availability.items() if mechanisms is not None and not found["possible"])
         frame = Frame(self.faults, failover_s, time_limit_s, nodes, seed, impossible, known, elections)
         self.lines: list[Line] = []
         if schedule:
@@ -82,15 +82,15 @@ class ScheduleDriver:
             self.lines = read_schedule(SHIPPED / "default.toml", frame)
         if kinds and not schedule:
             opens_with = [kind for kind in kinds if kind not in impossible] if elections and not self.lines else []
-            drawn = expand(kinds, self.faults, interval_s, seed, failover_s, time_limit_s, nodes, opens_with)
-            drawn = take_turns(drawn, self.faults, time_limit_s) if (members or len(nodes)) == 1 else drawn
-            self.lines += [_with_a_target(line, members or len(nodes)) for line in drawn]
+            generated = expand(kinds, self.faults, interval_s, seed, failover_s, time_limit_s, nodes, opens_with)
+            generated = take_turns(generated, self.faults, time_limit_s) if (members or len(nodes)) == 1 else generated
+            self.lines += [_with_a_target(line, members or len(nodes)) for line in generated]
         self.lines = [_with_a_target(line, members or len(nodes)) if line.loose and mixed else line for line in self.lines]
         too_short = not schedule and not lines and time_limit_s < least_time_limit(failover_s)
         self.failover_hint = f"--time-limit {math.ceil(least_time_limit(failover_s))} leaves time for one" if too_short else ""
-        asked = [line.fault for line in self.lines if not line.loose]
-        self.asked: list[str] = list(dict.fromkeys([*kinds, *asked, *(line.fault for line in self.lines)]))
-        self.loose = set(self.asked) - {*kinds, *asked}
+        explicit = [line.fault for line in self.lines if not line.loose]
+        self.asked: list[str] = list(dict.fromkeys([*kinds, *explicit, *(line.fault for line in self.lines)]))
+        self.loose = set(self.asked) - {*kinds, *explicit}
 
     @property
     def effects(self) -> frozenset[str]:
@@ -118,10 +118,10 @@ class ScheduleDriver:
         """
         found = []
         for line in self.lines:
-            fault, strike = self.faults[line.fault], line.turn(0)
-            target = simplest(strike.target, len(self.nodes))
+            fault, injection = self.faults[line.fault], line.injection(0)
+            target = simplest(injection.target, len(self.nodes))
             if target is not None and (len(self.nodes) > 1 or fault.effect != "links"):
-                params = {key: value for key, value in strike.params.items() if value != fault.params[key]}
+                params = {key: value for key, value in injection.params.items() if value != fault.params[key]}
                 found.append({"fault": line.fault, "target": target, **params, "instant": getattr(fault, "instant", False)})
         return found
 
@@ -146,8 +146,8 @@ class ScheduleDriver:
     def workers(self, plane: FaultPlane, view: View) -> dict[str, NemesisWorker]:
         """Return a worker for each thread."""
         held: dict[int, Fault] = {}
-        struck: dict[str, list[str]] = {}
-        return {thread: NemesisWorker(plane, self.faults, view, held, self.seed, struck) for thread in self.threads()}
+        injected: dict[str, list[str]] = {}
+        return {thread: NemesisWorker(plane, self.faults, view, held, self.seed, injected) for thread in self.threads()}
 
     def generator(self, start_ns: int, end_ns: int) -> Any:
         """Return the generator of the schedule's operations for the fault phase (in nanoseconds since the run's start)."""
@@ -160,19 +160,19 @@ class ScheduleDriver:
 
     def idle(self, ops: Iterable[Op]) -> list[dict[str, Any]]:
         """Return {"line" (from 1), "fault", "says": the reason} for each line that never began, except those of a mix."""
-        struck = {op.value["line"] for op in ops if op.type == INVOKE and isinstance(op.value, dict) and "line" in op.value}
+        injected = {op.value["line"] for op in ops if op.type == INVOKE and isinstance(op.value, dict) and "line" in op.value}
         return [
-            {"line": number + 1, "fault": line.fault, "says": self._why(number, line)}
+            {"line": number + 1, "fault": line.fault, "says": self._idle_reason(number, line)}
             for number, line in enumerate(self.lines)
-            if number not in struck and not line.loose
+            if number not in injected and not line.loose
         ]
 
-    def _why(self, number: int, line: Line) -> str:
+    def _idle_reason(self, number: int, line: Line) -> str:
         what = f"line {number + 1} ({line.fault}{f', {line.name}' if line.name else ''})"
         if line.when:
             first, last = line.window
-            inside = f" between {first:g} s and {last:g} s" if first > 0 or last < self.time_limit_s else ""
-            return f"{what} waited for {' or '.join(each.text for each in line.when)}, which did not happen{inside}"
+            window_text = f" between {first:g} s and {last:g} s" if first > 0 or last < self.time_limit_s else ""
+            return f"{what} waited for {' or '.join(each.text for each in line.when)}, which did not happen{window_text}"
         if line.at and min(line.at) < self.time_limit_s:
             return f"{what} was due at {min(line.at):g} s, but the fault phase had already ended"
         at = f" at {min(line.at):g} s" if line.at else ""
@@ -189,8 +189,8 @@ def _spelled(target: Any) -> str:
     return ", ".join(map(str, target)) if isinstance(target, list) else str(target)
 
 
-def _possible(mechanism: Mechanism | None, drawn: bool = False) -> dict[str, Any]:
-    loose = {"drawn": True} if drawn else {}
+def _possible(mechanism: Mechanism | None, generated: bool = False) -> dict[str, Any]:
+    loose = {"drawn": True} if generated else {}
     if mechanism is None:
         return {"possible": False, "why": "this cluster has no way to make it", **loose}
     if not mechanism.works:

@@ -44,16 +44,16 @@ def expand(
     """Return the generated lines in order of time. The result is deterministic. `opens_with` lists faults that may open the schedule."""
     opening = choose_opening(faults[kind] for kind in opens_with)
     if opening is not None and time_limit_s >= least_time_limit(failover_s):
-        lasts = opening_length(failover_s)
-        first = Line(opening.name, (OPENING_AT_S,), TARGET, parameters(opening, {}, "drawn", failover_s), lasts)
-        end = OPENING_AT_S + lasts
+        duration = opening_length(failover_s)
+        first = Line(opening.name, (OPENING_AT_S,), TARGET, parameters(opening, {}, "drawn", failover_s), duration)
+        end = OPENING_AT_S + duration
         rest = expand(kinds, faults, interval_s, seed, failover_s, time_limit_s - end, nodes)
         return [first, *(msgspec.structs.replace(line, at=(round(end + line.at[0], 3),)) for line in rest)]
     wanted = list(dict.fromkeys(kinds))
     order = Random(seed).sample(range(len(wanted)), len(wanted))
     lines = []
-    for kind, place in zip(wanted, order, strict=True):
-        lines += _of_kind(faults[kind], place / len(wanted), interval_s, seed, failover_s, time_limit_s, nodes)
+    for kind, position in zip(wanted, order, strict=True):
+        lines += _of_kind(faults[kind], position / len(wanted), interval_s, seed, failover_s, time_limit_s, nodes)
     return sorted(lines, key=lambda line: (line.at, line.fault))
 
 
@@ -66,18 +66,18 @@ def take_turns(lines: Sequence[Line], faults: Mapping[str, Fault], time_limit_s:
     others = [line for line in lines if not getattr(faults[line.fault], "long", False)]
     if len({line.fault for line in others}) < 2:
         return list(lines)
-    seen: Counter[str] = Counter()
+    occurrences: Counter[str] = Counter()
     order = []
     for number, line in enumerate(others):  # in rounds; within each, the faults that end the process come last
-        seen[line.fault] += 1
-        order.append((seen[line.fault], faults[line.fault].effect in ENDS_PROCESS, number))
+        occurrences[line.fault] += 1
+        order.append((occurrences[line.fault], faults[line.fault].effect in ENDS_PROCESS, number))
     first = others[0].at[0]
     turn_s = (time_limit_s - first) / len(others)
     moved = []
-    for place, (*_, number) in enumerate(sorted(order)):
+    for position, (*_, number) in enumerate(sorted(order)):
         line = others[number]
-        lasts = round(min(line.lasts, TURN_PART * turn_s), 3) if isinstance(line.lasts, float) else line.lasts
-        moved.append(msgspec.structs.replace(line, at=(round(first + place * turn_s, 3),), lasts=lasts))
+        duration = round(min(line.lasts, TURN_PART * turn_s), 3) if isinstance(line.lasts, float) else line.lasts
+        moved.append(msgspec.structs.replace(line, at=(round(first + position * turn_s, 3),), lasts=duration))
     return sorted([*lasting, *moved], key=lambda line: (line.at, line.fault))
 
 
@@ -93,10 +93,10 @@ def _of_kind(
     while at < limit_s - min(SHORTEST_S, limit_s / 4):
         target, given = fault.draw(rng, nodes, failover_s)
         # A fault must not overlap itself, so leave a gap before its next start.
-        longest = min(0.75 * spacing, limit_s - at)
-        length = max(SHORTEST_S, rng.uniform(0.5, 1.0) * longest) if getattr(fault, "long", False) else _length(rng, failover_s)
-        lasts = None if getattr(fault, "instant", False) else round(min(longest, length), 3)
-        lines.append(Line(fault.name, (round(at, 3),), target, parameters(fault, given, "drawn", failover_s), lasts))
+        max_duration = min(0.75 * spacing, limit_s - at)
+        length = max(SHORTEST_S, rng.uniform(0.5, 1.0) * max_duration) if getattr(fault, "long", False) else _length(rng, failover_s)
+        duration = None if getattr(fault, "instant", False) else round(min(max_duration, length), 3)
+        lines.append(Line(fault.name, (round(at, 3),), target, parameters(fault, given, "drawn", failover_s), duration))
         at += spacing * rng.uniform(0.8, 1.2)
     return lines
 

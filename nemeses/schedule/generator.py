@@ -55,8 +55,8 @@ class ScheduleGenerator(Generator):
 
     def __init__(self, lines: Sequence[Line], instant: frozenset[str], start: int, end: int, states: tuple[_State | None, ...]) -> None:
         self.lines, self.instant, self.start, self.end, self.states = lines, instant, start, end, states
-        asked = [(state.due, number) for number, state in enumerate(states) if state is not None and state.mode in (WAITING, HOLDING)]
-        self.head = min(asked, default=None)  # (due time, line index) of the next operation
+        due_times = [(state.due, number) for number, state in enumerate(states) if state is not None and state.mode in (WAITING, HOLDING)]
+        self.head = min(due_times, default=None)  # (due time, line index) of the next operation
         self.counting = [number for number, state in enumerate(states) if state is not None and state.seen >= 0]
         self.changing: bool | None = None  # cached result of `_may_change`, which is needed for every client operation
         self.answer: Answer | None = None  # cached until it is due, because `op` is called for every client operation
@@ -72,7 +72,7 @@ class ScheduleGenerator(Generator):
             return (PENDING, self) if ctx.time < self.end and self._may_change() else (None, None)
         if thread_of(number) not in ctx.free:  # the final heal may be using the thread
             return PENDING, self
-        self.answer = self._next(number, time)
+        self.answer = self._next_op(number, time)
         return self.answer
 
     def _may_change(self) -> bool:
@@ -83,53 +83,53 @@ class ScheduleGenerator(Generator):
             self.changing = busy or any(line.until if state.mode == HOLDING else state.due == NEVER for line, state in alive)
         return self.changing
 
-    def _next(self, number: int, time: int) -> Answer:
+    def _next_op(self, number: int, time: int) -> Answer:
         state, line = self.states[number], self.lines[number]
         assert state is not None
         if state.mode == HOLDING:
             op = Op(-1, time, thread_of(number), INVOKE, "heal", {"of": state.of})
-            return op, self._with(number, state._replace(mode=HEALING, seen=-1))
-        strike = line.turn(state.turn)
-        value = {"line": number, "target": strike.target, "params": dict(strike.params), **({"name": line.name} if line.name else {})}
-        return Op(-1, time, thread_of(number), INVOKE, line.fault, value), self._with(number, state._replace(mode=INJECTING, seen=-1))
+            return op, self._with_state(number, state._replace(mode=HEALING, seen=-1))
+        injection = line.injection(state.turn)
+        value = {"line": number, "target": injection.target, "params": dict(injection.params), **({"name": line.name} if line.name else {})}
+        return Op(-1, time, thread_of(number), INVOKE, line.fault, value), self._with_state(number, state._replace(mode=INJECTING, seen=-1))
 
     def update(self, ctx: Context, event: Op) -> Generator:
         if isinstance(event.process, int):
-            return self._counted(event) if self.counting and event.type != INVOKE else self
+            return self._on_client_completion(event) if self.counting and event.type != INVOKE else self
         if event.process == FACT:
-            return self._happened([Moment(event.f, event.value or "")], event.time)
+            return self._on_events([Moment(event.f, event.value or "")], event.time)
         if not event.process.startswith(NEMESIS + ":"):
             return self
         number = int(event.process.partition(":")[2])
         if not 0 <= number < len(self.states) or (state := self.states[number]) is None:
             return self
         if event.type == INVOKE:
-            return self._invoked(number, state, event)
-        moved = self._completed(number, state, event)
-        return moved._happened(self._moments(number, state, event), event.time)
+            return self._on_invoke(number, state, event)
+        moved = self._on_completion(number, state, event)
+        return moved._on_events(self._events_of(number, state, event), event.time)
 
-    def _invoked(self, number: int, state: _State, event: Op) -> ScheduleGenerator:
+    def _on_invoke(self, number: int, state: _State, event: Op) -> ScheduleGenerator:
         if state.mode == HEALING:
-            return self._happened([Moment("heals", number), Moment("heal")], event.time)
+            return self._on_events([Moment("heals", number), Moment("heal")], event.time)
         if state.mode != INJECTING:
             return self
         line = self.lines[number]
-        lasts = line.turn(state.turn).lasts
+        lasts = line.injection(state.turn).lasts
         due = self.end if lasts is None else event.time + round(lasts * 1e9)
-        return self._with(number, state._replace(of=event.index, due=due, seen=_counted_from(line.until)))
+        return self._with_state(number, state._replace(of=event.index, due=due, seen=_counted_from(line.until)))
 
-    def _completed(self, number: int, state: _State, event: Op) -> ScheduleGenerator:
+    def _on_completion(self, number: int, state: _State, event: Op) -> ScheduleGenerator:
         """Return the generator after a line's injection or heal has completed: the line is holding, waiting again, or done."""
         line = self.lines[number]
         if state.mode == INJECTING and event.type != FAIL and line.fault not in self.instant:
-            return self._with(number, state._replace(mode=HOLDING, due=event.time if state.ended else state.due, ended=False))
+            return self._with_state(number, state._replace(mode=HOLDING, due=event.time if state.ended else state.due, ended=False))
         turn = state.turn + 1
         if line.when:
-            return self._with(number, _State(NEVER, turn=turn) if not line.times or turn < line.times else None)
+            return self._with_state(number, _State(NEVER, turn=turn) if not line.times or turn < line.times else None)
         following = _State(self.start + round(line.at[turn] * 1e9), WAITING, turn) if turn < len(line.at) else None
-        return self._with(number, following)
+        return self._with_state(number, following)
 
-    def _moments(self, number: int, state: _State, event: Op) -> list[Moment]:
+    def _events_of(self, number: int, state: _State, event: Op) -> list[Moment]:
         """Return the events that the completion of a line's operation triggers."""
         if state.mode == HEALING:
             return [Moment("ends", number)]
@@ -137,69 +137,69 @@ class ScheduleGenerator(Generator):
             return []
         return [Moment("begins", number), *([Moment("ends", number)] if self.lines[number].fault in self.instant else [])]
 
-    def _happened(self, moments: Collection[Moment], time: int) -> ScheduleGenerator:
+    def _on_events(self, events: Collection[Moment], time: int) -> ScheduleGenerator:
         """Advance the lines that wait for one of these events."""
-        found = self
+        generator = self
         for number, state in enumerate(self.states):
-            if state is None or not moments:
+            if state is None or not events:
                 continue
             line = self.lines[number]
             waits = state.mode == WAITING
-            deaf = state.due != NEVER if waits else state.mode == HEALING
-            asked = () if deaf else line.when if waits else line.until
-            if any(each.means in moments for each in asked):
-                found = found._due(number, state, time) if waits else found._over(number, state, time)
-            elif any(isinstance(each.means, Count) and each.means.since in moments for each in asked):
-                found = found._with(number, state._replace(seen=0))
-        return found
+            ignores_events = state.due != NEVER if waits else state.mode == HEALING
+            asked = () if ignores_events else line.when if waits else line.until
+            if any(each.means in events for each in asked):
+                generator = generator._start_line(number, state, time) if waits else generator._end_line(number, state, time)
+            elif any(isinstance(each.means, Count) and each.means.since in events for each in asked):
+                generator = generator._with_state(number, state._replace(seen=0))
+        return generator
 
-    def _counted(self, event: Op) -> ScheduleGenerator:
+    def _on_client_completion(self, event: Op) -> ScheduleGenerator:
         """Count a client's completion for the lines that wait for a number of completions."""
-        found = self
+        generator = self
         for number in self.counting if event.time >= self.start else ():
             line, state = self.lines[number], self.states[number]
             assert state is not None
             waits = state.mode == WAITING
             counts = [each.means for each in (line.when if waits else line.until) if isinstance(each.means, Count)]
-            again = waits and state.turn > 0  # a count from the start of the fault phase comes true only once
-            counts = [count for count in counts if count.meets(event) and not (again and count.since is None)]
+            is_repeat = waits and state.turn > 0  # a count from the start of the fault phase comes true only once
+            counts = [count for count in counts if count.matches(event) and not (is_repeat and count.since is None)]
             if not counts:
                 continue
             seen = state.seen + 1
             if all(seen < count.least for count in counts):
-                found = found._having_seen(number, state._replace(seen=seen))
+                generator = generator._with_count(number, state._replace(seen=seen))
             elif waits:
-                found = found._due(number, state, event.time)
+                generator = generator._start_line(number, state, event.time)
             else:
-                found = found._over(number, state, event.time)
-        return found
+                generator = generator._end_line(number, state, event.time)
+        return generator
 
-    def _due(self, number: int, state: _State, time: int) -> ScheduleGenerator:
+    def _start_line(self, number: int, state: _State, time: int) -> ScheduleGenerator:
         """Schedule a line whose `when` came true. It begins after its `after` delay, if that is within its window."""
         line = self.lines[number]
-        due = time + round(line.turn(state.turn).after * 1e9)
+        due = time + round(line.injection(state.turn).after * 1e9)
         first, last = (self.start + round(min(limit, 1e6) * 1e9) for limit in line.window)
         if state.seen >= 0:  # a count that was reached before the window still holds
             due = max(due, first)
         elif time < first:
             due = NEVER
-        return self._with(number, state._replace(due=due if due <= last else NEVER, seen=-1))
+        return self._with_state(number, state._replace(due=due if due <= last else NEVER, seen=-1))
 
-    def _over(self, number: int, state: _State, time: int) -> ScheduleGenerator:
+    def _end_line(self, number: int, state: _State, time: int) -> ScheduleGenerator:
         """End the fault of a line whose `until` came true."""
         if state.mode == INJECTING:
-            return self._with(number, state._replace(ended=True, seen=-1))
-        return self._with(number, state._replace(due=min(state.due, time), seen=-1))
+            return self._with_state(number, state._replace(ended=True, seen=-1))
+        return self._with_state(number, state._replace(due=min(state.due, time), seen=-1))
 
-    def _having_seen(self, number: int, state: _State) -> ScheduleGenerator:
+    def _with_count(self, number: int, state: _State) -> ScheduleGenerator:
         """Return a copy with one line's count updated. That makes nothing due, so the constructor's work is skipped."""
-        further: ScheduleGenerator = object.__new__(ScheduleGenerator)
-        further.lines, further.instant, further.start, further.end = self.lines, self.instant, self.start, self.end
-        further.states = (*self.states[:number], state, *self.states[number + 1 :])
-        further.head, further.counting, further.changing, further.answer = self.head, self.counting, self.changing, None
-        return further
+        updated: ScheduleGenerator = object.__new__(ScheduleGenerator)
+        updated.lines, updated.instant, updated.start, updated.end = self.lines, self.instant, self.start, self.end
+        updated.states = (*self.states[:number], state, *self.states[number + 1 :])
+        updated.head, updated.counting, updated.changing, updated.answer = self.head, self.counting, self.changing, None
+        return updated
 
-    def _with(self, number: int, state: _State | None) -> ScheduleGenerator:
+    def _with_state(self, number: int, state: _State | None) -> ScheduleGenerator:
         states = (*self.states[:number], state, *self.states[number + 1 :])
         return ScheduleGenerator(self.lines, self.instant, self.start, self.end, states)
 

@@ -58,7 +58,7 @@ class Line(msgspec.Struct, frozen=True):
     seed: str = ""
     loose: bool = False
 
-    def turn(self, turn: int) -> Strike:
+    def injection(self, turn: int) -> Strike:
         """Return the injection for the given repetition, with all random values sampled."""
         if not self.seed:
             return Strike(self.target, self.params, _number(self.lasts), _number(self.after) or 0.0)
@@ -98,30 +98,30 @@ def read_line(raw: Mapping[str, Any], where: str, number: int, names: Mapping[st
 
     Raise a UsageError that names `where` and the key if the line is invalid.
     """
-    asked = str(raw.get("fault", ""))
-    name = asked if asked in frame.faults else asked.replace("-", "_")
+    requested = str(raw.get("fault", ""))
+    name = requested if requested in frame.faults else requested.replace("-", "_")
     if name not in frame.faults:
-        raise UsageError(f"{where}: no fault is called {asked!r}", way_out=f"there are: {', '.join(sorted(frame.faults))}")
+        raise UsageError(f"{where}: no fault is called {requested!r}", way_out=f"there are: {', '.join(sorted(frame.faults))}")
     fault = frame.faults[name]
     given = {key: named_in(key, value, frame.known) for key, value in raw.items() if key not in FRAME}
     if "every" in raw and "every" in fault.params and {"at", "when"} & set(raw):  # here `every` is the fault's parameter, not timing
         given["every"], raw = raw["every"], {key: value for key, value in raw.items() if key != "every"}
     unknown = sorted(set(given) - set(fault.params))
     if unknown:
-        there = ", ".join((*FRAME, *fault.params))
-        raise UsageError(f"{where}: {name} has no parameter {unknown[0]!r}", way_out=f"a line of {name} may have: {there}")
+        allowed = ", ".join((*FRAME, *fault.params))
+        raise UsageError(f"{where}: {name} has no parameter {unknown[0]!r}", way_out=f"a line of {name} may have: {allowed}")
 
-    def ours(spec: Any) -> Any:
+    def canonical(spec: Any) -> Any:
         return targets.in_our_names(spec, frame.known, names)
 
-    said_by_shape = "pairs" in given or ("shape" in given and "pairs" in fault.params)
-    target = pick(raw.get("target", "" if said_by_shape else "one"))
-    target = Pick(tuple(ours(each) for each in target.of)) if isinstance(target, Pick) else ours(target)
+    selected_by_shape = "pairs" in given or ("shape" in given and "pairs" in fault.params)
+    target = pick(raw.get("target", "" if selected_by_shape else "one"))
+    target = Pick(tuple(canonical(each) for each in target.of)) if isinstance(target, Pick) else canonical(target)
     for each in alternatives(target):
         targets.check(each, frame.nodes, where, names, frame.known)
         check_whom(fault, given, each, where)
 
-    def said(text: str, key: str) -> Condition:
+    def parse(text: str, key: str) -> Condition:
         return condition(text, f"{where}: {key}", names, total, frame.nodes, frame.known)
 
     ends, until = _until(raw, where, frame)
@@ -139,10 +139,10 @@ def read_line(raw: Mapping[str, Any], where: str, number: int, names: Mapping[st
         params=parameters(fault, given, where, frame.failover_s, frame.nodes),
         lasts=lasts,
         name=str(raw.get("name", "")),
-        when=tuple(said(text, "when") for text in _texts(raw["when"])) if waits else (),
+        when=tuple(parse(text, "when") for text in _texts(raw["when"])) if waits else (),
         after=time_or_span(raw.get("after", 0), frame.failover_s, f"{where}: after"),
         window=(start, ends) if waits else ALWAYS,
-        until=tuple(said(text, "until") for text in until),
+        until=tuple(parse(text, "until") for text in until),
         times=times,
         seed=seed if _open(raw) else "",
     )
@@ -155,18 +155,18 @@ def _open(raw: Mapping[str, Any]) -> bool:
 
 def _waits(raw: Mapping[str, Any], where: str) -> bool:
     """Return True if the line has `when`. Raise UsageError unless it has exactly one of `at`, `every` and `when`."""
-    asked = [key for key in ("at", "every", "when") if key in raw]
-    if len(asked) != 1:
-        way_out = 'give one of at = "5s", every = "10s", when = "primary-changed"'
-        raise UsageError(f"{where}: it has {' and '.join(asked) or 'no time'}", way_out=way_out)
-    if asked != ["when"] and "after" in raw:
-        raise UsageError(f"{where}: `after` belongs to `when`", way_out=f"write the later time into {asked[0]}")
-    if asked == ["at"] and {"from", "times"} & set(raw):
+    start_keys = [key for key in ("at", "every", "when") if key in raw]
+    if len(start_keys) != 1:
+        hint = 'give one of at = "5s", every = "10s", when = "primary-changed"'
+        raise UsageError(f"{where}: it has {' and '.join(start_keys) or 'no time'}", way_out=hint)
+    if start_keys != ["when"] and "after" in raw:
+        raise UsageError(f"{where}: `after` belongs to `when`", way_out=f"write the later time into {start_keys[0]}")
+    if start_keys == ["at"] and {"from", "times"} & set(raw):
         raise UsageError(f"{where}: a line with `at` begins once", way_out='for more: every = "10s" with from, until, times')
-    if asked == ["when"] and not (_texts(raw["when"]) and all(isinstance(text, str) for text in _texts(raw["when"]))):
-        way_out = 'when = "primary-changed", or several, of which any will do: when = ["first ends", "next ends"]'
-        raise UsageError(f"{where}: when = {raw['when']!r} is no condition", way_out=way_out)
-    return asked == ["when"]
+    if start_keys == ["when"] and not (_texts(raw["when"]) and all(isinstance(text, str) for text in _texts(raw["when"]))):
+        hint = 'when = "primary-changed", or several, of which any will do: when = ["first ends", "next ends"]'
+        raise UsageError(f"{where}: when = {raw['when']!r} is no condition", way_out=hint)
+    return start_keys == ["when"]
 
 
 def _texts(given: Any) -> list[Any]:
@@ -180,8 +180,8 @@ def _until(raw: Mapping[str, Any], where: str, frame: Frame) -> tuple[float, lis
     times = [seconds(part, frame.failover_s, f"{where}: until") for part in parts if is_time(part)]
     texts = [part for part in parts if not is_time(part)]
     if not all(isinstance(text, str) for text in texts) or len(times) > 1:
-        way_out = 'until = "50s", until = "NAME begins", or both: until = ["50s", "NAME begins"]'
-        raise UsageError(f"{where}: until = {given!r} is neither a time nor a condition", way_out=way_out)
+        hint = 'until = "50s", until = "NAME begins", or both: until = ["50s", "NAME begins"]'
+        raise UsageError(f"{where}: until = {given!r} is neither a time nor a condition", way_out=hint)
     if times and "at" in raw:
         raise UsageError(f"{where}: `until` with a time bounds `every` and `when`", way_out='to end a fault, say how long: for = "8s"')
     return min([frame.time_limit_s, *times]), texts
@@ -191,8 +191,8 @@ def _moments(raw: Mapping[str, Any], where: str, start: float, until: float, tim
     if "at" in raw:
         return (float(drawn(time_or_span(raw["at"], frame.failover_s, f"{where}: at"), rng)),)
     every = time_or_span(raw["every"], frame.failover_s, f"{where}: every")
-    least = every.low if isinstance(every, Span) else every
-    if least <= 0 or (until - start) / least > MAX_REPEATS:
+    min_interval = every.low if isinstance(every, Span) else every
+    if min_interval <= 0 or (until - start) / min_interval > MAX_REPEATS:
         raise UsageError(f"{where}: every = {raw['every']!r} is too often", way_out='write every = "1s" or more')
     found: list[float] = []
     at = start

@@ -55,23 +55,23 @@ def read_schedule(path: Path, frame: Frame) -> list[Line]:
         raise UsageError(f"{path}: {unknown[0]!r} means nothing in a schedule", way_out=f"there are: {', '.join(TOP)}")
     if not isinstance(drawn := data.get("drawn", False), bool):
         raise UsageError(f"{path}: drawn = {drawn!r} is neither true nor false", way_out="drawn = true, or leave it out")
-    read = [msgspec.structs.replace(line, loose=drawn) for line in read_lines(lines, str(path), frame)]
+    parsed = [msgspec.structs.replace(line, loose=drawn) for line in read_lines(lines, str(path), frame)]
     if "mix" in data:
-        read += draw_mix(data, str(path), frame, len(read))
-    return read
+        parsed += draw_mix(data, str(path), frame, len(parsed))
+    return parsed
 
 
 def read_lines(lines: Sequence[Mapping[str, Any]], where: str, frame: Frame) -> list[Line]:
     """Parse and check lines given as data. A UsageError names `where`, the line and the key, or only the fault if `where` is ""."""
     names: dict[str, int] = {}
-    place = [f"{where}, line {number + 1}" if where else str(raw.get("fault")) for number, raw in enumerate(lines)]
+    locations = [f"{where}, line {number + 1}" if where else str(raw.get("fault")) for number, raw in enumerate(lines)]
     for number, raw in enumerate(lines):
         if (name := raw.get("name")) is None:
             continue
-        here = place[number]
+        location = locations[number]
         if not isinstance(name, str) or not NAME.fullmatch(name) or targets.is_spec(name) or name in frame.nodes or name == "line":
-            raise UsageError(f"{here}: a line cannot be called {name!r}", way_out="use a word that is neither a node nor a node spec")
+            raise UsageError(f"{location}: a line cannot be called {name!r}", way_out="use a word that is neither a node nor a node spec")
         if name in names:
-            raise UsageError(f"{here}: a line before it is called {name!r} too", way_out="name each line differently")
+            raise UsageError(f"{location}: a line before it is called {name!r} too", way_out="name each line differently")
         names[name] = number
-    return [read_line(raw, place[number], number, names, len(lines), frame) for number, raw in enumerate(lines)]
+    return [read_line(raw, locations[number], number, names, len(lines), frame) for number, raw in enumerate(lines)]

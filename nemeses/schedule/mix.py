@@ -73,8 +73,8 @@ def draw_mix(data: Mapping[str, Any], where: str, frame: Frame, first: int) -> l
         if others and at >= pairs_from and rng.uniform(0, 100) < mix["overlap"]:
             second = _drawn(others, rng)
             moment = _inside(rng, at, length, first + len(lines) - 1)
-            least = min(_length(lasts, rng), frame.time_limit_s - at)
-            lines.append(_read({**second.raw, **moment, "for": round(least, 3)}, where, first + len(lines), frame))
+            second_length = min(_length(lasts, rng), frame.time_limit_s - at)
+            lines.append(_read({**second.raw, **moment, "for": round(second_length, 3)}, where, first + len(lines), frame))
         at += length + rng.uniform(gap.low, gap.high)
     return lines
 
@@ -99,9 +99,9 @@ def _kinds(data: Mapping[str, Any], where: str, frame: Frame) -> list[_Kind]:
 
 def _for_one_node(kinds: Sequence[_Kind], frame: Frame) -> list[_Kind]:
     """Return the entries that need no second node, plus a `clients` fault with the total weight of the partitions."""
-    alone = [kind for kind in kinds if frame.faults[kind.raw["fault"]].effect.partition(":")[0] not in BETWEEN_NODES]
+    single_node = [kind for kind in kinds if frame.faults[kind.raw["fault"]].effect.partition(":")[0] not in BETWEEN_NODES]
     weight = sum(kind.weight for kind in kinds if kind.raw["fault"] == "partition")
-    return [*alone, _Kind(weight, "links", {"fault": "clients", "target": "one", "lost": "both|answers"})] if weight else alone
+    return [*single_node, _Kind(weight, "links", {"fault": "clients", "target": "one", "lost": "both|answers"})] if weight else single_node
 
 
 def _inside(rng: Random, at: float, length: float, number: int) -> dict[str, Any]:

@@ -38,8 +38,8 @@ def parameters(fault: Fault, given: Mapping[str, Any], where: str, failover_s: f
     for key, default in fault.params.items():
         if key not in getattr(fault, "times", ()):
             merged[key] = _typed(merged[key], default, where, key)
-    for key, (least, most) in getattr(fault, "ranges", {}).items():
-        _check_range(merged[key], least, most, f"{where}: {key}", given.get(key, fault.params[key]))
+    for key, (minimum, maximum) in getattr(fault, "ranges", {}).items():
+        _check_range(merged[key], minimum, maximum, f"{where}: {key}", given.get(key, fault.params[key]))
     if why := nonsense(fault, merged):
         raise UsageError(f"{where}: {why}", way_out="give another value; splitbrain list faults shows them all")
     return merged
@@ -48,20 +48,20 @@ def parameters(fault: Fault, given: Mapping[str, Any], where: str, failover_s: f
 def named_in(key: str, value: Any, known: Sequence[Known]) -> Any:
     """Replace the user's own node names by n1, n2, ... in the parameters that name nodes (`pairs` and `exact`)."""
 
-    def ours(name: Any) -> list[Any]:
+    def canonical_names(name: Any) -> list[Any]:
         if isinstance(name, str) and is_clients(name) and (home := home_of(name)):
-            return [clients_of(node) for node in ours(home)]
+            return [clients_of(node) for node in canonical_names(home)]
         return [each.key for each in meant(name, known)] or [name] if isinstance(name, str) else [name]
 
     if key == "exact" and isinstance(value, Mapping):
-        return {node: acts for name, acts in value.items() for node in ours(name)}
+        return {node: actions for name, actions in value.items() for node in canonical_names(name)}
     if key != "pairs" or not known or not isinstance(value, list | tuple):
         return value
     found = []
     for pair in value:
         if not isinstance(pair, list | tuple) or len(pair) != 2:
             return value  # _check_pairs reports it
-        ends = [(a, b) for a in ours(pair[0]) for b in ours(pair[1])]
+        ends = [(a, b) for a in canonical_names(pair[0]) for b in canonical_names(pair[1])]
         # a service paired with itself means its containers with each other
         found += [list(end) for end in ends if end[0] != end[1] or len(ends) == 1]
     return found
@@ -77,8 +77,8 @@ def check_whom(fault: Fault, given: Mapping[str, Any], target: Any, where: str) 
     if target == "" and not strikes_all(fault):
         raise UsageError(f"{where}: target is empty, so {fault.name} would affect no node", way_out='target = "one", "all", "n2", ...')
     if target and given.get("shape") in getattr(fault, "sides", ()):
-        way_out = 'leave target out, or cut it off by shape = "split"'
-        raise UsageError(f"{where}: shape = {given['shape']!r} already says which nodes are cut off, and so does target", way_out=way_out)
+        hint = 'leave target out, or cut it off by shape = "split"'
+        raise UsageError(f"{where}: shape = {given['shape']!r} already says which nodes are cut off, and so does target", way_out=hint)
 
 
 def nonsense(fault: Fault, params: Mapping[str, Any]) -> str:
@@ -90,25 +90,27 @@ def nonsense(fault: Fault, params: Mapping[str, Any]) -> str:
 
 def _typed(value: Any, default: Any, where: str, key: str) -> Any:
     """Return the value, converted to the type of its default if needed. Raise UsageError if it has the wrong type."""
-    said = f"{where}: {key} = {value!r}"
+    description = f"{where}: {key} = {value!r}"
     if isinstance(default, bool):
         if not isinstance(value, bool):
-            raise UsageError(f"{said} is neither true nor false", way_out=f"{key} = true")
+            raise UsageError(f"{description} is neither true nor false", way_out=f"{key} = true")
     elif isinstance(default, int | float):
         value = number_or_span(value, f"{where}: {key}", isinstance(default, int))
         if isinstance(value, bool) or not isinstance(value, int | float | Span) or not math.isfinite(longest(value)):
-            raise UsageError(f"{said} is not a number", way_out=f"{key} = {default}")
+            raise UsageError(f"{description} is not a number", way_out=f"{key} = {default}")
     elif isinstance(default, str) and isinstance(value, int | float) and not isinstance(value, bool):
         value = str(value)  # version=3.5 on a command line
     elif not isinstance(value, Pick) and not isinstance(value, type(default) if not isinstance(default, list | tuple) else (list, tuple)):
-        raise UsageError(f"{said} has the wrong type", way_out="splitbrain list faults shows its parameters")
+        raise UsageError(f"{description} has the wrong type", way_out="splitbrain list faults shows its parameters")
     return value
 
 
-def _check_range(value: Any, least: float, most: float, what: str, given: Any) -> None:
+def _check_range(value: Any, minimum: float, maximum: float, what: str, given: Any) -> None:
     low, high = (value.low, value.high) if isinstance(value, Span) else (value, value)
-    if not least <= low <= high <= most:
-        raise UsageError(f"{what} = {given!r} is out of range", way_out=f"give {what.rpartition(': ')[2]} from {least:.15g} to {most:.15g}")
+    if not minimum <= low <= high <= maximum:
+        raise UsageError(
+            f"{what} = {given!r} is out of range", way_out=f"give {what.rpartition(': ')[2]} from {minimum:.15g} to {maximum:.15g}"
+        )
 
 
 def _check_pairs(fault: Fault, value: Any, where: str, nodes: Sequence[str]) -> None:
@@ -121,8 +123,8 @@ def _check_pairs(fault: Fault, value: Any, where: str, nodes: Sequence[str]) -> 
         )
     if both := next((pair for pair in pairs if all(map(is_clients, pair))), None):
         raise UsageError(f"{where}: pairs: {' and '.join(both)} have no link to each other", way_out=f'pairs = [["{ALL}", "n1"]]')
-    there = {ALL, *nodes, *map(clients_of, nodes)}
-    unknown = [end for pair in pairs for end in pair if nodes and end not in there]
+    known_names = {ALL, *nodes, *map(clients_of, nodes)}
+    unknown = [end for pair in pairs for end in pair if nodes and end not in known_names]
     if unknown:
         raise UsageError(f"{where}: pairs: {unknown[0]!r} is no node", way_out=f"nodes are {', '.join(nodes)}")
     if same := next((pair for pair in pairs if pair[0] == pair[1]), None):

@@ -19,16 +19,16 @@ def recorded(ops: Iterable[Op], start_ns: int, faults: Mapping[str, Fault]) -> s
     import tomli_w
 
     lines: dict[int, dict[str, Any]] = {}
-    opened: dict[int | str, Op] = {}
+    pending: dict[int | str, Op] = {}
     for op in ops:
         if op.is_client:
             continue
         if op.type == INVOKE:
-            opened[op.process] = op
+            pending[op.process] = op
             if op.f == "heal":  # a fault lasts until its heal begins; the heal's duration is measured again in the replay
                 _end(lines, op.value, op.time)
             continue
-        invoke = opened.pop(op.process, None)
+        invoke = pending.pop(op.process, None)
         if invoke is None:
             continue
         if op.f != "heal" and op.f in faults and isinstance(op.value, dict) and (op.type != FAIL or _ran(op)):
@@ -49,8 +49,8 @@ def _line(invoke: Op, done: Op, start_ns: int, fault: Fault) -> dict[str, Any]:
     defaults = {**fault.params, **times}
     evidence = done.value.get("evidence")
     # random choices that the fault made during the injection
-    what_was_drawn = (evidence.get("replay") or {}) if isinstance(evidence, dict) else {}
-    given = {**(done.value.get("params") or {}), **what_was_drawn}
+    sampled = (evidence.get("replay") or {}) if isinstance(evidence, dict) else {}
+    given = {**(done.value.get("params") or {}), **sampled}
     params = {key: value for key, value in given.items() if value != defaults.get(key)}
     for key in getattr(fault, "times", ()):
         if key in params:

@@ -67,8 +67,8 @@ def _keys(name: Any, known: Sequence[Known]) -> list[Any]:
 
 def there_are(nodes: Sequence[str], known: Sequence[Known] = ()) -> str:
     """Format the nodes for a message, each with the user's own name for it."""
-    called = {each.key: each.name for each in known if each.name != each.key}
-    return ", ".join(f"{node} ({called[node]})" if node in called else node for node in nodes) or "n1, n2, ..."
+    aliases = {each.key: each.name for each in known if each.name != each.key}
+    return ", ".join(f"{node} ({aliases[node]})" if node in aliases else node for node in nodes) or "n1, n2, ..."
 
 
 def check(spec: Any, nodes: Sequence[str], where: str, lines: Collection[str] = (), known: Sequence[Known] = ()) -> None:
@@ -86,9 +86,9 @@ def check(spec: Any, nodes: Sequence[str], where: str, lines: Collection[str] = 
         spec = spec if len(last) == 1 and not prefixes else unknown[0]
     elif isinstance(spec, list) and spec and all(isinstance(name, str) and (not nodes or name in nodes) for name in spec):
         return
-    there = there_are(nodes, known)
+    node_list = there_are(nodes, known)
     named = f"; lines are called {', '.join(lines)}" if lines else ""
-    raise UsageError(f"{where}: target {spec!r} names no node", way_out=f"nodes are {there}{named}; specs: {', '.join(NAMES)}")
+    raise UsageError(f"{where}: target {spec!r} names no node", way_out=f"nodes are {node_list}{named}; specs: {', '.join(NAMES)}")
 
 
 def simplest(spec: Any, nodes: int) -> str | None:
@@ -129,13 +129,13 @@ async def resolve(spec: Any, view: View) -> list[str]:
     chosen: set[str] = set()
     for name in sorted(names, key=_is_drawn):  # sizes last, so that "primary and one" gives two nodes
         chosen |= set(await _named(name, view, chosen))
-    meant = [node for node in view.nodes if node in chosen]
+    selected = [node for node in view.nodes if node in chosen]
     for (prefix,) in reversed(prefixes):
         if prefix == "others":
-            meant = [node for node in view.nodes if node not in meant] or _nobody(f"{spec}: there are no others")
+            selected = [node for node in view.nodes if node not in selected] or _nobody(f"{spec}: there are no others")
         else:
-            meant = _sized(view, prefix, meant) or _nobody(f"{spec}: {prefix} of {len(meant)} nodes is no node")
-    return meant
+            selected = _sized(view, prefix, selected) or _nobody(f"{spec}: {prefix} of {len(selected)} nodes is no node")
+    return selected
 
 
 def _is_drawn(name: str) -> bool:
@@ -173,9 +173,9 @@ def _sized(view: View, size: str, nodes: list[str]) -> list[str]:
     """Sample that many of the nodes. Co-located nodes count as one, and are chosen together."""
     if size == "all":
         return nodes
-    counted = [node for node in nodes if node not in view.spared] or nodes
-    groups = _groups([node for node in counted if node not in view.linkless], view)
-    groups = groups if SIZES.get(size, SIZES["one"])(len(groups)) else _groups(counted, view)
+    candidates = [node for node in nodes if node not in view.spared] or nodes
+    groups = _groups([node for node in candidates if node not in view.linkless], view)
+    groups = groups if SIZES.get(size, SIZES["one"])(len(groups)) else _groups(candidates, view)
     number = view.rng.randint(1, len(groups)) if size == "any" else SIZES[size](len(groups))
     chosen = {node for group in view.rng.sample(groups, number) for node in group}
     return [node for node in nodes if node in chosen]
@@ -183,8 +183,8 @@ def _sized(view: View, size: str, nodes: list[str]) -> list[str]:
 
 def _groups(nodes: list[str], view: View) -> list[tuple[str, ...]]:
     """Group the nodes by co-location."""
-    near = {node: group for group in view.together for node in group}
-    return list(dict.fromkeys(tuple(mate for mate in nodes if mate in near.get(node, (node,))) for node in nodes))
+    group_of = {node: group for group in view.together for node in group}
+    return list(dict.fromkeys(tuple(mate for mate in nodes if mate in group_of.get(node, (node,))) for node in nodes))
 
 
 def _nobody(why: str) -> list[str]:

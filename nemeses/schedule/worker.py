@@ -38,10 +38,10 @@ class NemesisWorker:
         seed: int = 0,
         struck: dict[str, list[str]] | None = None,
     ) -> None:
-        self.plane, self.faults, self.held, self.seed = plane, faults, held, seed
-        self.struck: dict[str, list[str]] = {} if struck is None else struck  # line name -> the nodes that it affected last
-        self.view = view._replace(struck=self.struck)
-        self._turn = 0
+        self.plane, self.faults, self.active_faults, self.seed = plane, faults, held, seed
+        self.nodes_by_line: dict[str, list[str]] = {} if struck is None else struck  # line name -> the nodes that it affected last
+        self.view = view._replace(struck=self.nodes_by_line)
+        self._repetition = 0
 
     @property
     def limit_s(self) -> float:
@@ -58,41 +58,41 @@ class NemesisWorker:
             return _done(op, Outcome("unknown", str(error).partition("\n")[0] or type(error).__name__), op.value)
 
     async def _inject(self, op: Op) -> Op:
-        fault, asked = self.faults[op.f], op.value
-        self._turn += 1
-        view = self.view._replace(rng=Random(f"{self.seed} {asked['line']} {self._turn}"))
+        fault, request = self.faults[op.f], op.value
+        self._repetition += 1
+        view = self.view._replace(rng=Random(f"{self.seed} {request['line']} {self._repetition}"))
         if fault.effect.partition(":")[0] not in LINKS:  # this is not a link fault, so nodes without their own links are eligible too
             view = view._replace(linkless=frozenset())
         targets: list[str] = []
         try:
-            if why := nonsense(fault, asked["params"]):  # checked again now that the random values are sampled
+            if why := nonsense(fault, request["params"]):  # checked again now that the random values are sampled
                 raise NoTarget(why)
-            if not asked["target"] and not strikes_all(fault):
+            if not request["target"] and not strikes_all(fault):
                 raise NoTarget("no target was named")
-            if asked["target"]:
-                targets = await resolve(asked["target"], view)
-            self.held[op.index] = fault  # registered first, so that an interrupted injection can be healed
-            outcome = await fault.inject(self.plane, str(op.index), targets, asked["params"], view)
+            if request["target"]:
+                targets = await resolve(request["target"], view)
+            self.active_faults[op.index] = fault  # registered first, so that an interrupted injection can be healed
+            outcome = await fault.inject(self.plane, str(op.index), targets, request["params"], view)
         except (NoTarget, Unsupported) as refusal:
             outcome = Outcome("skipped", str(refusal))
         if outcome.result in ("skipped", "failed"):
-            self.held.pop(op.index, None)
-        value = {**asked, **_struck(targets, outcome.evidence)}
+            self.active_faults.pop(op.index, None)
+        value = {**request, **_struck(targets, outcome.evidence)}
         if getattr(fault, "instant", False) and outcome.result == "injected":
-            self.held.pop(op.index, None)
+            self.active_faults.pop(op.index, None)
             value["over"] = True  # already complete, so no heal follows
-        if asked.get("name") and outcome.result == "injected":
-            self.struck[asked["name"]] = targets or value["nodes"]
+        if request.get("name") and outcome.result == "injected":
+            self.nodes_by_line[request["name"]] = targets or value["nodes"]
         return _done(op, outcome, value)
 
     async def _heal(self, op: Op) -> Op:
         of = op.value["of"]
         if of == "all":
-            self.held.clear()
+            self.active_faults.clear()
             evidence = await self.plane.heal(closing=True)
             why = "; ".join(evidence["left"])
             return _done(op, Outcome("healed" if evidence["healed"] else "failed", why, evidence), op.value)
-        fault = self.held.pop(of, None)
+        fault = self.active_faults.pop(of, None)
         if fault is None:
             return _done(op, Outcome("healed", evidence={"exercised": False, "in_place": True}), op.value)
         return _done(op, await fault.heal(self.plane, str(of)), op.value)

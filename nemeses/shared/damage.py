@@ -34,8 +34,8 @@ CHOICES: Mapping[str, Sequence[str]] = {"service": ("down", "alive"), "layout": 
 
 def same_minority(nodes: Sequence[str]) -> list[str]:
     """Return the nodes for random damage: always the same minority, so that a majority stays intact. It is empty for one or two nodes."""
-    few = (len(nodes) - 1) // 2
-    return list(nodes[len(nodes) - few :]) if few else []
+    count = (len(nodes) - 1) // 2
+    return list(nodes[len(nodes) - count :]) if count else []
 
 
 def out_of_order(params: Mapping[str, Any]) -> str:
@@ -47,7 +47,7 @@ async def strike(
     plane: FaultPlane, token: str, targets: Sequence[str], kind: str, params: Mapping[str, Any], view: View, **more: Any
 ) -> Outcome:
     """Damage the selected nodes' files. The fault is verified if the bytes read back differ from before."""
-    how = {
+    request = {
         **{key: params[key] for key in ("files", "count", "start", "end", "service", "layout", "majority_too", "exact")},
         "kind": kind,
         "chunk": max(1, round(params["chunk_kib"] * 1024)),
@@ -55,7 +55,7 @@ async def strike(
         "judged": view.running is not None,  # a checked run needs undamaged copies; a fault injected by hand does not
         **more,
     }
-    return await struck(plane, token, await plane.disk(token, targets, damage=how))
+    return await struck(plane, token, await plane.disk(token, targets, damage=request))
 
 
 async def over(plane: FaultPlane, token: str) -> Outcome:

@@ -28,27 +28,27 @@ async def take_turns(
 
     `params` has "by" ("stop" or "kill"), "limit" (seconds that a node may take to serve again) and "pause" (seconds between groups).
     """
-    shown: dict[str, Any] = {}
+    reports: dict[str, Any] = {}
     why, began = "", time.monotonic()
     for number, turn in enumerate(turns):
         try:
-            why = await _turn(plane, token, turn, params, view, change, shown, began + WHOLE_S)
+            why = await _turn(plane, token, turn, params, view, change, reports, began + WHOLE_S)
         except Unsupported as refusal:  # the run's final heal has begun
             why = f"{', '.join(turn)}: {refusal}"
-        left = [node for rest in turns[number + 1 :] for node in rest]
-        if not why and left and time.monotonic() - began + float(params["pause"]) > WHOLE_S:
+        remaining = [node for rest in turns[number + 1 :] for node in rest]
+        if not why and remaining and time.monotonic() - began + float(params["pause"]) > WHOLE_S:
             why = f"{WHOLE_S:g} s are over"
         if why:
-            why += f"; {', '.join(left)} not touched" if left else ""
+            why += f"; {', '.join(remaining)} not touched" if remaining else ""
             break
-        if left and params["pause"]:
+        if remaining and params["pause"]:
             await asyncio.sleep(float(params["pause"]))
-    was_up = any(each.get("was_up") for each in shown.values())
+    was_up = any(each.get("was_up") for each in reports.values())
     evidence = {
         "mechanism": f"{'SIGKILL' if params['by'] == 'kill' else 'SIGTERM'}, start, wait until it serves",
         "in_place": not why and was_up,
         "exercised": not why and was_up,
-        "nodes": shown,
+        "nodes": reports,
         "took_ms": round((time.monotonic() - began) * 1e3, 1),
     }
     if why:
@@ -63,7 +63,7 @@ async def _turn(
     params: Mapping[str, Any],
     view: View,
     change: Change | None,
-    shown: dict[str, Any],
+    reports: dict[str, Any],
     deadline: float,
 ) -> str:
     """Restart one group of nodes. Return the reason for a failure, or ""."""
@@ -75,7 +75,7 @@ async def _turn(
     down = await (plane.kill(token, turn) if params["by"] == "kill" else plane.stop(token, turn, limit_s()))
     for node in turn:
         each = down["nodes"][node]
-        shown[node] = {"pids": each["pids"], "was_up": each["was_up"], "graceful": each.get("graceful", False), "in_place": False}
+        reports[node] = {"pids": each["pids"], "was_up": each["was_up"], "graceful": each.get("graceful", False), "in_place": False}
     try:
         for node in turn if change is not None else ():
             assert change is not None
@@ -87,8 +87,8 @@ async def _turn(
     for node in turn:
         down_ms = (time.monotonic() - start) * 1e3
         allowed_s = limit_s()
-        says = await view.running.serves(node, allowed_s) if view.running is not None else ""
-        shown[node].update(in_place=not says, started_after_ms=round(down_ms, 1), served_after_s=round(time.monotonic() - start, 2))
-        if says:
-            return f"{node} did not serve within {allowed_s:.3g} s after its start: {says}"
+        problem = await view.running.serves(node, allowed_s) if view.running is not None else ""
+        reports[node].update(in_place=not problem, started_after_ms=round(down_ms, 1), served_after_s=round(time.monotonic() - start, 2))
+        if problem:
+            return f"{node} did not serve within {allowed_s:.3g} s after its start: {problem}"
     return ""

@@ -19,8 +19,8 @@ async def proved(plane: FaultPlane, token: str, evidence: Evidence) -> Outcome:
 
 async def struck(plane: FaultPlane, token: str, evidence: Evidence) -> Outcome:
     """Like `proved`, but for effects that need a running node: return "skipped" if it failed and no selected node has a process."""
-    shown = evidence.get("nodes", {})
-    if shown and not evidence["in_place"] and not any(node.get("pids") for node in shown.values()):
+    reports = evidence.get("nodes", {})
+    if reports and not evidence["in_place"] and not any(node.get("pids") for node in reports.values()):
         await plane.undo(token)
         return Outcome("skipped", str(evidence.get("why") or "no node has a process: down already"), evidence)
     return await proved(plane, token, evidence)

@@ -50,14 +50,14 @@ def majorities_ring(nodes: Sequence[str]) -> list[Pair]:
     if n > 5:
         return _unlinked(nodes)
     size = majority(n)
-    heard = {node: {nodes[(i + k - (size - 1) // 2) % n] for k in range(size)} for i, node in enumerate(nodes)}
-    return sorted((source, node) for node in nodes for source in nodes if source not in heard[node])
+    reachable = {node: {nodes[(i + k - (size - 1) // 2) % n] for k in range(size)} for i, node in enumerate(nodes)}
+    return sorted((source, node) for node in nodes for source in nodes if source not in reachable[node])
 
 
 def _unlinked(nodes: Sequence[str]) -> list[Pair]:
     links = {node: {node} for node in nodes}
-    while poorest := [node for node in nodes if len(links[node]) < majority(len(nodes))]:
-        node = min(poorest, key=lambda each: len(links[each]))
+    while underconnected := [node for node in nodes if len(links[node]) < majority(len(nodes))]:
+        node = min(underconnected, key=lambda each: len(links[each]))
         other = min((each for each in nodes if each not in links[node]), key=lambda each: len(links[each]))
         links[node].add(other)
         links[other].add(node)

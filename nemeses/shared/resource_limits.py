@@ -25,11 +25,11 @@ def whom(rng: Random) -> str:
 async def take(plane: FaultPlane, token: str, targets: Sequence[str], **what: Any) -> Outcome:
     """Limit the selected nodes. The fault is injected if it is verified on all that have processes, and skipped if none has any."""
     evidence = await plane.limit(token, targets, **what)
-    shown = evidence.get("nodes", {})
-    down = [node for node, each in shown.items() if not each["pids"]]
+    reports = evidence.get("nodes", {})
+    down = [node for node, each in reports.items() if not each["pids"]]
     if down and len(down) == len(targets):
         await plane.undo(token)
         return Outcome("skipped", f"{', '.join(down)} had no process: down", evidence)
-    if down and all(each["in_place"] for node, each in shown.items() if node not in down):
+    if down and all(each["in_place"] for node, each in reports.items() if node not in down):
         return Outcome("injected", evidence={**evidence, "in_place": True, "left_out": down})
     return await proved(plane, token, evidence)

@@ -114,16 +114,16 @@ class Maelstrom(Target):
         self.settle_s = self.opt["settle"] if api.workload in ("set", "counter", "log") else 0.0
         quality = Quality(self.opt["latency"], self.opt["latency_dist"], self.opt["loss"], self.opt["order"])
         self.fixed_load = self.opt["timing"] == "maelstrom"  # the load is what the command line says, and ends at the time limit
-        shown = [kind for kind in str(self.opt["log"]).split(",") if kind]
-        if unknown := [kind for kind in shown if kind not in KINDS]:
+        logged_kinds = [kind for kind in str(self.opt["log"]).split(",") if kind]
+        if unknown := [kind for kind in logged_kinds if kind not in KINDS]:
             raise UsageError(f"log: {unknown[0]!r} cannot be shown", way_out=f"-o log={','.join(KINDS)}")
-        self.network = MessageNetwork(quality, shown)
-        self.network.on_start = self._started
-        self._said: dict[str, str | None] = {}  # node -> why it is not ready; None once it is
-        self._all_there = asyncio.Event()
+        self.network = MessageNetwork(quality, logged_kinds)
+        self.network.on_start = self._on_node_start
+        self._startup_status: dict[str, str | None] = {}  # node -> why it is not ready; None once it is
+        self._all_initialised = asyncio.Event()
         self._starting: dict[str, asyncio.Task[None]] = {}
-        self._served: set[str] = set()
-        self._asked_at: dict[str, float] = {}
+        self._was_ready: set[str] = set()
+        self._first_checked_at: dict[str, float] = {}
 
     @classmethod
     def judges(cls, options: Mapping[str, Any]) -> list[CheckerSpec]:
@@ -163,16 +163,16 @@ class Maelstrom(Target):
             raise UsageError("the nodes' program is missing", way_out="--bin ./node")
         path = Path(given).resolve()
         if not path.is_file():
-            seen = f"{given} is a folder" if path.is_dir() else f"{given} is not there"
-            raise UsageError(seen, way_out="--bin takes a program's path")
+            message = f"{given} is a folder" if path.is_dir() else f"{given} is not there"
+            raise UsageError(message, way_out="--bin takes a program's path")
         if not os.access(path, os.X_OK):
             raise UsageError(f"{given} is not executable", way_out=f"chmod +x {shlex.quote(given)}")
         return str(path)
 
     def service(self, node: Node, site: Site) -> Service:
         """Return the command that starts the program through the launcher, which connects it to the message network."""
-        starter = [site.program("python3"), "-I", "-S", str(Path(launch.__file__))]
-        return Service([*starter, str(self.network.folder), node.name, *self.argv()])
+        launcher = [site.program("python3"), "-I", "-S", str(Path(launch.__file__))]
+        return Service([*launcher, str(self.network.folder), node.name, *self.argv()])
 
     def argv(self) -> list[str]:
         """Return the program and its arguments."""
@@ -205,51 +205,59 @@ class Maelstrom(Target):
         """Return a new client in the given network."""
         return self.api.client(access, network)
 
-    def _started(self, node: str) -> None:
-        self._said[node] = "it did not answer init"
+    def _on_node_start(self, node: str) -> None:
+        self._startup_status[node] = "it did not answer init"
         if (before := self._starting.get(node)) is not None:
             before.cancel()
         caller = Caller(self.network)
-        init, *more = self.greetings(node, list(self.network.nodes))
-        self._starting[node] = asyncio.ensure_future(self._begin(node, caller, caller.ask(node, init), more))
+        init, *later_requests = self.greetings(node, list(self.network.nodes))
+        self._starting[node] = asyncio.ensure_future(self._initialise_node(node, caller, caller.ask(node, init), later_requests))
 
-    async def _begin(self, node: str, caller: Caller, asking: Any, more: Sequence[dict[str, Any]]) -> None:
+    async def _initialise_node(self, node: str, caller: Caller, init_reply: Any, later_requests: Sequence[dict[str, Any]]) -> None:
         """Await the node's reply to init, then send it the remaining startup requests once all nodes have replied."""
         try:
-            await asking
-            for greeting in more:
-                self._said[node] = "it waits for the others"
-                if len(self._said) == len(self.network.nodes) and all(said != "it did not answer init" for said in self._said.values()):
-                    self._all_there.set()
-                await self._all_there.wait()
-                self._said[node] = "it did not answer topology"
-                await caller.ask(node, greeting)
-            self._said[node] = None
+            await init_reply
+            for request in later_requests:
+                self._startup_status[node] = "it waits for the others"
+                if len(self._startup_status) == len(self.network.nodes) and all(
+                    status != "it did not answer init" for status in self._startup_status.values()
+                ):
+                    self._all_initialised.set()
+                await self._all_initialised.wait()
+                self._startup_status[node] = "it did not answer topology"
+                await caller.ask(node, request)
+            self._startup_status[node] = None
         except Exception as error:
-            self._said[node] = str(error)
+            self._startup_status[node] = str(error)
         finally:
             caller.close()
 
     async def ready(self, access: Access) -> str | None:
         """Return None once the node has answered its startup requests, else the reason. Raise SetupError if it never will."""
         node, network = access.node.name, self.network
-        said = self._said.get(node, "it was not started")
-        if node in self._served:  # it was ready before, so this is a check after a fault
-            said = said or (await self._probe(node) if self.fixed_load else network.silence(node)) or None
-            return said and f"{said}{network.said(node)}"
-        if node in network.told:
-            raise SetupError(network.told[node], "nothing was run", "messages go to stdout, one JSON object a line; logs go to stderr")
-        if said is None:
-            self._served.add(node)
+        status = self._startup_status.get(node, "it was not started")
+        if node in self._was_ready:  # it was ready before, so this is a check after a fault
+            status = status or (await self._probe(node) if self.fixed_load else network.describe_silence(node)) or None
+            return status and f"{status}{network.format_log_tail(node)}"
+        if node in network.first_problems:
+            raise SetupError(
+                network.first_problems[node], "nothing was run", "messages go to stdout, one JSON object a line; logs go to stderr"
+            )
+        if status is None:
+            self._was_ready.add(node)
             return None
-        self._asked_at.setdefault(node, time.monotonic())
+        self._first_checked_at.setdefault(node, time.monotonic())
         pipes = network.nodes.get(node)
         ended = pipes is not None and not pipes.open
-        if ended or time.monotonic() > self._asked_at[node] + float(self.opt["ready_timeout"]) - LAST_WORD_S:
+        if ended or time.monotonic() > self._first_checked_at[node] + float(self.opt["ready_timeout"]) - LAST_WORD_S:
             await asyncio.sleep(LAST_WORD_S / 2)  # let its last log lines arrive
-            seen = f"{node} ended before it was ready" if ended else f"{node} was not ready within {self.opt['ready_timeout']:g} s: {said}"
-            raise SetupError(f"{seen}{network.said(node)}", "nothing was run", f"try it by hand: {self._by_hand(node)}")
-        return said
+            message = (
+                f"{node} ended before it was ready" if ended else f"{node} was not ready within {self.opt['ready_timeout']:g} s: {status}"
+            )
+            raise SetupError(
+                f"{message}{network.format_log_tail(node)}", "nothing was run", f"try it by hand: {self._format_init_command(node)}"
+            )
+        return status
 
     async def _probe(self, node: str) -> str:
         """Return "" if the node answers clients, else the reason.
@@ -268,7 +276,7 @@ class Maelstrom(Target):
                 caller.close()
         return f"it left its last {counted(len(waiting), 'request')} unanswered" if (waiting := unanswered.get(node)) else ""
 
-    def _by_hand(self, node: str) -> str:
+    def _format_init_command(self, node: str) -> str:
         body = {"type": "init", "msg_id": 1, "node_id": node, "node_ids": [node]}
         line = json.dumps({"src": "c1", "dest": node, "body": body})
         return f"echo '{line}' | {shlex.quote(str(self.opt['bin']))} {self.opt['args']}".rstrip()

@@ -126,10 +126,10 @@ class Txn(MaelstromClient):
 
     async def txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> Sequence[MicroOp]:
         """Execute a transaction, and return its micro-ops with the values read."""
-        asked = [[f, number_of(key), value] for f, key, value in micro_ops]
-        done: list[list[Any]] = await self.get("txn", "txn", list[list[Any]], txn=asked)
-        if [mop[:2] for mop in done] != [mop[:2] for mop in asked] or any(len(mop) != 3 for mop in done):
-            raise self.caller.wrong(self.node, {"type": "txn"}, repr(done).encode(), f"the operations of {asked}")
+        request = [[f, number_of(key), value] for f, key, value in micro_ops]
+        done: list[list[Any]] = await self.get("txn", "txn", list[list[Any]], txn=request)
+        if [mop[:2] for mop in done] != [mop[:2] for mop in request] or any(len(mop) != 3 for mop in done):
+            raise self.caller.report_wrong_reply(self.node, {"type": "txn"}, repr(done).encode(), f"the operations of {request}")
         return [[f, key, value] for (f, key, _), (_, _, value) in zip(micro_ops, done, strict=True)]
 
     rw_txn = txn
@@ -141,40 +141,40 @@ class Kafka(MaelstromClient):
     def __init__(self, access: Access, network: Net) -> None:
         super().__init__(access, network)
         self.topics: dict[str, str] = {}  # the node's name of a log -> ours
-        self.next: dict[str, int] = {}
+        self.next_offsets: dict[str, int] = {}
 
-    def _of(self, topic: str) -> str:
+    def _register_topic(self, topic: str) -> str:
         name = str(number_of(topic))
         self.topics[name] = topic
         return name
 
     async def send(self, topic: str, value: Any, ext: Ext = None) -> int:
         """Append a value to a log, and return its offset."""
-        offset: int = await self.get("send", "offset", int, key=self._of(topic), msg=value)
+        offset: int = await self.get("send", "offset", int, key=self._register_topic(topic), msg=value)
         return offset
 
     async def poll(self, ext: Ext = None) -> Mapping[str, Sequence[Sequence[Any]]]:
         """Return the next records of the assigned logs, and commit their offsets."""
-        answer = await self.get("poll", "msgs", dict[str, list[tuple[int, Any]] | None], offsets=self.next)
+        answer = await self.get("poll", "msgs", dict[str, list[tuple[int, Any]] | None], offsets=self.next_offsets)
         found: dict[str, list[tuple[int, Any]]] = {name: pairs for name, pairs in answer.items() if pairs}
-        read = {name: max(offset for offset, _ in pairs) for name, pairs in found.items()}
-        if read:
-            await self.ask("commit_offsets", offsets=read)
-        self.next |= {name: max(last + 1, self.next.get(name, 0)) for name, last in read.items()}
+        last_offsets = {name: max(offset for offset, _ in pairs) for name, pairs in found.items()}
+        if last_offsets:
+            await self.ask("commit_offsets", offsets=last_offsets)
+        self.next_offsets |= {name: max(last + 1, self.next_offsets.get(name, 0)) for name, last in last_offsets.items()}
         return {self.topics.get(name, name): pairs for name, pairs in found.items()}
 
     async def assign(self, topics: Sequence[str], ext: Ext = None) -> None:
         """Read these logs from now on, starting at their committed offsets."""
-        names = [self._of(topic) for topic in topics]
+        names = [self._register_topic(topic) for topic in topics]
         committed = await self.get("list_committed_offsets", "offsets", dict[str, int], keys=names)
-        self.next = {name: committed.get(name, 0) for name in names}
+        self.next_offsets = {name: committed.get(name, 0) for name in names}
 
     async def subscribe(self, topics: Sequence[str], ext: Ext = None) -> None:
         """Assign the logs; Maelstrom has no consumer groups."""
         await self.assign(topics)
 
     async def seek(self, topic: str, offset: int, ext: Ext = None) -> None:
-        self.next[self._of(topic)] = offset
+        self.next_offsets[self._register_topic(topic)] = offset
 
 
 def number_of(key: str) -> int:

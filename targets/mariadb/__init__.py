@@ -83,21 +83,21 @@ class Mariadb(Database):
         """Return the options plus the facts read from the servers. Until those are read, they are inferred from the options."""
         found = {**self.opt, "product": "mariadb", "cluster": "galera" if self.opt["topology"] == "galera" else "none", **self._facts}
         if found["cluster"] == "galera":
-            waits = found["wsrep_sync_wait"] is None or found["wsrep_sync_wait"] & SYNC_WAIT == SYNC_WAIT
+            reads_wait = found["wsrep_sync_wait"] is None or found["wsrep_sync_wait"] & SYNC_WAIT == SYNC_WAIT
         else:
-            waits = found["group_replication_consistency"] in GROUP_LEVELS[:2]
+            reads_wait = found["group_replication_consistency"] in GROUP_LEVELS[:2]
         isolation = select_promise(self.promises, found, TRANSACTIONS)
-        return {**found, "stale_reads": not waits, "lost_updates": isolation is not None and isolation.model == "read-committed"}
+        return {**found, "stale_reads": not reads_wait, "lost_updates": isolation is not None and isolation.model == "read-committed"}
 
     async def check_ready(self, access: Access) -> str | None:
         """Return None if the server answers and is synced or replicating, else the reason."""
-        async with places.wire(access) as asked:
-            if member := await places.galera(asked):
+        async with places.wire(access) as connection:
+            if member := await places.galera(connection):
                 synced = member["wsrep_ready"] == "ON" and member["wsrep_local_state_comment"] == "Synced"
                 return None if synced else f"it is {member['wsrep_local_state_comment']}, {member['wsrep_cluster_status']}"
-            if (in_group := await read_member(asked)) is not None:
+            if (in_group := await read_member(connection)) is not None:
                 return f"it {in_group.problem}" if in_group.problem else None
-            source = await places.upstream(asked) or {}
+            source = await places.upstream(connection) or {}
         running = source.get("Slave_IO_Running", "Yes") == "Yes" == source.get("Slave_SQL_Running", "Yes")
         return (
             None if running else f"a replica that does not receive what the primary writes: {source.get('Last_IO_Error') or 'connecting'}"
@@ -105,8 +105,8 @@ class Mariadb(Database):
 
     async def in_sync(self, access: Access) -> str | None:
         """Return None if the node has everything that the writable nodes had when they were queried, else what it lacks."""
-        leading = await places.believers(access.site, self.opt)
-        return await find_lag(access, leading) if leading else "no node takes writes"
+        primaries = await places.believers(access.site, self.opt)
+        return await find_lag(access, primaries) if primaries else "no node takes writes"
 
     async def primaries(self, site: Site) -> Sequence[str]:
         """Return the nodes that accept writes, or none in a cluster where all do."""
@@ -116,13 +116,13 @@ class Mariadb(Database):
 
     async def version(self, access: Access) -> str:
         """Return the server's version. MySQL is marked as such, since reports put the target's name before the version."""
-        async with places.wire(access) as asked:
-            return str((await asked.ask("select version()"))[0][0]).split("-")[0] + ("" if asked.is_mariadb else " (MySQL)")
+        async with places.wire(access) as connection:
+            return str((await connection.ask("select version()"))[0][0]).split("-")[0] + ("" if connection.is_mariadb else " (MySQL)")
 
     async def tidy(self, site: Site, prefix: str) -> int:
         """Drop the run's tables on one writable node; the others follow. Raise Definite if there is none: then nothing was removed."""
-        leading = await places.believers(site, self.opt)
-        if not leading:
+        primaries = await places.believers(site, self.opt)
+        if not primaries:
             raise Definite("no node takes writes")
-        async with places.wire(Access(leading[0], site, self.opt, TIDY_TIMEOUT_S)) as wire:
-            return await tables.drop(wire, schema(prefix), self.opt["database"])
+        async with places.wire(Access(primaries[0], site, self.opt, TIDY_TIMEOUT_S)) as connection:
+            return await tables.drop(connection, schema(prefix), self.opt["database"])

@@ -17,8 +17,8 @@ from splitbrain.targets.sql_client import schema
 
 async def find_lag(access: Access, leading: Sequence[Node]) -> str | None:
     """Return a description of what the node lacks, or None if it is up to date. `leading` are the nodes that accept writes."""
-    async with places.wire(access) as asked:
-        in_galera, member = bool(await places.galera(asked)), await read_member(asked)
+    async with places.wire(access) as connection:
+        in_galera, member = bool(await places.galera(connection)), await read_member(connection)
     if in_galera:
         return await _compare_sequence_numbers(access, leading)
     if member is not None:
@@ -36,8 +36,8 @@ async def find_lag(access: Access, leading: Sequence[Node]) -> str | None:
 async def _compare_sequence_numbers(access: Access, others: Sequence[Node]) -> str | None:
     reached = []
     for node in [*others, access.node]:  # read its own number last, since the numbers only grow
-        async with places.wire(access._replace(node=node)) as asked:
-            member = await places.galera(asked)
+        async with places.wire(access._replace(node=node)) as connection:
+            member = await places.galera(connection)
         reached.append(int(member["wsrep_last_committed"]))
     if member["wsrep_ready"] != "ON":
         return f"it is {member['wsrep_local_state_comment']}, {member['wsrep_cluster_status']}"
@@ -46,31 +46,35 @@ async def _compare_sequence_numbers(access: Access, others: Sequence[Node]) -> s
 
 async def _compare_gtids(access: Access, others: Sequence[Node]) -> str | None:
     for node in others:
-        async with places.wire(access._replace(node=node)) as asked:
-            ((executed,),) = await asked.ask("select @@global.gtid_executed")
-        async with places.wire(access) as asked:
-            ((lacking,),) = await asked.ask("select gtid_subtract(%s, @@global.gtid_executed)", executed)
-        if lacking:
-            return f"it lacks the transactions {' '.join(lacking.split())}"
+        async with places.wire(access._replace(node=node)) as connection:
+            ((executed,),) = await connection.ask("select @@global.gtid_executed")
+        async with places.wire(access) as connection:
+            ((missing_gtids,),) = await connection.ask("select gtid_subtract(%s, @@global.gtid_executed)", executed)
+        if missing_gtids:
+            return f"it lacks the transactions {' '.join(missing_gtids.split())}"
     return None
 
 
 async def _compare_positions(access: Access, primary: Node) -> str | None:
-    async with places.wire(access._replace(node=primary)) as asked:
-        at = await places.written(asked)
-    async with places.wire(access) as asked:
-        source = await places.upstream(asked)
+    async with places.wire(access._replace(node=primary)) as connection:
+        primary_position = await places.written(connection)
+    async with places.wire(access) as connection:
+        source = await places.upstream(connection)
     if source is None:
         return await _compare_checksums(access, primary)
     if not source:
         return "it replicates from no server"
-    done = (str(source["Relay_Master_Log_File"]), int(source["Exec_Master_Log_Pos"] or 0))
-    return None if done >= at else f"it is at {done[0]}:{done[1]}, and the primary at {at[0]}:{at[1]}"
+    applied_position = (str(source["Relay_Master_Log_File"]), int(source["Exec_Master_Log_Pos"] or 0))
+    return (
+        None
+        if applied_position >= primary_position
+        else f"it is at {applied_position[0]}:{applied_position[1]}, and the primary at {primary_position[0]}:{primary_position[1]}"
+    )
 
 
 async def _compare_checksums(access: Access, primary: Node) -> str | None:
-    sums = []
+    checksums = []
     for node in (primary, access.node):
-        async with places.wire(access._replace(node=node)) as asked:
-            sums.append(await tables.checksum(asked, schema(access.site.run_id), access.options["database"]))
-    return None if sums[0] == sums[1] else "its tables differ from the primary's"
+        async with places.wire(access._replace(node=node)) as connection:
+            checksums.append(await tables.checksum(connection, schema(access.site.run_id), access.options["database"]))
+    return None if checksums[0] == checksums[1] else "its tables differ from the primary's"

@@ -46,11 +46,11 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
         assert isinstance(connection, Wire)
         return await places.follows(connection)
 
-    async def leading(self) -> Sequence[Node]:
+    async def find_primaries(self) -> Sequence[Node]:
         """Return the nodes that accept writes."""
         return await places.believers(self.access.site, self.access.options)
 
-    async def enter(self, connection: Connection, makes: bool) -> None:
+    async def use_run_tables(self, connection: Connection, makes: bool) -> None:
         """Select the run's database. In a cluster, also make statements wait for other members' writes, unless an option says otherwise."""
         assert isinstance(connection, Wire)
         options, name = self.access.options, schema(self.access.site.run_id)
@@ -63,23 +63,23 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
             if member is None:
                 await tables.make(connection, name, options["database"])
             else:
-                await self._make_in_group(name)
+                await self._create_tables_in_group(name)
         database, self.table_prefix = tables.locate(name, options["database"])
         await connection.ask(f"use {tables.quote(database)}")
 
-    async def _make_in_group(self, name: str) -> None:
+    async def _create_tables_in_group(self, name: str) -> None:
         """Create the tables on one member, one client at a time: a multi-primary group does not detect conflicting DDL statements."""
-        leading = await self.leading()
-        if not leading:
+        primaries = await self.find_primaries()
+        if not primaries:
             raise Definite("not sent: no node is the primary")
-        async with places.wire(self.access._replace(node=leading[0])) as first:
-            await tables.make(first, name, self.access.options["database"], locks=True)
+        async with places.wire(self.access._replace(node=primaries[0])) as primary_connection:
+            await tables.make(primary_connection, name, self.access.options["database"], locks=True)
 
     async def begin(self, whom: str) -> None:
         """Begin a transaction at the session's isolation level."""
         await self.ask(whom, "begin")
 
-    async def changes(self, statement: str, *values: Any) -> bool:
+    async def update_rows(self, statement: str, *values: Any) -> bool:
         """Execute an UPDATE or DELETE, and return whether it matched a row."""
         return bool((await self.ask_write(statement, *values))[0][0])
 
@@ -93,7 +93,7 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
             return False
         return True
 
-    async def take(self, name: str, order: str) -> Any:
+    async def take_first(self, name: str, order: str) -> Any:
         """Remove and return a queue's first value in the given SQL order, or None if it is empty."""
 
         async def body() -> Any:
@@ -103,7 +103,7 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
                 await self.ask_write("delete from queued where id = %s", rows[0][0])
             return json.loads(rows[0][1]) if rows else None
 
-        return await self.at_once(body)
+        return await self.in_transaction(body)
 
     async def drain(self, name: str, ext: Ext = None) -> list[Any]:
         """Remove and return all remaining values of a queue."""
@@ -115,7 +115,7 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
                 await self.ask_write("delete from queued where id in %s", [row[0] for row in rows])
             return [json.loads(value) for _, value in rows]
 
-        return list(await self.at_once(body))
+        return list(await self.in_transaction(body))
 
     async def take_lock(self, name: str) -> int | None:
         """Mark the lock's row as held, and return the new fencing token. Return None if it is already held."""
@@ -131,7 +131,7 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
             await self.ask_write("update locks set token = token + 1, held = true where name = %s", name)
             return int(token) + 1
 
-        found: int | None = await self.at_once(body)
+        found: int | None = await self.in_transaction(body)
         return found
 
     async def increment(self, name: str, ext: Ext = None) -> int:
@@ -141,7 +141,7 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
             await self.ask_write(self.ADD_TO, name, "1")
             return int((await self.ask_write("select value from things where name = %s", name))[0][0])
 
-        return int(await self.at_once(body))
+        return int(await self.in_transaction(body))
 
     async def next_id(self, ext: Ext = None) -> int:
         """Insert a row, and return its auto-increment id."""

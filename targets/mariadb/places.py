@@ -33,15 +33,15 @@ def wire(access: Access) -> AbstractAsyncContextManager[Wire]:
 
 async def galera(connection: Wire) -> dict[str, str]:
     """Return a Galera member's status variables (`wsrep_ready`, `wsrep_last_committed`, ...), or {} for any other server."""
-    said = {name.lower(): str(value) for name, value in await connection.ask("show global status like 'wsrep_%'")}
-    return said if said.get("wsrep_provider_name", "") not in ("", "none") else {}
+    status = {name.lower(): str(value) for name, value in await connection.ask("show global status like 'wsrep_%'")}
+    return status if status.get("wsrep_provider_name", "") not in ("", "none") else {}
 
 
 async def upstream(connection: Wire) -> dict[str, Any] | None:
     """Return a replica's status, with MariaDB's column names; {} if it is not a replica, None if the user may not read it."""
     for statement in ("show slave status", "show replica status"):  # MySQL has only the second one from 8.4 on
         try:
-            rows = await connection.table(statement)
+            rows = await connection.query_dicts(statement)
         except Definite as error:
             if str(error).startswith(UNKNOWN):
                 continue

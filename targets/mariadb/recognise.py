@@ -35,23 +35,25 @@ def recognise(container: Container) -> Instance | None:
     if argv is None:
         return None
     words = [*container.words(), *argv]
-    of_group = GROUP_PORT in container.ports or bool(option_of(words, "--wsrep-cluster-address", "--wsrep_cluster_address"))
-    usual = PORT if PORT in container.ports else next((port for port in container.ports if port not in NOT_FOR_CLIENTS), PORT)
-    port = next((text for text in (option_of(words, "--port", "-P"), container.env.get("MYSQL_TCP_PORT", "")) if text.isdigit()), usual)
-    is_mysql = argv[0].endswith("mysqld") and not any(name.startswith("MARIADB") for name in container.env) and not of_group
+    is_galera = GROUP_PORT in container.ports or bool(option_of(words, "--wsrep-cluster-address", "--wsrep_cluster_address"))
+    default_port = PORT if PORT in container.ports else next((port for port in container.ports if port not in NOT_FOR_CLIENTS), PORT)
+    port = next(
+        (text for text in (option_of(words, "--port", "-P"), container.env.get("MYSQL_TCP_PORT", "")) if text.isdigit()), default_port
+    )
+    is_mysql = argv[0].endswith("mysqld") and not any(name.startswith("MARIADB") for name in container.env) and not is_galera
     return Instance(
         "MySQL" if is_mysql else "MariaDB",
         FOUNDER if any(word in BEGINS for word in container.words()) or container.env.get(BITNAMI) == "yes" else "",
         ports={"client": int(port)},
-        options={**_login(container.env), **({"topology": "galera"} if of_group else {})},
+        options={**_login(container.env), **({"topology": "galera"} if is_galera else {})},
     )
 
 
 def _login(env: Any) -> dict[str, str]:
     password = first_env(env, ROOT)
-    named: Sequence[tuple[str, str]] = [(env[user], env.get(its, "")) for user, its in LOGINS if env.get(user)]
+    app_logins: Sequence[tuple[str, str]] = [(env[user], env.get(password_var, "")) for user, password_var in LOGINS if env.get(user)]
     root_works = password and not first_env(env, RANDOM_ROOT) and first_env(env, ROOT_HOST) not in ("localhost", "127.0.0.1")
-    if root_works or not named:
+    if root_works or not app_logins:
         return {"user": "root", "password": password}
     database = first_env(env, DATABASE)
-    return {"user": named[0][0], "password": named[0][1], **({"database": database} if database else {})}
+    return {"user": app_logins[0][0], "password": app_logins[0][1], **({"database": database} if database else {})}

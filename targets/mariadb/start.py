@@ -74,18 +74,18 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
         "innodb-log-file-size": "32M",
         "innodb-flush-log-at-trx-commit": options["flush"],
     }
-    follow = ""
+    replica_sql = ""
     if topology == "galera":
         settings |= _galera(node, site)
     elif len(site.nodes) > 1:
         settings |= {"server-id": node.index + 1, "log-bin": "log", "sync-binlog": 1, "binlog-format": "ROW", "slave-net-timeout": 4}
         if node.name != first.name:
-            follow = FOLLOW.format(site.address(first), PORT)
+            replica_sql = FOLLOW.format(site.address(first), PORT)
             settings |= {"read-only": 1, "skip-slave-start": 1, "init-file": f"{site.data(node)}/follow.sql"}
-    words = [f"--{name}={value}" for name, value in settings.items()]
+    flags = [f"--{name}={value}" for name, value in settings.items()]
     group = "galera" if topology == "galera" else ""
     state = STATE if group and node.name == first.name else ""
-    return Service(["/bin/sh", "-c", START, "mariadb", site.data(node), group, state, follow, *words])
+    return Service(["/bin/sh", "-c", START, "mariadb", site.data(node), group, state, replica_sql, *flags])
 
 
 def _galera(node: Node, site: Site) -> dict[str, Any]:

@@ -85,29 +85,33 @@ async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
     """Query all servers. Raise UsageError for a refused login or several systems, and SetupError if a node does not answer."""
     nodes = serving_nodes(site)
     answers = await asyncio.gather(*(_asked(node, site, options) for node in nodes))
-    said = {node.name: answer for node, answer in zip(nodes, answers, strict=True)}
-    primaries = [node for node in nodes if not said[node.name].follows]
-    if len({said[node.name].cluster_id or node.name for node in primaries}) > 1:
-        seen = f"{display_names(primaries)} are primaries of their own, which know nothing of each other"
-        raise UsageError(seen, "nothing was touched", "test one: --service")
+    states = {node.name: answer for node, answer in zip(nodes, answers, strict=True)}
+    primaries = [node for node in nodes if not states[node.name].follows]
+    if len({states[node.name].cluster_id or node.name for node in primaries}) > 1:
+        message = f"{display_names(primaries)} are primaries of their own, which know nothing of each other"
+        raise UsageError(message, "nothing was touched", "test one: --service")
     if primaries:
-        _check_privileges(primaries[0], said[primaries[0].name], options)
+        _check_privileges(primaries[0], states[primaries[0].name], options)
     in_galera, members = any(each.member for each in answers), [each.group for each in answers if each.group]
     is_group = in_galera or bool(members)
-    holds = await _holds(primaries[0], site, options) if primaries else ""
-    draws = ("partition", "pause") if is_group else ("partition", "pause", "kill")  # a fully stopped group may not come back
-    losing = _losing([said[node.name] for node in primaries], is_group, [node for node in site.nodes if _founds(node)]) if holds else {}
+    existing_data = await _holds(primaries[0], site, options) if primaries else ""
+    candidate_faults = ("partition", "pause") if is_group else ("partition", "pause", "kill")  # a fully stopped group may not come back
+    destructive = (
+        _losing([states[node.name] for node in primaries], is_group, [node for node in site.nodes if _founds(node)])
+        if existing_data
+        else {}
+    )
     expel_s = [member.expel_s for member in members] + [each.suspect_s + 1 for each in answers if each.member]
     return Survey(
-        roles={name: each.role for name, each in said.items()},
-        versions={name: re.split("[-+]", each.version)[0] for name, each in said.items()},
+        roles={name: each.role for name, each in states.items()},
+        versions={name: re.split("[-+]", each.version)[0] for name, each in states.items()},
         failover_s=max(expel_s, default=None),
-        holds=holds,
-        losing=losing,
-        trouble=_trouble(nodes, said, primaries, in_galera) or _missing(said.values(), len(site.nodes)),
+        holds=existing_data,
+        losing=destructive,
+        trouble=_trouble(nodes, states, primaries, in_galera) or _missing(states.values(), len(site.nodes)),
         # such a server loses acknowledged writes when it is killed
-        workload="set" if any(said[node.name].flush == 0 for node in primaries) else "",
-        faults=tuple(kind for kind in draws if kind not in losing),
+        workload="set" if any(states[node.name].flush == 0 for node in primaries) else "",
+        faults=tuple(kind for kind in candidate_faults if kind not in destructive),
     )
 
 
@@ -130,33 +134,33 @@ async def read_facts(site: Site, options: Mapping[str, Any]) -> dict[str, Any]:
     return facts
 
 
-def _check_privileges(node: Node, said: Said, options: Mapping[str, Any]) -> None:
+def _check_privileges(node: Node, server: Said, options: Mapping[str, Any]) -> None:
     """Raise AccessError if the user cannot create the run's tables."""
-    database, called = options.get("database"), display_name(node)
-    if said.may_write:
+    database, node_name = options.get("database"), display_name(node)
+    if server.may_write:
         return
-    if said.usable:
-        way_out = f"add -o {shlex.quote(f'database={said.usable[0]}')}: the run creates its tables there, and drops them at the end"
+    if server.usable:
+        hint = f"add -o {shlex.quote(f'database={server.usable[0]}')}: the run creates its tables there, and drops them at the end"
     else:
-        way_out = "export MYSQL_PWD=…; add -o user=root -o password=env:MYSQL_PWD, or another user who may create a database"
-        way_out += "; leave out -o database" if database else ""
-    seen = f"has no database {database!r} in which this user may create tables" if database else "lets this user create no database"
-    raise AccessError(f"{called} {seen}", "nothing was touched", way_out)
+        hint = "export MYSQL_PWD=…; add -o user=root -o password=env:MYSQL_PWD, or another user who may create a database"
+        hint += "; leave out -o database" if database else ""
+    message = f"has no database {database!r} in which this user may create tables" if database else "lets this user create no database"
+    raise AccessError(f"{node_name} {message}", "nothing was touched", hint)
 
 
 async def _asked(node: Node, site: Site, options: Mapping[str, Any], timeout_s: float = ASK_S) -> Said:
-    called = display_name(node)
+    node_name = display_name(node)
     access = Access(node, site, options, timeout_s)
     try:
-        async with wire(access) as asked:
-            await settled(asked, access)
-            return await _read_state(asked, options.get("database", ""))
+        async with wire(access) as connection:
+            await settled(connection, access)
+            return await _read_state(connection, options.get("database", ""))
     except (Definite, Indefinite, OSError) as error:
-        if refusal := explain_tls_error(called, error, options) or _explain_refusal(called, error, options):
+        if refusal := explain_tls_error(node_name, error, options) or _explain_refusal(node_name, error, options):
             refusal.way_out += "; if these are several systems, test one: --service" if len(serving_nodes(site)) > 1 else ""
             raise refusal from error
         text = str(error).removeprefix("not sent: ")
-        raise SetupError(f"{called} does not answer: {text}", "nothing was touched", f"docker logs {called}") from error
+        raise SetupError(f"{node_name} does not answer: {text}", "nothing was touched", f"docker logs {node_name}") from error
 
 
 async def _read_state(connection: Wire, database: str) -> Said:
@@ -181,23 +185,23 @@ async def _read_state(connection: Wire, database: str) -> Said:
     )
 
 
-def _explain_refusal(called: str, error: Exception, options: Mapping[str, Any]) -> AccessError | None:
+def _explain_refusal(node_name: str, error: Exception, options: Mapping[str, Any]) -> AccessError | None:
     """Return an error with a hint if the server refused the login or a setting; None for any other error."""
     text = str(error).removeprefix("not sent: ")
     if text.startswith(("1045", "1698", "1130")):
-        seen = f"{'refuses the login' if options['password'] else 'wants a password, and none was found'}: {text[5:]}"
-        way_out = "export MYSQL_PWD=…; add -o user=NAME -o password=env:MYSQL_PWD"
+        message = f"{'refuses the login' if options['password'] else 'wants a password, and none was found'}: {text[5:]}"
+        hint = "export MYSQL_PWD=…; add -o user=NAME -o password=env:MYSQL_PWD"
         if options.get("cert"):  # REQUIRE X509, SUBJECT and ISSUER have no error of their own
-            seen += "; it answers the same if the account requires another client certificate"
+            message += "; it answers the same if the account requires another client certificate"
         elif text.startswith("1045"):
-            seen += "; it answers the same if it wants a client certificate or TLS"
-            way_out += "; for a certificate: -o cert=FILE -o key=FILE, and -o ca=FILE to verify the server; for TLS alone: -o tls=true"
+            message += "; it answers the same if it wants a client certificate or TLS"
+            hint += "; for a certificate: -o cert=FILE -o key=FILE, and -o ca=FILE to verify the server; for TLS alone: -o tls=true"
     elif text.startswith("1193"):
-        seen, way_out = f"does not have a setting that -o asks for: {text[5:]}", "leave it out"
-        way_out += "; to prevent lost updates without it: -o isolation=serializable" if "snapshot_isolation" in text else ""
+        message, hint = f"does not have a setting that -o asks for: {text[5:]}", "leave it out"
+        hint += "; to prevent lost updates without it: -o isolation=serializable" if "snapshot_isolation" in text else ""
     else:
         return None
-    return AccessError(f"{called} {seen}", "nothing was touched", way_out)
+    return AccessError(f"{node_name} {message}", "nothing was touched", hint)
 
 
 async def _suspects(connection: Wire) -> float:
@@ -219,8 +223,8 @@ def _creates(grant: str, database: str = f"{OURS}x") -> bool:
 
 async def _holds(node: Node, site: Site, options: Mapping[str, Any]) -> str:
     """Describe the tables that do not belong to a run, with their estimated row count."""
-    async with wire(Access(node, site, options, ASK_S)) as asked:
-        tables, rows = (await asked.ask(f"select count(*), coalesce(sum(table_rows), 0) {THEIRS}"))[0]
+    async with wire(Access(node, site, options, ASK_S)) as connection:
+        tables, rows = (await connection.ask(f"select count(*), coalesce(sum(table_rows), 0) {THEIRS}"))[0]
     return f"{tables} table{'s' * (tables > 1)} with about {rows} rows" if tables else ""
 
 
@@ -228,15 +232,17 @@ def _founds(node: Node) -> bool:
     return node.instance is not None and node.instance.role == FOUNDER
 
 
-def _losing(primaries: Sequence[Said], is_group: bool, founders: Sequence[Node]) -> dict[str, str]:
+def _losing(primaries: Sequence[Said], is_group: bool, bootstrap_nodes: Sequence[Node]) -> dict[str, str]:
     """Return kind of fault -> the damage that it could do to existing data."""
     found: dict[str, str] = {}
     if is_group:
         found = dict.fromkeys(ENDS, "if all members end at once, somebody must begin the cluster anew by hand")
     if any(each.group and not each.group.rejoins for each in primaries):
         found |= dict.fromkeys(("partition", "pause"), "an expelled member stays out of the group (group_replication_autorejoin_tries)")
-    if founders:
-        found = dict.fromkeys(ENDS, f"{display_names(founders)} begins a new cluster at each start, and does not come back to this one")
+    if bootstrap_nodes:
+        found = dict.fromkeys(
+            ENDS, f"{display_names(bootstrap_nodes)} begins a new cluster at each start, and does not come back to this one"
+        )
     if any(each.flush == 0 for each in primaries):
         found |= dict.fromkeys((*ENDS, "power"), "innodb_flush_log_at_trx_commit is 0: a server that is ended forgets its last second")
     if any(each.flush != 1 or (each.logs and not each.syncs_log) for each in primaries):
@@ -246,29 +252,29 @@ def _losing(primaries: Sequence[Said], is_group: bool, founders: Sequence[Node])
     return found
 
 
-def _trouble(nodes: Sequence[Node], said: Mapping[str, Said], primaries: Sequence[Node], is_group: bool) -> str:
+def _trouble(nodes: Sequence[Node], states: Mapping[str, Said], primaries: Sequence[Node], is_group: bool) -> str:
     """Return why the system is already broken, or "" if it is healthy."""
     if is_group:
-        lost = [node for node in nodes if said[node.name].member.get("wsrep_local_state_comment", "Synced") != "Synced"]
+        lost = [node for node in nodes if states[node.name].member.get("wsrep_local_state_comment", "Synced") != "Synced"]
         if lost:
             return f"{display_names(lost)} is not in step with the cluster"
-    if lost_members := [f"{display_name(node)} {group.problem}" for node in nodes if (group := said[node.name].group) and group.problem]:
+    if lost_members := [f"{display_name(node)} {group.problem}" for node in nodes if (group := states[node.name].group) and group.problem]:
         return "; ".join(lost_members)
     if not primaries:
         return "no node is the primary"
-    if alone := [node for node in nodes if said[node.name].follows and not _receives(said[node.name])]:
-        return f"{display_names(alone)} does not receive what the primary writes"
+    if not_replicating := [node for node in nodes if states[node.name].follows and not _receives(states[node.name])]:
+        return f"{display_names(not_replicating)} does not receive what the primary writes"
     return ""
 
 
-def _missing(said: Iterable[Said], here: int) -> str:
+def _missing(states: Iterable[Said], local_count: int) -> str:
     """Return a message if the cluster has more members than run here (others run elsewhere, or have just stopped), else ""."""
-    size = max((each.group.size if each.group else int(each.member.get("wsrep_cluster_size", 0)) for each in said), default=0)
-    return f"the cluster has {size} members, and {here} of them run here" if size > here else ""
+    size = max((each.group.size if each.group else int(each.member.get("wsrep_cluster_size", 0)) for each in states), default=0)
+    return f"the cluster has {size} members, and {local_count} of them run here" if size > local_count else ""
 
 
-def _receives(said: Said) -> bool:
+def _receives(server: Said) -> bool:
     """Return False only if a replica is known not to be replicating."""
-    if said.member or said.group or said.source is None:
+    if server.member or server.group or server.source is None:
         return True
-    return said.source.get("Slave_IO_Running") == "Yes" == said.source.get("Slave_SQL_Running")
+    return server.source.get("Slave_IO_Running") == "Yes" == server.source.get("Slave_SQL_Running")

@@ -37,21 +37,21 @@ def quote(identifier: str) -> str:
 
 async def find(connection: Connection, name: str, database: str = "") -> list[str]:
     """Return the qualified names of the run's existing tables."""
-    home, prefix = locate(name, database)
-    there = {table for (table,) in await connection.ask(EXISTING, home)}
-    return [f"{quote(home)}.{prefix}{table}" for table in TABLES if prefix + table in there]
+    run_database, prefix = locate(name, database)
+    existing = {table for (table,) in await connection.ask(EXISTING, run_database)}
+    return [f"{quote(run_database)}.{prefix}{table}" for table in TABLES if prefix + table in existing]
 
 
 async def make(connection: Connection, name: str, database: str = "", locks: bool = False) -> None:
     """Create the missing tables. With `locks`, take a named lock (which older Galera versions lack) so that only one client does."""
     if locks and not (await connection.ask("select get_lock(%s, %s)", name, LOCK_S))[0][0]:
         raise Definite("not sent: another client is still creating the tables")
-    (home, prefix), there = locate(name, database), await find(connection, name, database)
-    if not database and not there:
+    (run_database, prefix), existing = locate(name, database), await find(connection, name, database)
+    if not database and not existing:
         await connection.ask(f"create database if not exists {name} {CHARSET}")
     for table, columns in TABLES.items():
-        if (full := f"{quote(home)}.{prefix}{table}") not in there:
-            await connection.ask(f"create table if not exists {full} ({columns}) engine=InnoDB {CHARSET}")
+        if (qualified_name := f"{quote(run_database)}.{prefix}{table}") not in existing:
+            await connection.ask(f"create table if not exists {qualified_name} ({columns}) engine=InnoDB {CHARSET}")
     if locks:  # after an error the caller closes the connection, which releases it
         await connection.ask("select release_lock(%s)", name)
 
@@ -59,12 +59,12 @@ async def make(connection: Connection, name: str, database: str = "", locks: boo
 async def drop(connection: Connection, name: str, database: str = "") -> int:
     """Drop the run's tables, and return how many were not empty."""
     tables = await find(connection, name, database)
-    filled = [table for table in tables if await connection.ask(f"select 1 from {table} limit 1")]
+    non_empty = [table for table in tables if await connection.ask(f"select 1 from {table} limit 1")]
     if not database:
         await connection.ask(f"drop database if exists {name}")
     elif tables:
         await connection.ask(f"drop table if exists {', '.join(tables)}")
-    return len(filled)
+    return len(non_empty)
 
 
 async def checksum(connection: Connection, name: str, database: str = "") -> list[int]:

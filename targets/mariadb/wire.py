@@ -73,7 +73,7 @@ class Wire:
         pymysql, options = library(), self.options
         found_rows = importlib.import_module("pymysql.constants.CLIENT").FOUND_ROWS
         context = build_context(options)
-        secured: dict[str, Any] = {"ssl": context} if context else {"ssl_disabled": True}
+        tls_arguments: dict[str, Any] = {"ssl": context} if context else {"ssl_disabled": True}
         self._connection = pymysql.Connection(
             host=self.address[0],
             port=self.address[1],
@@ -87,7 +87,7 @@ class Wire:
             write_timeout=self.timeout_s,
             program_name="splitbrain",
             defer_connect=True,
-            **secured,
+            **tls_arguments,
         )
         try:
             await self._in_thread(self._connection.connect)
@@ -104,14 +104,14 @@ class Wire:
 
     async def ask(self, statement: str, *values: Any) -> Rows:
         """Execute a statement and return its rows. Without a result set, return one row: (rows matched, last insert id)."""
-        return (await self._answer(statement, values))[1]
+        return (await self._run_statement(statement, values))[1]
 
-    async def table(self, statement: str) -> list[dict[str, Any]]:
+    async def query_dicts(self, statement: str) -> list[dict[str, Any]]:
         """Execute a statement such as SHOW, and return its rows as dictionaries keyed by column name."""
-        names, rows = await self._answer(statement, ())
+        names, rows = await self._run_statement(statement, ())
         return [dict(zip(names, row, strict=True)) for row in rows]
 
-    async def _answer(self, statement: str, values: Sequence[Any]) -> tuple[list[str], Rows]:
+    async def _run_statement(self, statement: str, values: Sequence[Any]) -> tuple[list[str], Rows]:
         if self.broken:
             raise Definite("not sent: the connection had ended")
         connection = self._connection
@@ -121,14 +121,14 @@ class Wire:
             self.broken = self.broken or not connection.open
             raise told(error, ROLLED_BACK if statement == "commit" else REFUSED) from error
 
-    async def _in_thread(self, doing: Callable[[], T]) -> T:
+    async def _in_thread(self, function: Callable[[], T]) -> T:
         try:
-            return await asyncio.get_running_loop().run_in_executor(self._thread, doing)
+            return await asyncio.get_running_loop().run_in_executor(self._thread, function)
         except asyncio.CancelledError:
-            self._shut()
+            self._shutdown_socket()
             raise
 
-    def _shut(self) -> None:
+    def _shutdown_socket(self) -> None:
         """Shut the socket down, which unblocks the connection's thread."""
         self.broken = True
         sock = getattr(self._connection, "_sock", None)
@@ -138,21 +138,21 @@ class Wire:
 
     async def close(self) -> None:
         """Close the connection without waiting; gracefully unless it is broken."""
-        goodbye = not self.broken
+        graceful = not self.broken
         if self.broken:
-            self._shut()
+            self._shutdown_socket()
         self.broken, connection, self._connection = True, self._connection, None
         if connection is not None:
-            self._thread.submit(connection.close if goodbye else connection._force_close)
+            self._thread.submit(connection.close if graceful else connection._force_close)
             self._thread.shutdown(wait=False)
 
 
 def _execute(connection: Any, statement: str, values: Sequence[Any]) -> tuple[list[str], Rows]:
     with connection.cursor() as cursor:
-        found = cursor.execute(statement, values or None)
+        row_count = cursor.execute(statement, values or None)
         if cursor.description:
             return [column[0] for column in cursor.description], list(cursor.fetchall())
-        return [], [(found, cursor.lastrowid)]
+        return [], [(row_count, cursor.lastrowid)]
 
 
 def told(error: Exception, certain: Collection[int] = REFUSED) -> Definite | Indefinite:

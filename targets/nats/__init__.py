@@ -95,24 +95,24 @@ class Nats(Database):
 
     async def check_ready(self, access: Access) -> str | None:
         """Return None if JetStream answers through this node and the run's streams are available, else the reason."""
-        async with places.wire(access) as asked:
-            await asked.api("INFO")
-            _, lacking = await places.own_streams(asked, access.site.run_id)
-        return "; ".join(lacking) or None
+        async with places.wire(access) as connection:
+            await connection.api("INFO")
+            _, problems = await places.own_streams(connection, access.site.run_id)
+        return "; ".join(problems) or None
 
     async def in_sync(self, access: Access) -> str | None:
         """Return None if the node's replicas of the run's streams are up to date, else what they lack."""
         name = (await places.greeted(access))["server_name"]
-        async with places.wire(access) as asked:
-            found, lacking = await places.own_streams(asked, access.site.run_id)
+        async with places.wire(access) as connection:
+            found, problems = await places.own_streams(connection, access.site.run_id)
         for each in found:
-            others = each.get("cluster", {}).get("replicas") or []
-            if self.opt["admin"] and 1 + len(others) < each["config"]["num_replicas"]:  # a server has left, and none has replaced it
-                lacking.append(f"{each['config']['name']} lacks a replica")
-            for replica in others:
+            followers = each.get("cluster", {}).get("replicas") or []
+            if self.opt["admin"] and 1 + len(followers) < each["config"]["num_replicas"]:  # a server has left, and none has replaced it
+                problems.append(f"{each['config']['name']} lacks a replica")
+            for replica in followers:
                 if replica["name"] == name and (not replica["current"] or replica.get("lag")):
-                    lacking.append(f"{replica.get('lag') or 'some'} messages behind the leader of {each['config']['name']}")
-        return "; ".join(lacking) or None
+                    problems.append(f"{replica.get('lag') or 'some'} messages behind the leader of {each['config']['name']}")
+        return "; ".join(problems) or None
 
     async def version(self, access: Access) -> str:
         """Return the version from the server's INFO message."""

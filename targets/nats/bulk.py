@@ -38,17 +38,17 @@ class Bulk:
     """An ordered consumer that is read over its own socket. `connection` is only used to create and delete the consumer."""
 
     def __init__(self, connection: Wire) -> None:
-        self.wire = connection
+        self.connection = connection
         self._consumer = self.server = ""  # server: the one that hosts the consumer
         self._reader: asyncio.StreamReader
         self._writer: asyncio.StreamWriter | None = None
-        self._rest = b""
-        self._count = 0
+        self._unparsed = b""
+        self._received = 0
 
     async def open(self, stream: str, subject: str, start: int) -> Bulk:
         """Connect, and start consuming at sequence number `start`."""
-        options, inbox = self.wire.options, self.wire.inbox()
-        self._reader, self._writer = await asyncio.open_connection(*self.wire.address, limit=BUFFER)
+        options, inbox = self.connection.options, self.connection.new_inbox()
+        self._reader, self._writer = await asyncio.open_connection(*self.connection.address, limit=BUFFER)
         await self._reader.readline()  # skip the server's INFO message
         if (context := build_context(options)) is not None:
             await self._writer.start_tls(context)
@@ -56,52 +56,52 @@ class Bulk:
         while (line := await self._reader.readline()) != b"PONG\r\n":
             if not line or line.startswith(b"-ERR"):
                 raise Definite(f"not sent: {line.decode().strip() or 'the connection ended'}")
-        self._consumer, self.server = await consume(self.wire, stream, subject, start, inbox)
+        self._consumer, self.server = await consume(self.connection, stream, subject, start, inbox)
         return self
 
     async def next(self, but: str) -> Block:
         """Wait for at least one message, and return all that have arrived, omitting values whose subject's last token is `but`."""
-        heads: list[bytes] = []
-        while not heads:
-            heads, values = self._messages(await self._reader.read(CHUNK))
-        number, count = numbers(heads[-1].split()[3].decode())
-        self._count += len(heads)
-        if count != self._count:
+        header_lines: list[bytes] = []
+        while not header_lines:
+            header_lines, values = self._split_messages(await self._reader.read(CHUNK))
+        number, count = numbers(header_lines[-1].split()[3].decode())
+        self._received += len(header_lines)
+        if count != self._received:
             raise Definite(f"deliveries before {count} were lost on their way")
-        ending = f".{but} ".encode()
-        kept = [value for head, value in zip(heads, values, strict=True) if ending not in head]
+        skipped_suffix = f".{but} ".encode()
+        kept = [value for head, value in zip(header_lines, values, strict=True) if skipped_suffix not in head]
         return Block(number, msgspec.json.decode(b"[%b]" % b",".join(kept)))
 
-    def _messages(self, data: bytes) -> tuple[list[bytes], list[bytes]]:
+    def _split_messages(self, data: bytes) -> tuple[list[bytes], list[bytes]]:
         """Return the header lines and payloads of all complete messages, and keep the remainder for the next call."""
         if not data:
             raise Indefinite("the connection ended")
-        data = self._rest + data
-        *lines, self._rest = data.split(b"\r\n")
+        data = self._unparsed + data
+        *lines, self._unparsed = data.split(b"\r\n")
         if any(word in data for word in ASIDE):  # no JSON payload begins like a control line
-            if wrong := next((line for line in lines if line.startswith(b"-ERR")), None):
-                raise Indefinite(wrong.decode())
+            if error_line := next((line for line in lines if line.startswith(b"-ERR")), None):
+                raise Indefinite(error_line.decode())
             if b"PING" in lines and self._writer is not None:
                 self._writer.write(b"PONG\r\n")
             lines = [line for line in lines if not line.startswith(ASIDE)]
         # A header whose payload has not arrived yet goes back into the buffer.
         if len(lines) % 2:
-            self._rest = lines.pop() + b"\r\n" + self._rest
+            self._unparsed = lines.pop() + b"\r\n" + self._unparsed
         return lines[::2], lines[1::2]
 
     async def aclose(self) -> None:
         """Close the socket and delete the consumer."""
         if self._writer is not None:
             self._writer.close()
-        await forget(self.wire, self._consumer)
+        await forget(self.connection, self._consumer)
 
 
 def _login(options: Mapping[str, Any]) -> dict[str, Any]:
-    named = {"user": options.get("user"), "pass": options.get("password"), "auth_token": options.get("token")}
+    credentials = {"user": options.get("user"), "pass": options.get("password"), "auth_token": options.get("token")}
     return {
         "verbose": False,
         "pedantic": False,
         "lang": "python",
         "version": "1",
-        **{name: value for name, value in named.items() if value},
+        **{name: value for name, value in credentials.items() if value},
     }

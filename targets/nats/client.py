@@ -32,48 +32,48 @@ class NatsClient(Sets, Queues, Logs):
 
     async def open(self) -> None:
         """Connect to this client's server."""
-        await self.wire.open()
+        await self.connection.open()
 
     async def close(self) -> None:
         """Close the connection. The server deletes its idle consumers."""
-        await self.wire.close()
+        await self.connection.close()
 
     async def read(self, key: str, ext: Ext = None) -> Any:
         """Return a register's value, or None if it was never written."""
         if self.access.options["reads"] == "any":
-            return await self._from_any(key)
-        value, number = await self.latest("values", token(key))
-        while self.access.options["reads"] == "confirmed" and not await self._replace(key, value, number):
-            value, number = await self.latest("values", token(key))
+            return await self._read_from_any_replica(key)
+        value, number = await self.read_last_message("values", token(key))
+        while self.access.options["reads"] == "confirmed" and not await self._write_if_unchanged(key, value, number):
+            value, number = await self.read_last_message("values", token(key))
         return value
 
     async def write(self, key: str, value: Any, ext: Ext = None) -> None:
         """Write a register."""
-        await self.store("values", (token(key),), value)
+        await self.append_message("values", (token(key),), value)
 
     async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool:
         """Compare and set, using the sequence number of the key's last message. An old value of None means that the key must not exist."""
         while True:
-            value, number = await self.latest("values", token(key))
+            value, number = await self.read_last_message("values", token(key))
             if value != old:
                 return False
-            if await self._replace(key, new, number):
+            if await self._write_if_unchanged(key, new, number):
                 return True
 
-    async def _replace(self, key: str, value: Any, number: int) -> bool:
+    async def _write_if_unchanged(self, key: str, value: Any, number: int) -> bool:
         """Write a key if its last message still has this sequence number, and return whether it did."""
         try:
-            await self.store("values", (token(key),), value, number)
+            await self.append_message("values", (token(key),), value, number)
         except Refused as error:
             if error.code not in CHANGED:
                 raise
             return False
         return True
 
-    async def _from_any(self, key: str) -> Any:
+    async def _read_from_any_replica(self, key: str) -> Any:
         """Return a key's value from any server that has a replica of the bucket."""
-        came = await self.wire.ask(f"$JS.API.DIRECT.GET.{await self.stream('values')}.{self.subject('values', token(key))}")
-        status = (came.headers or {}).get("Status")
+        reply = await self.connection.ask(f"$JS.API.DIRECT.GET.{await self.ensure_stream('values')}.{self.subject('values', token(key))}")
+        status = (reply.headers or {}).get("Status")
         if status not in (None, "404"):
             raise Definite(f"refused with status {status}")
-        return None if status else json.loads(came.data)
+        return None if status else json.loads(reply.data)

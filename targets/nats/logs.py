@@ -31,11 +31,11 @@ class Logs(OwnStreams):
         self._positions: dict[str, int] = {}  # topic -> sequence number of the last message polled
         self._readers: dict[str, Reader] = {}
         self._group = ""  # the consumer group, if this client has subscribed to one
-        self._taken = 0  # how many messages all polls have consumed
+        self._consumed = 0  # how many messages all polls have consumed
 
     async def send(self, topic: str, value: Any, ext: Ext = None) -> int:
         """Append a message, and return its sequence number as the offset."""
-        return await self.store("messages", (token(topic),), value)
+        return await self.append_message("messages", (token(topic),), value)
 
     async def assign(self, topics: Sequence[str], ext: Ext = None) -> None:
         """Read these topics from now on, each from this client's current position."""
@@ -56,56 +56,59 @@ class Logs(OwnStreams):
 
     async def poll(self, ext: Ext = None) -> dict[str, list[list[Any]]]:
         """Return the messages since the last poll. If none has arrived, ask the stream's leader whether there are more."""
-        before = self._taken
+        before = self._consumed
         try:
             return await self._poll()
         except (Definite, Ended) as error:
-            if self._taken == before:
+            if self._consumed == before:
                 raise
             raise Indefinite(str(error)) from error  # messages were consumed and not returned, so this client must not poll again
 
     async def _poll(self) -> dict[str, list[list[Any]]]:
         if self._group:
-            found = {topic: await self._share(topic) for topic in self._positions}
+            found = {topic: await self._poll_group(topic) for topic in self._positions}
             return {topic: pairs for topic, pairs in found.items() if pairs}
-        found = {topic: await self._read(topic, 0) for topic in self._positions}
+        found = {topic: await self._read_topic(topic, 0) for topic in self._positions}
         if not any(found.values()):
-            found = {topic: await self._read(topic, (await self.latest("messages", token(topic)))[1]) for topic in self._positions}
+            found = {
+                topic: await self._read_topic(topic, (await self.read_last_message("messages", token(topic)))[1])
+                for topic in self._positions
+            }
         return {topic: pairs for topic, pairs in found.items() if pairs}
 
-    async def _read(self, topic: str, until: int) -> list[list[Any]]:
+    async def _read_topic(self, topic: str, until: int) -> list[list[Any]]:
         """Return [offset, value] for the messages that have arrived, waiting for all up to sequence number `until`."""
         if topic not in self._readers:
-            where = await self.stream("messages"), self.subject("messages", token(topic))
-            self._readers[topic] = await Reader(self.wire, *where, self._positions[topic] + 1).open()
+            location = await self.ensure_stream("messages"), self.subject("messages", token(topic))
+            self._readers[topic] = await Reader(self.connection, *location, self._positions[topic] + 1).open()
         reader, found = self._readers[topic], []
-        while reader.waiting or self._positions[topic] < until:
-            self._taken += 1
+        while reader.has_pending or self._positions[topic] < until:
+            self._consumed += 1
             message = await reader.next()
             found.append([message.number, message.value])
             self._positions[topic] = message.number
         return found
 
-    async def _share(self, topic: str) -> list[list[Any]]:
+    async def _poll_group(self, topic: str) -> list[list[Any]]:
         """Take and acknowledge one of the group's messages, if there is one. If the acknowledgement is lost, it is redelivered."""
-        message = await self.take(await self.consumer("messages", topic, self._group), WAIT_S)
+        message = await self.pull_message(await self.ensure_consumer("messages", topic, self._group), WAIT_S)
         if message is None:
             return []
-        await self.wire.ask(message.reply)
-        self._taken += 1
+        await self.connection.ask(message.reply)
+        self._consumed += 1
         return [[message.metadata.sequence.stream, json.loads(message.data)]]
 
     async def put(self, key: str, value: Any, ext: Ext = None) -> Any:
         """Write a watched key. Its revision is the message's sequence number."""
-        return Result(None, {"revision": await self.store("changes", (token(key),), {"value": value})})
+        return Result(None, {"revision": await self.append_message("changes", (token(key),), {"value": value})})
 
     async def delete(self, key: str, ext: Ext = None) -> Any:
         """Delete a watched key by appending a message without a value."""
-        return Result(None, {"revision": await self.store("changes", (token(key),), None)})
+        return Result(None, {"revision": await self.append_message("changes", (token(key),), None)})
 
     async def watch(self, prefix: str, from_revision: int, ext: Ext = None) -> AsyncIterator[Any]:
         """Yield all changes to keys with this prefix after a revision."""
-        changes = Reader(self.wire, await self.stream("changes"), self.subject("changes", "*"), from_revision + 1)
+        changes = Reader(self.connection, await self.ensure_stream("changes"), self.subject("changes", "*"), from_revision + 1)
         async with contextlib.aclosing(await changes.open()) as reader:
             while True:
                 message = await reader.next()

@@ -26,9 +26,9 @@ class NatsMembers:
 
     async def view(self, access: Access) -> Sequence[str] | None:
         """Return the nodes whose server the leader lists as a member."""
-        async with _as_admin(access) as asked:
-            counted = set(map(node_of, await _servers(asked)))
-        return [node.name for node in access.site.nodes if node.name in counted]
+        async with _as_admin(access) as connection:
+            member_nodes = set(map(node_of, await _servers(connection)))
+        return [node.name for node in access.site.nodes if node.name in member_nodes]
 
     async def leave(self, access: Access, node: Node) -> None:
         """Remove the node's server."""
@@ -42,24 +42,24 @@ class NatsMembers:
         return joining
 
     async def _remove(self, access: Access, node: Node) -> None:
-        async with _as_admin(access) as asked:
+        async with _as_admin(access) as connection:
             try:
-                servers = await _servers(asked)
+                servers = await _servers(connection)
             except Indefinite as error:
                 raise Definite(f"not sent: no leader says who the members are: {error}") from error
             for name in servers:
                 if node_of(name) == node.name:
-                    await asked.api("SERVER.REMOVE", {"peer": name})
+                    await connection.api("SERVER.REMOVE", {"peer": name})
 
 
 @contextlib.asynccontextmanager
 async def _as_admin(access: Access) -> AsyncIterator[Wire]:
-    async with places.wire(access._replace(options={**access.options, **admin(access.site)})) as asked:
-        yield asked
+    async with places.wire(access._replace(options={**access.options, **admin(access.site)})) as connection:
+        yield connection
 
 
 async def _servers(connection: Wire) -> list[str]:
     """Return the server names of all members."""
-    said = json.loads((await connection.ask("$SYS.REQ.SERVER.PING.JSZ", b'{"leader_only": true}')).data)
-    group = said["data"]["meta_cluster"]
+    response = json.loads((await connection.ask("$SYS.REQ.SERVER.PING.JSZ", b'{"leader_only": true}')).data)
+    group = response["data"]["meta_cluster"]
     return [group["leader"], *(each["name"] for each in group.get("replicas") or [])]

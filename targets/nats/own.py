@@ -24,42 +24,42 @@ class OwnStreams:
 
     def __init__(self, access: Access) -> None:
         self.access, self.run = access, access.site.run_id
-        self.wire = Wire(access.endpoint(access.node.port("client", PORT)), access.options, access.timeout_s)
+        self.connection = Wire(access.endpoint(access.node.port("client", PORT)), access.options, access.timeout_s)
         self.session: dict[str, Any] = access.session if access.session is not None else {}  # shared by all clients of a thread
-        self._there: set[str] = set()  # kinds of streams, and names of consumers
+        self._known_to_exist: set[str] = set()  # kinds of streams, and names of consumers
 
     def subject(self, kind: str, *tokens: str) -> str:
         """Return the subject with these tokens in the run's stream of this kind."""
         return streams.subject(self.run, kind, *tokens)
 
-    async def stream(self, kind: str) -> str:
+    async def ensure_stream(self, kind: str) -> str:
         """Create the run's stream of this kind if necessary, and return its name."""
-        if kind not in self._there:
+        if kind not in self._known_to_exist:
             try:
-                await streams.make(self.wire, self.access.site, kind)
+                await streams.make(self.connection, self.access.site, kind)
             except Indefinite as error:
                 raise Definite(f"not sent: its stream could not be made: {error}") from error
-            self._there.add(kind)
+            self._known_to_exist.add(kind)
         return streams.stream(self.run, kind)
 
-    async def store(self, kind: str, tokens: tuple[str, ...], value: Any, last: int | None = None) -> int:
+    async def append_message(self, kind: str, tokens: tuple[str, ...], value: Any, last: int | None = None) -> int:
         """Append a message, and return its sequence number. If `last` is given, the subject's last message must have that number."""
-        await self.stream(kind)
+        await self.ensure_stream(kind)
         try:
-            return await self.wire.publish(self.subject(kind, *tokens), value, last)
+            return await self.connection.publish(self.subject(kind, *tokens), value, last)
         except Refused as error:
             if error.code in MISSING:
-                self._there.discard(kind)
+                self._known_to_exist.discard(kind)
             raise
 
-    async def consumer(self, kind: str, name: str, called: str, most: int = 0) -> str:
+    async def ensure_consumer(self, kind: str, name: str, called: str, most: int = 0) -> str:
         """Create a durable consumer that clients share, if necessary, and return it as STREAM.CONSUMER.
 
         It consumes the queue or topic `name`. `called` distinguishes its consumers, and `most` limits unacknowledged messages (0: no limit
         set).
         """
-        stream, called = await self.stream(kind), f"{streams.token(name)}-{streams.token(called)}"
-        if called not in self._there:
+        stream, called = await self.ensure_stream(kind), f"{streams.token(name)}-{streams.token(called)}"
+        if called not in self._known_to_exist:
             config = {
                 "durable_name": called,
                 "filter_subject": self.subject(kind, streams.token(name)),
@@ -69,27 +69,27 @@ class OwnStreams:
                 **({"max_ack_pending": most} if most else {}),
             }
             try:
-                await self.wire.api(f"CONSUMER.DURABLE.CREATE.{stream}.{called}", {"stream_name": stream, "config": config})
+                await self.connection.api(f"CONSUMER.DURABLE.CREATE.{stream}.{called}", {"stream_name": stream, "config": config})
             except Indefinite as error:
                 raise Definite(f"not sent: its consumer could not be made: {error}") from error
-            self._there.add(called)
+            self._known_to_exist.add(called)
         return f"{stream}.{called}"
 
-    async def take(self, consumer: str, wait_s: float) -> Any:
+    async def pull_message(self, consumer: str, wait_s: float) -> Any:
         """Return a consumer's next message, still to be acknowledged, or None. A timeout is Definite, since the message is redelivered."""
         try:
-            return await self.wire.next(consumer, wait_s)
+            return await self.connection.next(consumer, wait_s)
         except Indefinite as error:
             raise Definite(f"nothing was delivered: {error}") from error
         except Refused:
-            self._there.clear()
+            self._known_to_exist.clear()
             raise
 
-    async def latest(self, kind: str, *tokens: str) -> tuple[Any, int]:
+    async def read_last_message(self, kind: str, *tokens: str) -> tuple[Any, int]:
         """Return the value and sequence number of a subject's last message on the stream's leader, or (None, 0) if there is none."""
-        stream, subject = await self.stream(kind), self.subject(kind, *tokens)
+        stream, subject = await self.ensure_stream(kind), self.subject(kind, *tokens)
         try:
-            message = (await self.wire.api(f"STREAM.MSG.GET.{stream}", {"last_by_subj": subject}))["message"]
+            message = (await self.connection.api(f"STREAM.MSG.GET.{stream}", {"last_by_subj": subject}))["message"]
         except Refused as error:
             if error.code != NO_MESSAGE:
                 raise

@@ -41,8 +41,8 @@ async def own_streams(connection: Wire, run: str) -> tuple[list[dict[str, Any]],
         except (OSError, Definite, Indefinite) as error:
             return None if isinstance(error, Refused) and error.code == streams.NO_STREAM else f"{name}: {error}"
 
-    said = await asyncio.gather(*map(info, streams.KINDS))
-    return [each for each in said if isinstance(each, dict)], [each for each in said if isinstance(each, str)]
+    results = await asyncio.gather(*map(info, streams.KINDS))
+    return [each for each in results if isinstance(each, dict)], [each for each in results if isinstance(each, str)]
 
 
 async def find_stream_leaders(site: Site, options: Mapping[str, Any]) -> list[Node]:

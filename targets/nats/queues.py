@@ -35,28 +35,32 @@ class Queues(OwnStreams):
 
     async def enqueue(self, name: str, value: Any, ext: Ext = None) -> None:
         """Put a value into a queue."""
-        await self.store("tasks", (token(name),), value)
+        await self.append_message("tasks", (token(name),), value)
 
     async def dequeue(self, name: str, ext: Ext = None) -> Any:
         """Take and acknowledge the next value. Return None if the queue is empty."""
-        until, mark = time.monotonic() + PATIENCE * self.wire.timeout_s, 0
+        deadline, marker = time.monotonic() + PATIENCE * self.connection.timeout_s, 0
         while True:
-            begun = time.monotonic()
-            message = await self._next(name, ONE_AT_A_TIME, until)
+            requested_at = time.monotonic()
+            message = await self._fetch(name, ONE_AT_A_TIME, deadline)
             if message is None:
-                if mark and (settled := await self._settled(name, ONE_AT_A_TIME)) >= mark and await self._ends_at(name, settled):
+                if (
+                    marker
+                    and (ack_floor := await self._read_ack_floor(name, ONE_AT_A_TIME)) >= marker
+                    and await self._has_nothing_after(name, ack_floor)
+                ):
                     return None
-                mark = mark or await self._mark(name)
+                marker = marker or await self._enqueue_marker(name)
                 continue
-            if (value := await self._acknowledge(message, begun)) != MARK:
+            if (value := await self._acknowledge(message, requested_at)) != MARK:
                 return value
-            if mark and (settled := message.metadata.sequence.stream) >= mark and await self._ends_at(name, settled):
+            if marker and (ack_floor := message.metadata.sequence.stream) >= marker and await self._has_nothing_after(name, ack_floor):
                 return None
 
     async def receive(self, name: str, ext: Ext = None) -> Any:
         """Return the next value, which is redelivered unless it is acknowledged; None if none is available now."""
-        until = time.monotonic() + PATIENCE * self.wire.timeout_s
-        while (message := await self._next(name, SHARED, until)) is not None:
+        deadline = time.monotonic() + PATIENCE * self.connection.timeout_s
+        while (message := await self._fetch(name, SHARED, deadline)) is not None:
             value = json.loads(message.data)
             if value != MARK:
                 return Result(value, {"delivery": message.reply})
@@ -65,7 +69,7 @@ class Queues(OwnStreams):
 
     async def ack(self, name: str, delivery: Any, ext: Ext = None) -> None:
         """Acknowledge a delivery, and wait for the server's confirmation."""
-        await self.wire.ask(delivery)
+        await self.connection.ask(delivery)
 
     async def drain(self, name: str, ext: Ext = None) -> list[Any]:
         """Remove and return all remaining values."""
@@ -77,15 +81,15 @@ class Queues(OwnStreams):
 
     async def _drain(self, name: str, consumer: Mapping[str, Any]) -> list[Any]:
         """Enqueue a marker, and take values until everything up to the marker has been acknowledged by some client."""
-        until = time.monotonic() + PATIENCE * self.wire.timeout_s
+        deadline = time.monotonic() + PATIENCE * self.connection.timeout_s
         taken: list[Any] = self.session.setdefault(f"taken from {name}", [])  # acknowledged, but not returned yet
         try:
-            mark = await self._mark(name)
-            while await self._settled(name, consumer) < mark:
-                begun = time.monotonic()
-                if (message := await self._next(name, consumer, until)) is None:
+            marker = await self._enqueue_marker(name)
+            while await self._read_ack_floor(name, consumer) < marker:
+                requested_at = time.monotonic()
+                if (message := await self._fetch(name, consumer, deadline)) is None:
                     continue
-                if (value := await self._acknowledge(message, begun)) != MARK:
+                if (value := await self._acknowledge(message, requested_at)) != MARK:
                     taken.append(value)
         except (Definite, Ended) as error:
             if taken:  # the next drain of this thread returns them
@@ -95,13 +99,13 @@ class Queues(OwnStreams):
         taken.clear()
         return found
 
-    async def _next(self, name: str, consumer: Mapping[str, Any], until: float) -> Any:
+    async def _fetch(self, name: str, consumer: Mapping[str, Any], deadline: float) -> Any:
         """Return the next message, or None if none arrives now. A timeout is Definite, since unacknowledged messages are redelivered."""
-        if time.monotonic() > until:
+        if time.monotonic() > deadline:
             raise Definite("nothing was delivered in time")
-        return await self.take(await self.consumer("tasks", name, **consumer), WAIT_S)
+        return await self.pull_message(await self.ensure_consumer("tasks", name, **consumer), WAIT_S)
 
-    async def _acknowledge(self, message: Any, begun: float) -> Any:
+    async def _acknowledge(self, message: Any, requested_at: float) -> Any:
         """Acknowledge a message, and return its value.
 
         Raise Indefinite if it took so long that the message may have been redelivered to another client: the server confirms every
@@ -109,8 +113,8 @@ class Queues(OwnStreams):
         """
         value = json.loads(message.data)
         try:
-            await self.wire.ask(message.reply)
-            if time.monotonic() - begun > own.ACK_WAIT_S:
+            await self.connection.ask(message.reply)
+            if time.monotonic() - requested_at > own.ACK_WAIT_S:
                 raise Indefinite("acknowledged so late that it may have come again")
         except Indefinite as error:
             if value == MARK:
@@ -118,25 +122,25 @@ class Queues(OwnStreams):
             raise
         return value
 
-    async def _mark(self, name: str) -> int:
+    async def _enqueue_marker(self, name: str) -> int:
         """Enqueue a marker, and return its sequence number."""
         try:
-            return await self.store("tasks", (token(name),), MARK)
+            return await self.append_message("tasks", (token(name),), MARK)
         except Indefinite as error:  # an extra marker is harmless
             raise Definite(str(error)) from error
 
-    async def _ends_at(self, name: str, settled: int) -> bool:
+    async def _has_nothing_after(self, name: str, ack_floor: int) -> bool:
         """Return whether the stream's leader has no message of this queue after the given sequence number."""
         try:
-            return (await self.latest("tasks", token(name)))[1] <= settled
+            return (await self.read_last_message("tasks", token(name)))[1] <= ack_floor
         except Indefinite as error:
             raise Definite(str(error)) from error
 
-    async def _settled(self, name: str, consumer: Mapping[str, Any]) -> int:
+    async def _read_ack_floor(self, name: str, consumer: Mapping[str, Any]) -> int:
         """Return the sequence number up to which all messages have been acknowledged."""
-        where = await self.consumer("tasks", name, **consumer)
+        consumer_path = await self.ensure_consumer("tasks", name, **consumer)
         try:
-            said = await self.wire.api(f"CONSUMER.INFO.{where}")
+            info = await self.connection.api(f"CONSUMER.INFO.{consumer_path}")
         except Indefinite as error:
             raise Definite(str(error)) from error
-        return int(said["ack_floor"]["stream_seq"])
+        return int(info["ack_floor"]["stream_seq"])

@@ -40,8 +40,8 @@ async def consume(connection: Wire, stream: str, subject: str, start: int, inbox
         "mem_storage": True,
         "inactive_threshold": round(IDLE_S * SECOND),
     }
-    made = await connection.api(f"CONSUMER.CREATE.{stream}", {"stream_name": stream, "config": config})
-    return f"{stream}.{made['name']}", str(made.get("cluster", {}).get("leader", ""))
+    created = await connection.api(f"CONSUMER.CREATE.{stream}", {"stream_name": stream, "config": config})
+    return f"{stream}.{created['name']}", str(created.get("cluster", {}).get("leader", ""))
 
 
 async def forget(connection: Wire, consumer: str) -> None:
@@ -53,8 +53,8 @@ async def forget(connection: Wire, consumer: str) -> None:
 
 def numbers(reply: str) -> tuple[int, int]:
     """Return the stream sequence number and the consumer's delivery count from a delivery's reply subject."""
-    said = reply.split(".")  # the library's `metadata` would take as long as everything else together
-    number, count = said[5:7] if len(said) == SHORT else said[7:9]
+    tokens = reply.split(".")  # the library's `metadata` would take as long as everything else together
+    number, count = tokens[5:7] if len(tokens) == SHORT else tokens[7:9]
     return int(number), int(count)
 
 
@@ -62,35 +62,35 @@ class Reader:
     """An ordered consumer."""
 
     def __init__(self, connection: Wire, stream: str, subject: str, start: int = 1) -> None:
-        self.wire, self.stream, self.subject, self.start = connection, stream, subject, max(1, start)
-        self._came: asyncio.Queue[Any] = asyncio.Queue()
-        self._subscribed: Any = None
+        self.connection, self.stream, self.subject, self.start = connection, stream, subject, max(1, start)
+        self._inbox: asyncio.Queue[Any] = asyncio.Queue()
+        self._subscription: Any = None
         self._consumer = self.server = ""  # server: the one that hosts the consumer
-        self._count = 0
+        self._received = 0
 
     async def open(self) -> Reader:
         """Subscribe to a new inbox and create the consumer."""
-        inbox = self.wire.inbox()
-        self._subscribed = await self.wire.subscribe(inbox, self._came.put)
-        self._consumer, self.server = await consume(self.wire, self.stream, self.subject, self.start, inbox)
+        inbox = self.connection.new_inbox()
+        self._subscription = await self.connection.subscribe(inbox, self._inbox.put)
+        self._consumer, self.server = await consume(self.connection, self.stream, self.subject, self.start, inbox)
         return self
 
     async def aclose(self) -> None:
         """Unsubscribe and delete the consumer."""
         with contextlib.suppress(OSError, Definite, Indefinite):
-            await self.wire.unsubscribe(self._subscribed)
-        await forget(self.wire, self._consumer)
+            await self.connection.unsubscribe(self._subscription)
+        await forget(self.connection, self._consumer)
 
     @property
-    def waiting(self) -> bool:
+    def has_pending(self) -> bool:
         """True if the next message has already arrived."""
-        return not self._came.empty()
+        return not self._inbox.empty()
 
     async def next(self) -> Message:
         """Wait for the next message and return it. Raise Definite if a delivery was lost."""
-        came = await self._came.get()
-        number, count = numbers(came.reply)
-        self._count += 1
-        if count != self._count:
-            raise Definite(f"delivery {self._count} was lost on its way")
-        return Message(number, came.subject, msgspec.json.decode(came.data))
+        delivery = await self._inbox.get()
+        number, count = numbers(delivery.reply)
+        self._received += 1
+        if count != self._received:
+            raise Definite(f"delivery {self._received} was lost on its way")
+        return Message(number, delivery.subject, msgspec.json.decode(delivery.data))

@@ -24,8 +24,8 @@ def recognise(container: Container) -> Instance | None:
     if argv is None:
         return None
     words = [*argv, *container.words()]
-    usual = PORT if PORT in container.ports else (*container.ports, PORT)[0]
-    port = next((text for text in (option_of(words, "-p", "--port", "-port"),) if text.isdigit()), str(usual))
+    default_port = PORT if PORT in container.ports else (*container.ports, PORT)[0]
+    port = next((text for text in (option_of(words, "-p", "--port", "-port"),) if text.isdigit()), str(default_port))
     routes = re.search(r":(\d+)$", option_of(words, "--cluster", "-cluster", "--cluster_listen", "-cluster_listen"))
     options = {
         "user": option_of(words, "--user", "-user") or first_env(container.env, USERS),

@@ -38,39 +38,41 @@ class Sets(OwnStreams):
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
         """Add an element by appending a message."""
-        await self.store("messages", (token(name), "element"), element)
+        await self.append_message("messages", (token(name), "element"), element)
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
         """Return all elements of a set."""
-        last, key = await self.store("messages", (token(name), LAST), None), f"read of {name}"
-        begun: _Begun | None = self.session.pop(key, None)
-        if begun is not None and time.monotonic() - begun.ended > AT_ONCE_S:
-            begun = None
-        reader = await self._near(name, begun.number + 1 if begun else 1)
-        if begun is not None and reader.server != begun.server:
+        marker, key = await self.append_message("messages", (token(name), LAST), None), f"read of {name}"
+        partial: _Begun | None = self.session.pop(key, None)
+        if partial is not None and time.monotonic() - partial.ended > AT_ONCE_S:
+            partial = None
+        reader = await self._open_local_reader(name, partial.number + 1 if partial else 1)
+        if partial is not None and reader.server != partial.server:
             await reader.aclose()
-            begun, reader = None, await self._near(name, 1)
-        number, found = (begun.number, begun.found) if begun else (0, [])
+            partial, reader = None, await self._open_local_reader(name, 1)
+        number, found = (partial.number, partial.found) if partial else (0, [])
         async with contextlib.aclosing(reader):
             try:
-                while number < last:
+                while number < marker:
                     number, values = await reader.next(but=LAST)
                     found += values
             finally:
-                if number < last:
+                if number < marker:
                     self.session[key] = _Begun(reader.server, number, found, time.monotonic())
         return found
 
-    async def _near(self, name: str, start: int) -> Bulk:
+    async def _open_local_reader(self, name: str, start: int) -> Bulk:
         """Open a reader on the client's own server. JetStream places consumers at random, so retry a few times, then accept any."""
-        own, tries = (await greeted(self.access))["server_name"], TRIES
+        own_server, tries = (await greeted(self.access))["server_name"], TRIES
         while True:
-            reader = await Bulk(self.wire).open(await self.stream("messages"), self.subject("messages", token(name), "*"), start)
+            reader = await Bulk(self.connection).open(
+                await self.ensure_stream("messages"), self.subject("messages", token(name), "*"), start
+            )
             tries -= 1
-            if reader.server in ("", own) or not tries:
+            if reader.server in ("", own_server) or not tries:
                 return reader
             await reader.aclose()
 
     async def next_id(self, ext: Ext = None) -> int:
         """Append a message, and return its sequence number."""
-        return await self.store("messages", ("ids",), None)
+        return await self.append_message("messages", ("ids",), None)

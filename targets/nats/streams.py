@@ -99,7 +99,7 @@ async def everything(connection: Wire) -> list[dict[str, Any]]:
 
 async def remove(connection: Wire, run: str) -> int:
     """Delete a run's streams, and return how many had messages."""
-    ours = [each for each in await everything(connection) if run_of(each["config"]["name"]) == run]
-    for each in ours:
+    run_streams = [each for each in await everything(connection) if run_of(each["config"]["name"]) == run]
+    for each in run_streams:
         await connection.api(f"STREAM.DELETE.{each['config']['name']}")
-    return sum(each["state"]["messages"] > 0 for each in ours)
+    return sum(each["state"]["messages"] > 0 for each in run_streams)

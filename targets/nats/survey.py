@@ -35,26 +35,32 @@ NAMELESS = 10056  # the error code for a create request whose name differs from 
 async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
     """Query all servers. Raise UsageError for a refused login, several systems or no JetStream; SetupError if a node does not answer."""
     nodes = serving_nodes(site)
-    said = dict(zip([node.name for node in nodes], await asyncio.gather(*(_greeting(node, site, options) for node in nodes)), strict=True))
-    _one_system(nodes, said)
-    _check_tls(display_name(nodes[0]), said[nodes[0].name], options)
-    existing, account = await _streams(nodes[0], site, options)
-    found = [each for each in existing if streams.run_of(each["config"]["name"]) is None]
-    if wide := [each["config"]["name"] for each in found if any(map(streams.meets_ours, each["config"].get("subjects") or ()))]:
-        seen = f"the stream {wide[0]} takes messages of subjects that a run needs, so a run can make no stream of its own"
-        raise UsageError(seen, "nothing was touched", "log in to another account of the same servers: -o user=NAME -o password=env:NAME")
-    full = [each for each in found if each["state"]["messages"]]
-    losing = _losing(full)
-    surveyed = Survey(
-        roles=dict.fromkeys(said, "server"),
-        versions={name: each["version"] for name, each in said.items()},
-        holds=f"{counted(sum(each['state']['messages'] for each in full), 'message')} in {counted(len(full), 'stream')}" if full else "",
-        losing=losing,
-        trouble=_trouble(found, {each["server_name"] for each in said.values()}),
-        faults=tuple(kind for kind in ("partition", "pause", "kill") if kind not in losing),
+    server_infos = dict(
+        zip([node.name for node in nodes], await asyncio.gather(*(_greeting(node, site, options) for node in nodes)), strict=True)
     )
-    surveyed = surveyed._replace(warnings=list_version_warnings(surveyed.versions.values()))
-    return _add_limits(surveyed, account, streams.replicas(site, options))
+    _one_system(nodes, server_infos)
+    _check_tls(display_name(nodes[0]), server_infos[nodes[0].name], options)
+    existing, account = await _streams(nodes[0], site, options)
+    user_streams = [each for each in existing if streams.run_of(each["config"]["name"]) is None]
+    if overlapping := [
+        each["config"]["name"] for each in user_streams if any(map(streams.meets_ours, each["config"].get("subjects") or ()))
+    ]:
+        message = f"the stream {overlapping[0]} takes messages of subjects that a run needs, so a run can make no stream of its own"
+        raise UsageError(message, "nothing was touched", "log in to another account of the same servers: -o user=NAME -o password=env:NAME")
+    non_empty = [each for each in user_streams if each["state"]["messages"]]
+    destructive = _losing(non_empty)
+    report = Survey(
+        roles=dict.fromkeys(server_infos, "server"),
+        versions={name: each["version"] for name, each in server_infos.items()},
+        holds=f"{counted(sum(each['state']['messages'] for each in non_empty), 'message')} in {counted(len(non_empty), 'stream')}"
+        if non_empty
+        else "",
+        losing=destructive,
+        trouble=_trouble(user_streams, {each["server_name"] for each in server_infos.values()}),
+        faults=tuple(kind for kind in ("partition", "pause", "kill") if kind not in destructive),
+    )
+    report = report._replace(warnings=list_version_warnings(report.versions.values()))
+    return _add_limits(report, account, streams.replicas(site, options))
 
 
 def list_version_warnings(versions: Collection[str]) -> tuple[str, ...]:
@@ -68,36 +74,36 @@ def list_version_warnings(versions: Collection[str]) -> tuple[str, ...]:
     )
 
 
-def _check_tls(called: str, greeting: Mapping[str, Any], options: Mapping[str, Any]) -> None:
+def _check_tls(node_name: str, server_info: Mapping[str, Any], options: Mapping[str, Any]) -> None:
     """Raise AccessError if the TLS options do not fit what the server's INFO message requires."""
-    if greeting.get("tls_required") and greeting.get("tls_verify") and not options.get("cert"):
-        raise AccessError(f"{called} wants a client certificate", UNTOUCHED, CERTIFICATE_HINT)
-    if greeting.get("tls_required") and not uses_tls(options):
-        raise AccessError(f"{called} accepts only TLS connections", UNTOUCHED, "add -o tls=true")
-    if uses_tls(options) and not greeting.get("tls_required") and not greeting.get("tls_available"):
-        raise AccessError(f"{called} does not speak TLS on this port", UNTOUCHED, "leave out the options tls, cert, key and ca")
+    if server_info.get("tls_required") and server_info.get("tls_verify") and not options.get("cert"):
+        raise AccessError(f"{node_name} wants a client certificate", UNTOUCHED, CERTIFICATE_HINT)
+    if server_info.get("tls_required") and not uses_tls(options):
+        raise AccessError(f"{node_name} accepts only TLS connections", UNTOUCHED, "add -o tls=true")
+    if uses_tls(options) and not server_info.get("tls_required") and not server_info.get("tls_available"):
+        raise AccessError(f"{node_name} does not speak TLS on this port", UNTOUCHED, "leave out the options tls, cert, key and ca")
 
 
-def _add_limits(found: Survey, account: Mapping[str, Any], replicas: int) -> Survey:
+def _add_limits(report: Survey, account: Mapping[str, Any], replicas: int) -> Survey:
     """Return the survey with the consequences of the account's limits added. An account has one set, or one per replica count."""
     tier = (account.get("tiers") or {}).get(f"R{replicas}", account)
     limits = tier.get("limits", {})
-    way_out = "raise the account's limit, or log in to another account: -o user=NAME -o password=env:NAME"
+    hint = "raise the account's limit, or log in to another account: -o user=NAME -o password=env:NAME"
     if 0 < limits.get("max_streams", -1) <= tier.get("streams", 0):
-        return found._replace(unsafe=f"the account has all {limits['max_streams']} streams that it may have (max_streams)", way_out=way_out)
+        return report._replace(unsafe=f"the account has all {limits['max_streams']} streams that it may have (max_streams)", way_out=hint)
     if limits.get("max_bytes_required"):
-        return found._replace(unsafe="the account requires max_bytes of each stream, and a run's streams have none", way_out=way_out)
+        return report._replace(unsafe="the account requires max_bytes of each stream, and a run's streams have none", way_out=hint)
     quota = limits.get("max_storage", -1)
     free = quota - tier.get("storage", 0)
     if quota <= 0 or free >= WARN_BELOW:
-        return found
-    says = (
+        return report
+    message = (
         f"the account has {max(free, 0) / MIB:.1f} of {quota / MIB:.1f} MiB left (max_file): if a run's messages fill that, "
         "other clients' messages are refused until its streams are removed"
     )
     if free < min(RESERVE_SHARE * quota, MAX_RESERVE):
-        return found._replace(unsafe=says, way_out=way_out)
-    return found._replace(warnings=(*found.warnings, says))
+        return report._replace(unsafe=message, way_out=hint)
+    return report._replace(warnings=(*report.warnings, message))
 
 
 def _skip_greeting(connection: socket.socket) -> None:
@@ -107,76 +113,78 @@ def _skip_greeting(connection: socket.socket) -> None:
 
 
 async def _greeting(node: Node, site: Site, options: Mapping[str, Any]) -> dict[str, Any]:
-    access, called = Access(node, site, options, stretch(ASK_S)), display_name(node)
+    access, node_name = Access(node, site, options, stretch(ASK_S)), display_name(node)
     try:
         return await greeted(access)
     except (OSError, ValueError, Definite) as error:
         found = await explain_silence(access._replace(options={}), node.port("client", PORT), error)
         if isinstance(found, AccessError):
-            seen = f"{called} expects the TLS handshake before its greeting, which this target does not support"
-            raise AccessError(seen, UNTOUCHED, "set handshake_first: auto in its tls block, and add -o tls=true") from error
+            message = f"{node_name} expects the TLS handshake before its greeting, which this target does not support"
+            raise AccessError(message, UNTOUCHED, "set handshake_first: auto in its tls block, and add -o tls=true") from error
         raise found from error
 
 
-def _one_system(nodes: list[Node], said: Mapping[str, Mapping[str, Any]]) -> None:
+def _one_system(nodes: list[Node], server_infos: Mapping[str, Mapping[str, Any]]) -> None:
     """Raise UsageError if the servers belong to different clusters, or lack JetStream."""
     names = [display_name(node) for node in nodes]
-    if len({each.get("cluster") or each["server_id"] for each in said.values()}) > 1:
-        seen = f"{', '.join(names)} belong to different clusters, or to none"
-        raise UsageError(seen, "nothing was touched", "test one: --service")
-    if without := [name for name, each in zip(names, said.values(), strict=True) if not each.get("jetstream")]:
-        seen = f"{', '.join(without)} has no JetStream, and without it NATS keeps no messages"
-        raise UsageError(seen, "nothing was touched", "start it with -js, or choose the servers that have it: --service")
+    if len({each.get("cluster") or each["server_id"] for each in server_infos.values()}) > 1:
+        message = f"{', '.join(names)} belong to different clusters, or to none"
+        raise UsageError(message, "nothing was touched", "test one: --service")
+    if without := [name for name, each in zip(names, server_infos.values(), strict=True) if not each.get("jetstream")]:
+        message = f"{', '.join(without)} has no JetStream, and without it NATS keeps no messages"
+        raise UsageError(message, "nothing was touched", "start it with -js, or choose the servers that have it: --service")
 
 
 async def _streams(node: Node, site: Site, options: Mapping[str, Any]) -> tuple[list[dict[str, Any]], dict[str, Any]]:
     """Return all streams, and the account's usage and limits. Raise AccessError if this user may not log in or create streams."""
-    called, port = display_name(node), node.port("client", PORT)
+    node_name, port = display_name(node), node.port("client", PORT)
     try:
-        async with wire(Access(node, site, options, stretch(ASK_S))) as asked:
+        async with wire(Access(node, site, options, stretch(ASK_S))) as connection:
             try:
                 # This request is invalid on purpose: it tests the permission to create streams without creating one.
-                await asked.api("STREAM.CREATE.splitbrain-check", {"name": "another"})
+                await connection.api("STREAM.CREATE.splitbrain-check", {"name": "another"})
             except Refused as error:
                 if error.code != NAMELESS:
                     raise
-            return await streams.everything(asked), await asked.api("INFO")
+            return await streams.everything(connection), await connection.api("INFO")
     except (OSError, Definite, Indefinite) as error:
         if not any(word in str(error).lower() for word in ("authorization", "permissions", "not enabled for account")):
-            if uses_tls(options) and (tls := await diagnose_tls(called, site.endpoint(node, port), options, _skip_greeting)):
+            if uses_tls(options) and (tls := await diagnose_tls(node_name, site.endpoint(node, port), options, _skip_greeting)):
                 raise AccessError(tls.seen, UNTOUCHED, tls.way_out) from error
-            raise SetupError(f"JetStream does not answer at {called}: {error}", "nothing was touched", f"docker logs {called}") from error
-        known = options["password"] or options["token"]
-        seen = (
-            f"{called} refuses the login: {error}"
-            if known
-            else f"{called} needs a login that may make streams, and none was found: {error}"
+            raise SetupError(
+                f"JetStream does not answer at {node_name}: {error}", "nothing was touched", f"docker logs {node_name}"
+            ) from error
+        has_secret = options["password"] or options["token"]
+        message = (
+            f"{node_name} refuses the login: {error}"
+            if has_secret
+            else f"{node_name} needs a login that may make streams, and none was found: {error}"
         )
-        way_out = "export NATS_PASSWORD=…; add -o user=NAME -o password=env:NATS_PASSWORD (a token: -o token=env:NAME)"
-        raise AccessError(seen, "nothing was touched", way_out) from error
+        hint = "export NATS_PASSWORD=…; add -o user=NAME -o password=env:NATS_PASSWORD (a token: -o token=env:NAME)"
+        raise AccessError(message, "nothing was touched", hint) from error
 
 
-def _losing(full: list[dict[str, Any]]) -> dict[str, str]:
+def _losing(non_empty: list[dict[str, Any]]) -> dict[str, str]:
     """Return kind of fault -> the damage that it could do to existing messages."""
-    memory = [each["config"]["name"] for each in full if each["config"]["storage"] == "memory"]
+    memory = [each["config"]["name"] for each in non_empty if each["config"]["storage"] == "memory"]
     found = dict.fromkeys(DOWN_KINDS, f"{', '.join(memory)} is kept in memory only") if memory else {}
-    if full:
+    if non_empty:
         found["power"] = "servers sync messages to disk every two minutes, unless sync_interval says otherwise"
     return found
 
 
-def _trouble(found: list[dict[str, Any]], here: Collection[str]) -> str:
+def _trouble(user_streams: list[dict[str, Any]], running: Collection[str]) -> str:
     """Return why the system is already broken, or "" if it is healthy.
 
     `running` names the servers that answered. It is needed because a stream's leader takes ten seconds to notice a missing replica.
     """
-    for each in found:
+    for each in user_streams:
         if not (group := each.get("cluster")):  # a single server
             continue
         name, leader = each["config"]["name"], group.get("leader")
         if not leader:
             return f"the stream {name} has no leader"
         members = [{"name": leader}, *(group.get("replicas") or [])]
-        if away := [member["name"] for member in members if member.get("offline") or member["name"] not in here]:
-            return f"{', '.join(away)} of the stream {name} is offline"
+        if offline := [member["name"] for member in members if member.get("offline") or member["name"] not in running]:
+            return f"{', '.join(offline)} of the stream {name} is offline"
     return ""

@@ -75,8 +75,8 @@ async def greeting(address: tuple[str, int], limit_s: float) -> dict[str, Any]:
             writer.close()
     if not line.startswith(b"INFO "):
         raise Definite("it does not greet as a NATS server does")
-    said: dict[str, Any] = json.loads(line[5:])
-    return said
+    fields: dict[str, Any] = json.loads(line[5:])
+    return fields
 
 
 class Wire:
@@ -87,8 +87,8 @@ class Wire:
         self._errors = importlib.import_module("nats.errors")
         self.address, self.options, self.timeout_s = address, options, timeout_s
         self._connection: Any = None
-        self._ended: asyncio.Event = asyncio.Event()
-        self._said = ""
+        self._closed: asyncio.Event = asyncio.Event()
+        self._first_error = ""
         self._denials: dict[str, asyncio.Future[str]] = {}  # subject of a pending request -> its permission error
 
     async def open(self) -> Wire:
@@ -101,8 +101,8 @@ class Wire:
             "max_reconnect_attempts": 1,  # 0 would mean unlimited
             "reconnect_time_wait": 0,
             "connect_timeout": self.timeout_s,
-            "error_cb": self._hear,
-            "closed_cb": self._end,
+            "error_cb": self._on_error,
+            "closed_cb": self._on_closed,
             "user": self.options.get("user") or None,
             "password": self.options.get("password") or None,
             "token": self.options.get("token") or None,
@@ -115,61 +115,61 @@ class Wire:
         except (self._errors.Error, OSError) as error:  # a TimeoutError is an OSError
             with contextlib.suppress(Exception):
                 await connection.close()
-            raise Definite(f"not sent: {self._said or _said(error)}") from error
+            raise Definite(f"not sent: {self._first_error or _said(error)}") from error
         self._connection = connection
         return self
 
-    async def _hear(self, error: Exception) -> None:
+    async def _on_error(self, error: Exception) -> None:
         """Handle an error that the library does not attribute to a request: a connection error, or a permission violation."""
         text = _said(error)
-        self._said = self._said or text
+        self._first_error = self._first_error or text
         waiting = self._denials.get(found[1].lower()) if (found := DENIED.search(text)) else None
         if waiting is not None and not waiting.done():
             waiting.set_result(text)
 
-    async def _end(self) -> None:
-        self._ended.set()
+    async def _on_closed(self) -> None:
+        self._closed.set()
 
     async def ask(self, subject: str, payload: bytes = b"", headers: Mapping[str, str] | None = None) -> Any:
         """Send a request and return the reply."""
-        return await self._answer(subject, lambda: self._connection.request(subject, payload, timeout=self.timeout_s, headers=headers))
+        return await self._await_reply(subject, lambda: self._connection.request(subject, payload, timeout=self.timeout_s, headers=headers))
 
     async def next(self, consumer: str, wait_s: float) -> Any:
         """Return the next message of a pull consumer (STREAM.CONSUMER), or None if none arrives within wait_s."""
-        came, inbox = asyncio.get_running_loop().create_future(), str(self._connection.new_inbox())
+        delivery, inbox = asyncio.get_running_loop().create_future(), str(self._connection.new_inbox())
         subject, request = f"$JS.API.CONSUMER.MSG.NEXT.{consumer}", {"batch": 1, "expires": round(wait_s * SECOND)}
 
-        async def take(message: Any) -> None:
-            if not came.done():
-                came.set_result(message)
+        async def on_message(message: Any) -> None:
+            if not delivery.done():
+                delivery.set_result(message)
 
         async def exchange() -> Any:
             await self._connection.publish(subject, json.dumps(request).encode(), reply=inbox)
-            return await asyncio.wait_for(came, wait_s + MARGIN_S)
+            return await asyncio.wait_for(delivery, wait_s + MARGIN_S)
 
-        taking = await self.subscribe(inbox, take)  # the library's `request` would ignore a message with the stream's subject
+        subscription = await self.subscribe(inbox, on_message)  # the library's `request` would ignore a message with the stream's subject
         try:
-            message = await self._answer(subject, exchange)
+            message = await self._await_reply(subject, exchange)
         finally:
-            await self.unsubscribe(taking)
+            await self.unsubscribe(subscription)
         status = (message.headers or {}).get("Status")
         if status == "503":
             raise Refused(503, NOBODY)
         return None if status else message
 
-    async def _answer(self, subject: str, exchange: Callable[[], Awaitable[Any]]) -> Any:
+    async def _await_reply(self, subject: str, exchange: Callable[[], Awaitable[Any]]) -> Any:
         """Run an exchange until it completes, is denied, or the connection closes. Return its reply, or raise the classified error."""
-        if self._ended.is_set():
+        if self._closed.is_set():
             raise Ended(ENDED)
         denied = self._denials.setdefault(subject.lower(), asyncio.get_running_loop().create_future())
-        asked, ended = asyncio.ensure_future(exchange()), asyncio.ensure_future(self._ended.wait())
+        reply, closed = asyncio.ensure_future(exchange()), asyncio.ensure_future(self._closed.wait())
         try:
-            await asyncio.wait({asked, ended, denied}, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait({reply, closed, denied}, return_when=asyncio.FIRST_COMPLETED)
             if denied.done():
                 raise Definite(denied.result())
-            if not asked.done():
+            if not reply.done():
                 raise Indefinite("the connection ended before the answer came")
-            return asked.result()
+            return reply.result()
         except self._errors.NoRespondersError as error:
             raise Refused(503, NOBODY) from error
         except self._errors.ConnectionClosedError as error:
@@ -177,8 +177,8 @@ class Wire:
         except (self._errors.Error, TimeoutError) as error:
             raise Indefinite(_said(error)) from error
         finally:
-            asked.cancel()
-            ended.cancel()
+            reply.cancel()
+            closed.cancel()
             self._denials.pop(subject.lower(), None)
 
     async def api(self, verb: str, request: Mapping[str, Any] | None = None) -> dict[str, Any]:
@@ -202,7 +202,7 @@ class Wire:
         with contextlib.suppress(self._errors.Error):
             await subscription.unsubscribe()
 
-    def inbox(self) -> str:
+    def new_inbox(self) -> str:
         """Return a new unique subject for replies."""
         return str(self._connection.new_inbox())
 
@@ -214,10 +214,10 @@ class Wire:
 
 
 def _answer(message: Any) -> dict[str, Any]:
-    said: dict[str, Any] = json.loads(message.data)
-    if "error" in said:
-        raise told(said["error"])
-    return said
+    fields: dict[str, Any] = json.loads(message.data)
+    if "error" in fields:
+        raise told(fields["error"])
+    return fields
 
 
 def _said(error: Exception) -> str:

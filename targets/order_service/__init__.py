@@ -77,11 +77,11 @@ class OrderService(Target):
     def service(self, node: Node, site: Site) -> Service:
         """Return the service of a database, or of an instance of the application."""
         if node.role == DATABASE:
-            given = {"port": PORT, "bind": site.listen(node), "dir": site.data(node), "protected-mode": "no", "daemonize": "no"}
-            kept = {"appendonly": "yes", "appendfsync": self.opt["appendfsync"], "save": ""}
+            basics = {"port": PORT, "bind": site.listen(node), "dir": site.data(node), "protected-mode": "no", "daemonize": "no"}
+            persistence = {"appendonly": "yes", "appendfsync": self.opt["appendfsync"], "save": ""}
             argv = [
                 site.program("redis-server"),
-                *(str(word) for name, value in {**given, **kept}.items() for word in (f"--{name}", value)),
+                *(str(word) for name, value in {**basics, **persistence}.items() for word in (f"--{name}", value)),
             ]
             return Service(argv, env={"LC_ALL": "C"})  # report.py and digests.py need the same text order everywhere: byte order
         databases = [other for other in site.nodes if other.role == DATABASE]

@@ -70,16 +70,18 @@ class DatabaseClient:
 
     async def dump(self, prefix: str = "", ext: Ext = None) -> Mapping[str, Any]:
         """Return offer -> its sorted entries in this database."""
-        (places,) = await self.ask(["KEYS", "gset/*"])
-        chosen = sorted(place for place in places if place.startswith(f"gset/{prefix}"))
-        sets = await self.ask(*(["SMEMBERS", place] for place in chosen))
-        return {place.partition("/")[2]: [json.loads(text) for text in sorted(texts)] for place, texts in zip(chosen, sets, strict=True)}
+        (redis_keys,) = await self.ask(["KEYS", "gset/*"])
+        chosen = sorted(redis_key for redis_key in redis_keys if redis_key.startswith(f"gset/{prefix}"))
+        sets = await self.ask(*(["SMEMBERS", redis_key] for redis_key in chosen))
+        return {
+            redis_key.partition("/")[2]: [json.loads(text) for text in sorted(texts)] for redis_key, texts in zip(chosen, sets, strict=True)
+        }
 
     async def ask(self, *commands: Command) -> list[Any]:
         """Send the commands and return their replies. Raise RedisError if one of them is an error."""
         assert self.writer is not None, "open() comes first"
         self.writer.write(b"".join(map(encoded, commands)))
         replies = [await asyncio.wait_for(decoded(self.reader), self.access.timeout_s) for _ in commands]
-        if wrong := [reply for reply in replies if isinstance(reply, RedisError)]:
-            raise wrong[0]
+        if errors := [reply for reply in replies if isinstance(reply, RedisError)]:
+            raise errors[0]
         return replies

@@ -69,17 +69,17 @@ class Postgres(Database):
 
     async def check_ready(self, access: Access) -> str | None:
         """Return None if the server answers a query and, if it is a standby, is receiving the primary's log."""
-        ((whole,),) = await places.ask(access, "select not pg_is_in_recovery() or exists (select from pg_stat_wal_receiver)")
-        return None if whole else "a standby that does not receive what the primary writes"
+        ((is_ready,),) = await places.ask(access, "select not pg_is_in_recovery() or exists (select from pg_stat_wal_receiver)")
+        return None if is_ready else "a standby that does not receive what the primary writes"
 
     async def in_sync(self, access: Access) -> str | None:
         """Return None if the node has replayed everything that the primary has written so far, else its lag."""
-        leading = await places.believers(access.site, self.opt)
-        if not leading:
+        primaries = await places.believers(access.site, self.opt)
+        if not primaries:
             return "no node is the primary"
-        if access.node in leading:
+        if access.node in primaries:
             return None
-        ((position,),) = await places.ask(access._replace(node=leading[0]), "select pg_current_wal_lsn()::text")
+        ((position,),) = await places.ask(access._replace(node=primaries[0]), "select pg_current_wal_lsn()::text")
         ((behind,),) = await places.ask(access, BEHIND, position)
         return None if behind is not None and behind <= 0 else f"{behind} bytes behind the primary"
 

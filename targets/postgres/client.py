@@ -41,40 +41,40 @@ on conflict (name) do update set value = (t.value::bigint + excluded.value::bigi
 
     def __init__(self, access: Access) -> None:
         super().__init__(access)
-        self._hurries = access is not None and access.options.get("commit") == "mixed" and next(CLIENTS) % 2 == 1
+        self._async_commit = access is not None and access.options.get("commit") == "mixed" and next(CLIENTS) % 2 == 1
 
     async def connect(self, access: Access) -> Wire:
         """Open a connection, and set its timeouts and commit mode."""
-        wire = await wire_to(access).open()
-        limit = round(800 * access.timeout_s)  # the server gives up before the client does, so that more outcomes are known
+        connection = await wire_to(access).open()
+        timeout_ms = round(800 * access.timeout_s)  # the server gives up before the client does, so that more outcomes are known
         try:
-            await wire.ask(
+            await connection.ask(
                 "select set_config('statement_timeout', %s, false), set_config('idle_in_transaction_session_timeout', %s, false),"
                 " case when current_setting('is_superuser') = 'on' then set_config('deadlock_timeout', '10ms', false) end,"
                 " case when %s then set_config('synchronous_commit', 'off', false) end",
-                *(str(limit), str(2 * limit), self._hurries),
+                *(str(timeout_ms), str(2 * timeout_ms), self._async_commit),
             )
         except BaseException:
-            await wire.close()
+            await connection.close()
             raise
-        return wire
+        return connection
 
     async def is_replica(self, connection: Connection) -> bool:
         """Return whether the server is a standby, that is, in recovery."""
         return bool((await connection.ask("select pg_is_in_recovery()"))[0][0])
 
-    async def leading(self) -> Sequence[Node]:
+    async def find_primaries(self) -> Sequence[Node]:
         """Return the nodes that are not in recovery."""
         return await believers(self.access.site, self.access.options)
 
-    async def enter(self, connection: Connection, makes: bool) -> None:
+    async def use_run_tables(self, connection: Connection, makes: bool) -> None:
         """Select the run's tables and the isolation level."""
         name = schema(self.access.site.run_id)
         self.table_prefix = await select_schema(connection, name)
         if makes:
             await make(connection, name, self.table_prefix)
         level = self.access.options["isolation"].replace("-", " ")
-        if level == "serializable" and not makes and self.follows:  # a standby has repeatable read at most
+        if level == "serializable" and not makes and self.own_is_replica:  # a standby has repeatable read at most
             level = "repeatable read"
         await connection.ask(f"set default_transaction_isolation = '{level}'")  # also for single statements
 
@@ -82,7 +82,7 @@ on conflict (name) do update set value = (t.value::bigint + excluded.value::bigi
         """Begin a transaction at the session's isolation level."""
         await self.ask(whom, "begin")
 
-    async def changes(self, statement: str, *values: Any) -> bool:
+    async def update_rows(self, statement: str, *values: Any) -> bool:
         """Execute an UPDATE or DELETE, and return whether it matched a row."""
         return bool(await self.ask_write(f"{statement} returning 1", *values))
 
@@ -90,7 +90,7 @@ on conflict (name) do update set value = (t.value::bigint + excluded.value::bigi
         """Execute an INSERT, and return False if the key already exists."""
         return bool(await self.ask_write(f"{statement} on conflict do nothing returning 1", *values))
 
-    async def take(self, name: str, order: str) -> Any:
+    async def take_first(self, name: str, order: str) -> Any:
         """Remove and return a queue's first value in the given SQL order, or None if it is empty."""
         rows = await self._consume(TAKE.format(order), name)
         return json.loads(rows[0][0]) if rows else None
@@ -107,7 +107,7 @@ on conflict (name) do update set value = (t.value::bigint + excluded.value::bigi
             await self.ask_write(f"select pg_advisory_xact_lock({LOCK}, hashtext(%s))", name)
             return await self.ask_write(statement, name)
 
-        return list(await self.at_once(body))
+        return list(await self.in_transaction(body))
 
     async def take_lock(self, name: str) -> int | None:
         """Mark the lock's row as held, and return the new fencing token. Return None if it is already held."""

@@ -27,8 +27,8 @@ async def failover_s(node: Node, site: Site) -> float:
 async def rewinds(node: Node, site: Site) -> bool:
     """Return whether an old primary whose timeline has diverged rejoins automatically. Otherwise it must be rebuilt by hand."""
     settings = await asyncio.to_thread(_get, site.endpoint(node, node.port("patroni", 0)), "/config")
-    told = settings.get("postgresql") or {}
-    return bool(told.get("use_pg_rewind") or told.get("remove_data_directory_on_diverged_timelines"))
+    postgres_settings = settings.get("postgresql") or {}
+    return bool(postgres_settings.get("use_pg_rewind") or postgres_settings.get("remove_data_directory_on_diverged_timelines"))
 
 
 def _get(address: tuple[str, int], path: str) -> dict[str, Any]:

@@ -28,8 +28,8 @@ def wire(access: Access) -> AbstractAsyncContextManager[Wire]:
 
 async def ask(access: Access, statement: str, *values: Any) -> list[tuple[Any, ...]]:
     """Execute one statement on a new connection, and return its rows."""
-    async with wire(access) as asked:
-        return await asked.ask(statement, *values)
+    async with wire(access) as connection:
+        return await connection.ask(statement, *values)
 
 
 async def believers(site: Site, options: Mapping[str, Any]) -> list[Node]:

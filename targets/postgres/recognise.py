@@ -26,22 +26,22 @@ def recognise(container: Container) -> Instance | None:
     argv = container.process(*PROGRAMS)
     if argv is None:
         return None
-    said = dict(settings([*container.words(), *argv]))
-    usual = 5432 if 5432 in container.ports else (*container.ports, 5432)[0]
-    port = next((text for text in (said.get("port", ""), container.env.get("PGPORT", "")) if text.isdigit()), usual)
+    flags = dict(settings([*container.words(), *argv]))
+    default_port = 5432 if 5432 in container.ports else (*container.ports, 5432)[0]
+    port = next((text for text in (flags.get("port", ""), container.env.get("PGPORT", "")) if text.isdigit()), default_port)
     options = {
         "user": first_env(container.env, USERS),
         "password": first_env(container.env, PASSWORDS),
         "database": first_env(container.env, DATABASES),
     }
-    started = [word.rpartition("/")[2] for each in container.processes for word in each[:2]]  # Patroni is a script: python3 patroni
-    manager = next((name for name in MANAGERS if name in started), "")
+    programs = [word.rpartition("/")[2] for each in container.processes for word in each[:2]]  # Patroni is a script: python3 patroni
+    manager = next((name for name in MANAGERS if name in programs), "")
     if manager != "patroni":
         return Instance("PostgreSQL", manager, ports={"client": int(port)}, options=options)
     if container.env.get(PATRONI[1]):
         options = {**options, "user": container.env.get(PATRONI[0], ""), "password": container.env[PATRONI[1]]}
-    asked = container.env.get("PATRONI_RESTAPI_LISTEN", "").rpartition(":")[2]
-    ports = {"client": int(port), "patroni": int(asked) if asked.isdigit() else PATRONI_PORT}
+    rest_port = container.env.get("PATRONI_RESTAPI_LISTEN", "").rpartition(":")[2]
+    ports = {"client": int(port), "patroni": int(rest_port) if rest_port.isdigit() else PATRONI_PORT}
     return Instance("PostgreSQL", manager, ports=ports, options=options, helpers=STORES)
 
 

@@ -74,7 +74,7 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
         "wal_retrieve_retry_interval": "500ms",
         "max_standby_streaming_delay": "100ms",
     }
-    follows = "" if node.name == first.name else site.address(first)
+    primary_address = "" if node.name == first.name else site.address(first)
     others = " ".join(site.address(other) for other in site.nodes if other.name != node.name)
-    words = [word for name, value in settings.items() for word in ("-c", f"{name}={value}")]
-    return Service(["/bin/sh", "-c", START, "postgres", site.data(node), follows, others, *words])
+    flags = [word for name, value in settings.items() for word in ("-c", f"{name}={value}")]
+    return Service(["/bin/sh", "-c", START, "postgres", site.data(node), primary_address, others, *flags])

@@ -64,49 +64,53 @@ async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
     """Query all servers. Raise UsageError for a refused login or several systems, and SetupError if a node does not answer."""
     nodes = serving_nodes(site)
     answers = await asyncio.gather(*(_asked(node, site, options) for node in nodes))
-    said = {node.name: answer for node, answer in zip(nodes, answers, strict=True)}
-    primaries = [node for node in nodes if not said[node.name].follows]
-    if len({said[node.name].system for node in primaries}) > 1:
-        seen = f"{display_names(primaries)} are primaries of their own, which know nothing of each other"
-        raise UsageError(seen, "nothing was touched", "test one: --service")
-    if primaries and not said[primaries[0].name].may_write:
-        way_out = "export PGPASSWORD=…; add -o user=NAME -o password=env:PGPASSWORD of somebody who may, or -o database=NAME"
-        raise AccessError(f"{display_names(primaries[:1])} lets this user create no schema and no table", "nothing was touched", way_out)
-    holds = await _holds(primaries[0], site, options) if primaries else ""
-    promotes = next((node.instance.role for node in nodes if node.instance is not None and node.instance.role), "")
-    managed = promotes == "patroni"  # only Patroni's settings are read
-    if managed and await patroni.rewinds(nodes[0], site) and not (holds and await _others_write(primaries[0], site, options)):
-        promotes = ""  # a failover is harmless: nobody loses writes, and the old primary rejoins automatically
-    losing = _losing([said[node.name] for node in primaries], promotes) if holds or (managed and promotes) else {}
+    states = {node.name: answer for node, answer in zip(nodes, answers, strict=True)}
+    primaries = [node for node in nodes if not states[node.name].follows]
+    if len({states[node.name].system for node in primaries}) > 1:
+        message = f"{display_names(primaries)} are primaries of their own, which know nothing of each other"
+        raise UsageError(message, "nothing was touched", "test one: --service")
+    if primaries and not states[primaries[0].name].may_write:
+        hint = "export PGPASSWORD=…; add -o user=NAME -o password=env:PGPASSWORD of somebody who may, or -o database=NAME"
+        raise AccessError(f"{display_names(primaries[:1])} lets this user create no schema and no table", "nothing was touched", hint)
+    existing_data = await _holds(primaries[0], site, options) if primaries else ""
+    failover_manager = next((node.instance.role for node in nodes if node.instance is not None and node.instance.role), "")
+    has_patroni = failover_manager == "patroni"  # only Patroni's settings are read
+    if has_patroni and await patroni.rewinds(nodes[0], site) and not (existing_data and await _others_write(primaries[0], site, options)):
+        failover_manager = ""  # a failover is harmless: nobody loses writes, and the old primary rejoins automatically
+    destructive = (
+        _losing([states[node.name] for node in primaries], failover_manager) if existing_data or (has_patroni and failover_manager) else {}
+    )
     return Survey(
-        roles={name: "replica" if each.follows else "primary" for name, each in said.items()},
-        versions={name: each.version.split()[0] for name, each in said.items()},
-        failover_s=await patroni.failover_s(nodes[0], site) if managed else None,
-        holds=holds,
-        losing=losing,
-        trouble=_trouble(nodes, said, primaries),
-        workload="" if all(said[node.name].waits for node in primaries) and not managed else "set",  # acknowledged writes may be lost
-        faults=tuple(kind for kind in ("partition", "pause", "kill") if kind not in losing),
-        schedule="abandoned-primary" if managed and "partition" not in losing else "",
+        roles={name: "replica" if each.follows else "primary" for name, each in states.items()},
+        versions={name: each.version.split()[0] for name, each in states.items()},
+        failover_s=await patroni.failover_s(nodes[0], site) if has_patroni else None,
+        holds=existing_data,
+        losing=destructive,
+        trouble=_trouble(nodes, states, primaries),
+        workload="" if all(states[node.name].waits for node in primaries) and not has_patroni else "set",  # acknowledged writes may be lost
+        faults=tuple(kind for kind in ("partition", "pause", "kill") if kind not in destructive),
+        schedule="abandoned-primary" if has_patroni and "partition" not in destructive else "",
     )
 
 
 async def _asked(node: Node, site: Site, options: Mapping[str, Any]) -> Said:
-    called = display_name(node)
+    node_name = display_name(node)
     try:
         return Said(*(await ask(Access(node, site, options, ASK_S), STATE))[0])
     except (Definite, Indefinite, OSError) as error:
-        if refusal := explain_tls_error(called, error, options):
+        if refusal := explain_tls_error(node_name, error, options):
             raise refusal from error
         text = str(error).rpartition("FATAL: ")[2].strip()
-        alone = "; if these are several systems, test one: --service" if len(serving_nodes(site)) > 1 else ""
+        service_hint = "; if these are several systems, test one: --service" if len(serving_nodes(site)) > 1 else ""
         if any(word in text for word in ("password", "authentication", "role ", "pg_hba.conf")):
-            seen = f"{called} wants a password, and none was found" if "no password" in text else f"{called} refuses the login: {text}"
-            way_out = f"export PGPASSWORD=…; add -o user=NAME -o password=env:PGPASSWORD{alone}"
-            raise AccessError(seen, "nothing was touched", way_out) from error
+            message = (
+                f"{node_name} wants a password, and none was found" if "no password" in text else f"{node_name} refuses the login: {text}"
+            )
+            hint = f"export PGPASSWORD=…; add -o user=NAME -o password=env:PGPASSWORD{service_hint}"
+            raise AccessError(message, "nothing was touched", hint) from error
         if "database" in text and "does not exist" in text:
-            raise AccessError(f"{called}: {text}", "nothing was touched", f"add -o database=NAME{alone}") from error
-        raise SetupError(f"{called} does not answer: {text}", "nothing was touched", f"docker logs {called}") from error
+            raise AccessError(f"{node_name}: {text}", "nothing was touched", f"add -o database=NAME{service_hint}") from error
+        raise SetupError(f"{node_name} does not answer: {text}", "nothing was touched", f"docker logs {node_name}") from error
 
 
 async def _holds(node: Node, site: Site, options: Mapping[str, Any]) -> str:
@@ -128,12 +132,12 @@ async def _others_write(node: Node, site: Site, options: Mapping[str, Any]) -> b
     return before != await ask(access, CHANGES) or (await ask(access, CLIENTS))[0][0] > 0
 
 
-def _losing(primaries: Sequence[Said], promotes: str) -> dict[str, str]:
+def _losing(primaries: Sequence[Said], failover_manager: str) -> dict[str, str]:
     """Return kind of fault -> the damage that it could do to existing data."""
     found: dict[str, str] = {}
-    if promotes:
-        words = f"{promotes} then promotes a standby, and what the old primary has not passed on is gone"
-        found = dict.fromkeys(("partition", "pause", *ENDS), words)
+    if failover_manager:
+        reason = f"{failover_manager} then promotes a standby, and what the old primary has not passed on is gone"
+        found = dict.fromkeys(("partition", "pause", *ENDS), reason)
     if not all(each.waits for each in primaries):
         found |= dict.fromkeys((*ENDS, "power"), "synchronous_commit is off: a server that is ended forgets its last transactions")
     if not all(each.syncs and each.whole_pages for each in primaries):
@@ -141,12 +145,12 @@ def _losing(primaries: Sequence[Said], promotes: str) -> dict[str, str]:
     return found
 
 
-def _trouble(nodes: Sequence[Node], said: Mapping[str, Said], primaries: Sequence[Node]) -> str:
+def _trouble(nodes: Sequence[Node], states: Mapping[str, Said], primaries: Sequence[Node]) -> str:
     """Return why the system is already broken, or "" if it is healthy."""
     if not primaries:
         return "no node is the primary"
     if len(primaries) > 1:
         return f"{display_names(primaries)} are both the primary of one system"
-    if alone := [node for node in nodes if said[node.name].follows and not said[node.name].receives]:
-        return f"{display_names(alone)} does not receive what the primary writes"
+    if not_replicating := [node for node in nodes if states[node.name].follows and not states[node.name].receives]:
+        return f"{display_names(not_replicating)} does not receive what the primary writes"
     return ""

@@ -36,23 +36,23 @@ async def select_schema(connection: Connection, name: str) -> str:
 
 async def make(connection: Connection, name: str, prefix: str = "") -> None:
     """Create the tables unless they exist, and also their schema if they have no prefix."""
-    start = prefix or f"{name}."
-    if (await connection.ask(THERE, f"{start}ids"))[0][0]:
+    qualifier = prefix or f"{name}."
+    if (await connection.ask(THERE, f"{qualifier}ids"))[0][0]:
         return
     await connection.ask("select pg_advisory_lock(%s)", LOCK)
     try:
-        if not (await connection.ask(THERE, f"{start}ids"))[0][0]:
-            await connection.ask(("" if prefix else f"create schema {name};") + TABLES.format(start))  # one message is one transaction
+        if not (await connection.ask(THERE, f"{qualifier}ids"))[0][0]:
+            await connection.ask(("" if prefix else f"create schema {name};") + TABLES.format(qualifier))  # one message is one transaction
     finally:
         await connection.ask("select pg_advisory_unlock(%s)", LOCK)
 
 
 async def drop(connection: Connection, name: str) -> int:
     """Drop the run's tables, and return how many were not empty."""
-    filled = 0
-    for start in (f"{name}.", f"{name}_"):
-        if (await connection.ask(THERE, f"{start}ids"))[0][0]:
-            filled += len([table for table in NAMES if await connection.ask(f"select 1 from {start}{table} limit 1")])
-            prefixed = f"drop table {', '.join(start + table for table in NAMES)}; drop sequence {start}ids"
-            await connection.ask(f"drop schema {name} cascade" if start.endswith(".") else prefixed)
-    return filled
+    non_empty = 0
+    for qualifier in (f"{name}.", f"{name}_"):
+        if (await connection.ask(THERE, f"{qualifier}ids"))[0][0]:
+            non_empty += len([table for table in NAMES if await connection.ask(f"select 1 from {qualifier}{table} limit 1")])
+            drop_prefixed_sql = f"drop table {', '.join(qualifier + table for table in NAMES)}; drop sequence {qualifier}ids"
+            await connection.ask(f"drop schema {name} cascade" if qualifier.endswith(".") else drop_prefixed_sql)
+    return non_empty

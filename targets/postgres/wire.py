@@ -60,9 +60,9 @@ class Wire:
         self.address, self.options, self.timeout_s = address, options, timeout_s
         self.broken = True
         self._connection: Any = None
-        self._warned = ""
+        self._warning = ""
         self._in_block = False  # between BEGIN and COMMIT or ROLLBACK
-        self._asking: asyncio.Future[Any] | None = None
+        self._pending: asyncio.Future[Any] | None = None
 
     async def open(self) -> Wire:
         """Connect, and log in."""
@@ -89,7 +89,7 @@ class Wire:
             raise Definite(f"not sent: no connection within {self.timeout_s:g} s") from error
         except psycopg.Error as error:
             raise Definite(f"not sent: {' '.join(str(error).split())}") from error
-        self._connection.add_notice_handler(self._notice)
+        self._connection.add_notice_handler(self._on_notice)
         self.broken = False
         return self
 
@@ -97,15 +97,15 @@ class Wire:
         """Execute a statement and return its rows."""
         if self.broken:
             raise Definite("not sent: the connection had ended")
-        self._warned = ""
+        self._warning = ""
         self._in_block = statement.startswith("begin") or (self._in_block and statement not in ("commit", "rollback"))
         try:
-            rows, status = await self._within(self._execute(statement, values))
+            rows, status = await self._await_with_timeout(self._execute(statement, values))
         except library().Error as error:
             self.broken = self.broken or bool(self._connection.broken)
             raise told(error, ROLLED_BACK if statement == "commit" else tuple(REFUSED) if self._in_block else BEFORE_COMMIT) from error
-        if self._warned:
-            raise Indefinite(f"done, with a warning: {self._warned}")
+        if self._warning:
+            raise Indefinite(f"done, with a warning: {self._warning}")
         if statement == "commit" and status != "COMMIT":
             raise Definite(f"the commit became a {status.lower()}")
         return rows
@@ -114,45 +114,45 @@ class Wire:
         cursor = await self._connection.execute(statement, values or None)
         return (await cursor.fetchall() if cursor.description else []), str(cursor.statusmessage)
 
-    async def _within(self, doing: Awaitable[T]) -> T:
+    async def _await_with_timeout(self, awaitable: Awaitable[T]) -> T:
         """Await a statement, and shut the socket down on timeout or cancellation.
 
         psycopg has no timeout for a response, and its graceful cancellation may take seconds.
         """
-        self._asking = task = asyncio.ensure_future(doing)
+        self._pending = task = asyncio.ensure_future(awaitable)
         try:
             done, _ = await asyncio.wait({task}, timeout=self.timeout_s)
         except asyncio.CancelledError:
-            task.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
-            self._shut()
+            task.add_done_callback(lambda finished: finished.cancelled() or finished.exception())
+            self._shutdown_socket()
             raise
         if done:
             return task.result()
-        self._shut()
+        self._shutdown_socket()
         await asyncio.wait({task}, timeout=self.timeout_s)
-        task.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
+        task.add_done_callback(lambda finished: finished.cancelled() or finished.exception())
         raise Indefinite(f"no answer within {self.timeout_s:g} s")
 
-    def _shut(self) -> None:
+    def _shutdown_socket(self) -> None:
         self.broken = True
         if self._connection is not None and not self._connection.closed:
-            with socket.socket(fileno=os.dup(self._connection.fileno())) as own:
+            with socket.socket(fileno=os.dup(self._connection.fileno())) as duplicate:
                 try:
-                    own.shutdown(socket.SHUT_RDWR)
+                    duplicate.shutdown(socket.SHUT_RDWR)
                 except OSError:  # the server has already closed it
                     pass
 
-    def _notice(self, said: Any) -> None:
-        if said.severity_nonlocalized == "WARNING":  # "canceling wait for synchronous replication …" has no code of its own
-            self._warned = str(said.message_primary)
+    def _on_notice(self, notice: Any) -> None:
+        if notice.severity_nonlocalized == "WARNING":  # "canceling wait for synchronous replication …" has no code of its own
+            self._warning = str(notice.message_primary)
 
     async def close(self) -> None:
         """Close the connection. A pending statement is aborted first: uvloop aborts the process if a socket that it watches is closed."""
         self.broken = True
-        if self._asking is not None and not self._asking.done():
-            self._shut()
-            self._asking.add_done_callback(lambda _: self._connection.pgconn.finish())  # also if this wait is cancelled
-            await asyncio.wait({self._asking}, timeout=self.timeout_s)
+        if self._pending is not None and not self._pending.done():
+            self._shutdown_socket()
+            self._pending.add_done_callback(lambda _: self._connection.pgconn.finish())  # also if this wait is cancelled
+            await asyncio.wait({self._pending}, timeout=self.timeout_s)
         elif self._connection is not None:
             await self._connection.close()
 

@@ -63,7 +63,7 @@ class Program(Target):
         try:
             await asyncio.wait_for(client.open(), TRY_S)
         except TimeoutError:
-            return f"{client.program} has not answered `open`{client.said()}"
+            return f"{client.program} has not answered `open`{client.format_startup_stderr()}"
         except Exception as error:  # any error that the program reports
             return str(error) or type(error).__name__
         finally:

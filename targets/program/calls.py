@@ -63,10 +63,10 @@ WRITES = (
 def balances(first: int, second: int) -> Right:
     """Expect these balances for the two accounts. An account that was never used may be omitted."""
 
-    def hold(answer: Any, around: Around) -> bool:
-        return [answer.get(around.name, 0), answer.get(around.other, 0)] == [first, second]
+    def matches(answer: Any, context: Around) -> bool:
+        return [answer.get(context.name, 0), answer.get(context.other, 0)] == [first, second]
 
-    return Right(f"an object with the balances {first} and {second}", hold)
+    return Right(f"an object with the balances {first} and {second}", matches)
 
 
 def polled(answer: Any, around: Around) -> bool:
@@ -166,14 +166,14 @@ CALLS: Mapping[str, list[Call]] = {
     ],
     "UniqueIds": [
         Call("next_id", [], ANY),
-        Call("next_id", [], Right("another id than before", lambda answer, around: answer != around.last)),
+        Call("next_id", [], Right("another id than before", lambda answer, context: answer != context.last)),
     ],
     "Echo": [Call("echo", ["{name}"], "{name}")],
     "Orders": [
         Call("offer", ["{name}", 1, time.time() + OFFER_S], ANY),
         Call("order", ["{name}", "{other}"], ANY),
         Call("change", ["{name}", "{other}", "a"], ANY),
-        Call("orders", [["{name}"]], Right("an object with the offer", lambda answer, around: around.name in answer)),
+        Call("orders", [["{name}"]], Right("an object with the offer", lambda answer, context: context.name in answer)),
     ],
     "Replica": [Call("dump", ["{name}"], {})],
     "ReplicatedRegister": [*REGISTER, Call("dump", ["{name}"], Right("an object with one key", lambda answer, _: len(answer) == 1))],

@@ -30,18 +30,18 @@ PAGE = "docs/any-language.md"
 class _Opening:
     """A program that is starting and connecting. If its operation times out first, the next client of the same node takes it over."""
 
-    def __init__(self, program: str, about: Mapping[str, Any]) -> None:
+    def __init__(self, program: str, open_fields: Mapping[str, Any]) -> None:
         self.process: Process | None = None
-        self.task = asyncio.ensure_future(self._open(program, about))
+        self.task = asyncio.ensure_future(self._open(program, open_fields))
         self.task.add_done_callback(lambda task: task.cancelled() or task.exception())  # retrieve the exception, since nobody may await it
 
-    async def _open(self, program: str, about: Mapping[str, Any]) -> Process:
+    async def _open(self, program: str, open_fields: Mapping[str, Any]) -> Process:
         self.process = await Process.start(program)
         try:
-            await asyncio.wait_for(_ask(program, self.process, FIRST, "open", about), START_S)
+            await asyncio.wait_for(_ask(program, self.process, FIRST, "open", open_fields), START_S)
         except TimeoutError as error:
             await self.process.kill()
-            raise Indefinite(f"{program} did not answer `open` within {START_S:g} s{self.process.said}") from error
+            raise Indefinite(f"{program} did not answer `open` within {START_S:g} s{self.process.stderr_note}") from error
         except BaseException:
             await self.process.kill()
             raise
@@ -59,47 +59,47 @@ class ProgramClient:
     starting: ClassVar[dict[str, list[_Opening]]]
 
     def __init__(self, access: Access) -> None:
-        self.access, self.number = access, FIRST
+        self.access, self.request_id = access, FIRST
         self.process: Process | None = None
 
     async def open(self) -> None:
         """Start the program, and let it connect."""
         waiting = self.starting.setdefault(self.access.node.name, [])
-        opening = waiting.pop(0) if waiting else _Opening(self.program, self._about())
+        opening = waiting.pop(0) if waiting else _Opening(self.program, self._build_open_request())
         try:
             self.process = await asyncio.shield(opening.task)
         except asyncio.CancelledError:
             waiting.append(opening)
             raise
 
-    def _about(self) -> dict[str, Any]:
+    def _build_open_request(self) -> dict[str, Any]:
         host, port = self.access.endpoint(int(self.access.options["port"]))
         nodes = {node.name: list(self.access.site.endpoint(node, int(self.access.options["port"]))) for node in self.access.site.nodes}
         return {"node": self.access.node.name, "host": host, "port": port, "nodes": nodes, "timeout_s": self.access.timeout_s}
 
-    def said(self) -> str:
+    def format_startup_stderr(self) -> str:
         """Return the last stderr output of a program that is starting for this node, as a suffix for an error message."""
-        return next((each.process.said for each in self.starting.get(self.access.node.name, []) if each.process is not None), "")
+        return next((each.process.stderr_note for each in self.starting.get(self.access.node.name, []) if each.process is not None), "")
 
     async def close(self) -> None:
         """Stop the program."""
         if self.process is not None:
-            await self.process.end()
+            await self.process.stop()
 
     async def ask(self, do: str, fields: Mapping[str, Any]) -> Any:
         """Send a request and return the answer's value. Raise Definite or Indefinite if the program reports a failure."""
         assert self.process is not None
-        self.number += 1
-        return await _ask(self.program, self.process, self.number, do, fields)
+        self.request_id += 1
+        return await _ask(self.program, self.process, self.request_id, do, fields)
 
 
 async def _ask(program: str, process: Process, number: int, do: str, fields: Mapping[str, Any]) -> Any:
     try:
         line = await process.answer(msgspec.json.encode({"id": number, "do": do, **fields}, enc_hook=str))
     except ValueError as error:
-        raise Indefinite(f"{program} answered with a line of more than {LONGEST >> 20} MB{process.said}") from error
+        raise Indefinite(f"{program} answered with a line of more than {LONGEST >> 20} MB{process.stderr_note}") from error
     if not line:
-        raise Indefinite(f"{program} ended without an answer{process.said}")
+        raise Indefinite(f"{program} ended without an answer{process.stderr_note}")
     return read_answer(line, number, program)
 
 
@@ -126,7 +126,7 @@ def client_for(program: str) -> type[ProgramClient]:
     for name in capabilities:
         capability = CAPABILITIES[name]
         renamed = {method: f"{name}_{method}" for method in methods(capability)}  # two capabilities may have methods of one name
-        body |= {own: _method(name, method, getattr(capability, method)) for method, own in renamed.items()}
+        body |= {own_name: _method(name, method, getattr(capability, method)) for method, own_name in renamed.items()}
         body["capability_methods"][capability] = renamed
         for base in capability.__mro__[1:-2]:  # the capabilities that it extends
             if base in CAPABILITIES.values():
@@ -138,10 +138,10 @@ def _method(capability: str, method: str, signature: Any) -> Callable[..., Any]:
     """Return a method that sends its arguments to the program, under the parameter names of the capability's method."""
     names = [name for name in inspect.signature(signature).parameters if name not in ("self", "ext")]
 
-    async def call(self: ProgramClient, *given: Any, ext: Any = None, **named: Any) -> Any:
-        fields = dict(zip(names, given, strict=False)) | named
-        if len(given) > len(names):
-            ext = given[len(names)]
+    async def call(self: ProgramClient, *args: Any, ext: Any = None, **named: Any) -> Any:
+        fields = dict(zip(names, args, strict=False)) | named
+        if len(args) > len(names):
+            ext = args[len(names)]
         return await self.ask(f"{capability}.{method}", {**fields, **({"ext": ext} if ext is not None else {})})
 
     return call
@@ -149,23 +149,23 @@ def _method(capability: str, method: str, signature: Any) -> Callable[..., Any]:
 
 def described(program: str) -> list[str]:
     """Send `describe` to the program, and return the capabilities that it declares. Raise UsageError for any other answer."""
-    way_out = f"{PAGE} describes the lines. What it answers: echo '{DESCRIBE}' | {program}"
+    hint = f"{PAGE} describes the lines. What it answers: echo '{DESCRIBE}' | {program}"
     try:
-        line, said = first_answer(program, DESCRIBE.encode(), DESCRIBE_S)
+        line, stderr_note = first_answer(program, DESCRIBE.encode(), DESCRIBE_S)
     except OSError as error:
-        way_out = f"chmod +x {program}; a script needs its first line, such as #!/usr/bin/env node" if os.path.isfile(program) else way_out
-        raise UsageError(f"{program} cannot be started: {error.strerror}", way_out=way_out) from error
+        hint = f"chmod +x {program}; a script needs its first line, such as #!/usr/bin/env node" if os.path.isfile(program) else hint
+        raise UsageError(f"{program} cannot be started: {error.strerror}", way_out=hint) from error
     if not line:
-        raise UsageError(f"{program} did not answer `describe` within {DESCRIBE_S:g} s{said}", way_out=way_out)
+        raise UsageError(f"{program} did not answer `describe` within {DESCRIBE_S:g} s{stderr_note}", way_out=hint)
     try:
-        named = read_answer(line, 1, program)
+        declared = read_answer(line, 1, program)
     except (Definite, Indefinite) as error:
-        raise UsageError(f"{error}{said}", way_out=way_out) from error
-    if not isinstance(named, list) or not named or (unknown := [name for name in named if not _known(name)]):
+        raise UsageError(f"{error}{stderr_note}", way_out=hint) from error
+    if not isinstance(declared, list) or not declared or (unknown := [name for name in declared if not _known(name)]):
         known = ", ".join(name for name in CAPABILITIES if _known(name))
-        what = f"an unknown capability {unknown[0]!r}" if isinstance(named, list) and named else "no list of capabilities"
+        what = f"an unknown capability {unknown[0]!r}" if isinstance(declared, list) and declared else "no list of capabilities"
         raise UsageError(f"{program} named {what}", way_out=f"there are: {known}")
-    return [str(name) for name in named]
+    return [str(name) for name in declared]
 
 
 def _known(name: Any) -> bool:

@@ -44,7 +44,7 @@ async def contract(program: str, address: str) -> AsyncIterator[Step]:
     unknown = await _outcome(client.ask("Nonsense.call", {}), TIMEOUT_S)
     yield "a request that it does not know is a fail", "" if unknown.startswith("fail") else f"it answered {unknown}"
     assert client.process is not None
-    yield "it ends when its stdin ends", "" if await client.process.end() else "it went on, and was killed"
+    yield "it ends when its stdin ends", "" if await client.process.stop() else "it went on, and was killed"
     async for step in _lost(cls, address, names):
         yield step
 
@@ -69,52 +69,52 @@ async def _outcome(call: Any, limit_s: float) -> str:
 
 async def _refused(cls: type[ProgramClient]) -> str:
     """Check that `open` is a `fail` on a port where nothing listens. Return the problem, or ""."""
-    with socket.socket() as silent:  # bound, but nobody listens
-        silent.bind(("127.0.0.1", 0))
-        client = _client(cls, f"127.0.0.1:{silent.getsockname()[1]}")
-        came = await _outcome(client.open(), START_S)
+    with socket.socket() as closed_port:  # bound, but nobody listens
+        closed_port.bind(("127.0.0.1", 0))
+        client = _client(cls, f"127.0.0.1:{closed_port.getsockname()[1]}")
+        outcome = await _outcome(client.open(), START_S)
         await client.close()
-    return "" if came.startswith("fail") else f"it answered {came}"
+    return "" if outcome.startswith("fail") else f"it answered {outcome}"
 
 
 async def tried(client: ProgramClient, capability: str) -> AsyncIterator[Step]:
     """Make each call of a capability, and yield its result."""
-    of = client_of(client, CAPABILITIES[capability])
+    capability_client = client_of(client, CAPABILITIES[capability])
     name = f"splitbrain-check-{secrets.token_hex(4)}"
-    around, ext = Around(name, f"{name}-2", None), dict[str, Any]()
+    context, ext = Around(name, f"{name}-2", None), dict[str, Any]()
     for call in CALLS[capability]:
-        given = [*_filled(call.given, around), *([ext.get(call.token)] if call.token else [])]
-        why, answer = await _answers(getattr(of, call.method), given, call, around)
-        yield f"{capability}.{call.method}({', '.join(map(str, given))})", why
+        args = [*_filled(call.given, context), *([ext.get(call.token)] if call.token else [])]
+        why, answer = await _answers(getattr(capability_client, call.method), args, call, context)
+        yield f"{capability}.{call.method}({', '.join(map(str, args))})", why
         value, ext = (answer.value, answer.ext or {}) if isinstance(answer, Result) else (answer, {})
-        around = around._replace(last=value)
+        context = context._replace(last=value)
 
 
-async def _answers(method: Any, given: list[Any], call: Call, around: Around) -> tuple[str, Any]:
+async def _answers(method: Any, args: list[Any], call: Call, context: Around) -> tuple[str, Any]:
     """Make one call, and return (the problem with its answer or "", the answer)."""
-    right = call.right if isinstance(call.right, Right) else None
-    wanted = None if right else _filled(call.right, around)
+    expectation = call.right if isinstance(call.right, Right) else None
+    expected = None if expectation else _filled(call.right, context)
     deadline = time.monotonic() + TIMEOUT_S
     while True:
         try:
-            answer = await asyncio.wait_for(method(*given), TIMEOUT_S)
+            answer = await asyncio.wait_for(method(*args), TIMEOUT_S)
         except TimeoutError:
             return f"no answer within {TIMEOUT_S:g} s", None
         except (Definite, Indefinite) as error:
             return str(error), None
         value = answer.value if isinstance(answer, Result) else answer
-        if _is_right(value, right, wanted, around):
+        if _is_right(value, expectation, expected, context):
             return "", answer
-        if right is None or not right.late or time.monotonic() > deadline:
-            return f"answered {value!r}, not {right.words if right else repr(wanted)}", answer
+        if expectation is None or not expectation.late or time.monotonic() > deadline:
+            return f"answered {value!r}, not {expectation.words if expectation else repr(expected)}", answer
         await asyncio.sleep(AGAIN_S)
 
 
-def _is_right(value: Any, right: Right | None, wanted: Any, around: Around) -> bool:
-    if right is None:
-        return type(value) is type(wanted) and bool(value == wanted)
+def _is_right(value: Any, expectation: Right | None, expected: Any, context: Around) -> bool:
+    if expectation is None:
+        return type(value) is type(expected) and bool(value == expected)
     try:
-        return right.holds(value, around)
+        return expectation.holds(value, context)
     except (AttributeError, IndexError, KeyError, TypeError, ValueError):  # the answer has the wrong shape
         return False
 
@@ -128,22 +128,24 @@ async def _lost(cls: type[ProgramClient], address: str, names: list[str]) -> Asy
     host, _, port = address.rpartition(":")
     async with Lossy(host.strip("[]"), int(port)) as relay:
         client = _client(cls, f"127.0.0.1:{relay.port}")
-        came = await _outcome(client.open(), START_S)
-        if came == "ok":
-            relay.lose()
-            of = client_of(client, CAPABILITIES[found[0]])
+        outcome = await _outcome(client.open(), START_S)
+        if outcome == "ok":
+            relay.start_dropping()
+            capability_client = client_of(client, CAPABILITIES[found[0]])
             name = f"splitbrain-check-{secrets.token_hex(4)}"
-            came = await _outcome(getattr(of, found[1].method)(*_filled(found[1].given, Around(name, f"{name}-2", None))), TIMEOUT_S)
+            outcome = await _outcome(
+                getattr(capability_client, found[1].method)(*_filled(found[1].given, Around(name, f"{name}-2", None))), TIMEOUT_S
+            )
         await client.close()
     if not relay.lost:
         yield f"{step}: not tried, since it does not talk to the address that it is given", ""
     else:
-        yield step, f"it answered {came}" if came.startswith(("ok", "fail")) else ""
+        yield step, f"it answered {outcome}" if outcome.startswith(("ok", "fail")) else ""
 
 
-def _filled(value: Any, around: Around) -> Any:
+def _filled(value: Any, context: Around) -> Any:
     if isinstance(value, list):
-        return [_filled(each, around) for each in value]
+        return [_filled(each, context) for each in value]
     if isinstance(value, dict):
-        return {key: _filled(each, around) for key, each in value.items()}
-    return {"{name}": around.name, "{other}": around.other}.get(value, value) if isinstance(value, str) else value
+        return {key: _filled(each, context) for key, each in value.items()}
+    return {"{name}": context.name, "{other}": context.other}.get(value, value) if isinstance(value, str) else value

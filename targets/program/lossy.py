@@ -17,7 +17,7 @@ class Lossy:
 
     def __init__(self, host: str, port: int) -> None:
         self.node, self.port = (host, port), 0
-        self.lost, self._losing = False, False
+        self.lost, self._dropping = False, False
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def __aenter__(self) -> Lossy:
@@ -31,30 +31,33 @@ class Lossy:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
-    def lose(self) -> None:
+    def start_dropping(self) -> None:
         """Drop all responses from now on, and refuse new connections."""
-        self._losing = True
+        self._dropping = True
         self._server.close()
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError):
-            there, to_node = await asyncio.open_connection(*self.node)
-            ways = [asyncio.ensure_future(self._requests(reader, to_node)), asyncio.ensure_future(self._answers(there, writer))]
-            self._tasks.update(ways)
-            await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
+            from_node, to_node = await asyncio.open_connection(*self.node)
+            directions = [
+                asyncio.ensure_future(self._forward_requests(reader, to_node)),
+                asyncio.ensure_future(self._forward_responses(from_node, writer)),
+            ]
+            self._tasks.update(directions)
+            await asyncio.wait(directions, return_when=asyncio.FIRST_COMPLETED)
             for each in (writer, to_node):
                 each.transport.abort()
 
-    async def _requests(self, reader: asyncio.StreamReader, to_node: asyncio.StreamWriter) -> None:
+    async def _forward_requests(self, reader: asyncio.StreamReader, to_node: asyncio.StreamWriter) -> None:
         while data := await reader.read(1 << 16):
             to_node.write(data)
-            if self._losing:
+            if self._dropping:
                 self.lost = True
                 await to_node.drain()
                 await asyncio.sleep(LATER_S)
                 return
 
-    async def _answers(self, there: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        while data := await there.read(1 << 16):
-            if not self._losing:
+    async def _forward_responses(self, from_node: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        while data := await from_node.read(1 << 16):
+            if not self._dropping:
                 writer.write(data)

@@ -29,27 +29,27 @@ class Process:
 
     def __init__(self, process: asyncio.subprocess.Process, lifeline: int) -> None:
         self.process, self._lifeline, self._stderr = process, lifeline, b""
-        self._listening = asyncio.ensure_future(self._listen())
+        self._stderr_task = asyncio.ensure_future(self._collect_stderr())
 
     @classmethod
     async def start(cls, program: str) -> Process:
         """Start the program in a new process group, with its watchdog."""
         pipe = subprocess.PIPE
-        ours, watched = os.pipe()[::-1]
+        lifeline, watchdog_end = os.pipe()[::-1]
         try:
-            command = ("/bin/sh", "-c", WATCHED, str(watched), program)
-            made = await asyncio.create_subprocess_exec(
-                *command, stdin=pipe, stdout=pipe, stderr=pipe, limit=LONGEST, start_new_session=True, pass_fds=(watched,)
+            command = ("/bin/sh", "-c", WATCHED, str(watchdog_end), program)
+            child = await asyncio.create_subprocess_exec(
+                *command, stdin=pipe, stdout=pipe, stderr=pipe, limit=LONGEST, start_new_session=True, pass_fds=(watchdog_end,)
             )
         except BaseException:
-            os.close(ours)
+            os.close(lifeline)
             raise
         finally:
-            os.close(watched)
-        return cls(made, ours)
+            os.close(watchdog_end)
+        return cls(child, lifeline)
 
     @property
-    def said(self) -> str:
+    def stderr_note(self) -> str:
         """Its last stderr output, as a suffix for an error message."""
         return quoted(self._stderr)
 
@@ -62,17 +62,17 @@ class Process:
             await self.process.stdin.drain()
             line = await self.process.stdout.readline()
         if not line:  # it has exited, but its last stderr output may still be in the pipe
-            await asyncio.wait({self._listening}, timeout=END_S)
+            await asyncio.wait({self._stderr_task}, timeout=END_S)
         return line
 
-    async def end(self) -> bool:
+    async def stop(self) -> bool:
         """Close its stdin, wait half a second, and kill what is left. Return whether it exited by itself."""
         assert self.process.stdin is not None
         self.process.stdin.close()
         await asyncio.wait({asyncio.ensure_future(self.process.wait())}, timeout=END_S)
-        by_itself = self.process.returncode is not None
+        exited = self.process.returncode is not None
         await self.kill()
-        return by_itself
+        return exited
 
     async def kill(self) -> None:
         """Kill it and everything that it started."""
@@ -81,9 +81,9 @@ class Process:
             os.close(self._lifeline)
             self._lifeline = -1
         await self.process.wait()
-        self._listening.cancel()
+        self._stderr_task.cancel()
 
-    async def _listen(self) -> None:
+    async def _collect_stderr(self) -> None:
         assert self.process.stderr is not None
         while data := await self.process.stderr.read(1 << 16):
             self._stderr = (self._stderr + data)[-2 * SAID :]

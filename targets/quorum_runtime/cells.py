@@ -50,8 +50,8 @@ class Cells:
         """Replay the log and begin a new epoch. Return a summary for the node's output."""
         entries, torn = self.log.recover()
         self.log.append_now(["epoch", self.epoch + 1])
-        cut = f", an incomplete end of {torn} bytes removed" if torn else ""
-        return f"{entries} entries recovered{cut}, epoch {self.epoch}"
+        truncated = f", an incomplete end of {torn} bytes removed" if torn else ""
+        return f"{entries} entries recovered{truncated}, epoch {self.epoch}"
 
     def new_tag(self, number: int) -> list[Any]:
         """Return a new unique tag."""
@@ -76,8 +76,8 @@ class Cells:
 
     async def join(self, kind: str, key: str, state: Any) -> Any:
         """Durably merge a state into a cell, and return the cell's new state."""
-        held = self.get(kind, key)
-        if self.kinds[kind].join(held, state) != held:
+        current = self.get(kind, key)
+        if self.kinds[kind].join(current, state) != current:
             await self.log.append([kind, key, state])
         return self.get(kind, key)
 
@@ -119,8 +119,8 @@ class Cells:
             self.states[kind][key] = self.kinds[kind].join(self.get(kind, key), state)
         elif self.get(kind, key) == state:
             self.states[kind].pop(key, None)
-        for tell in self.applied:
-            tell(kind, key)
+        for callback in self.applied:
+            callback(kind, key)
 
 
 def same(one: Any, other: Any) -> bool:

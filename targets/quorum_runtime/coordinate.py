@@ -41,8 +41,8 @@ class Coordinator:
 
     async def store(self, plan: Plan, kind: str, key: str, state: Any, deadline: float) -> None:
         """Return when w replicas hold the state. A timeout raises an indefinite Failure, since replicas that got it keep it."""
-        for first in self.before_writing:
-            await first(kind, key, state, deadline)
+        for hook in self.before_writing:
+            await hook(kind, key, state, deadline)
         asking = self.replicas.ask(plan.names, {"op": "join", "kind": kind, "key": key, "state": state}, deadline)
         for pattern in self.while_writing:
             pattern(asking, plan, kind, key, state, deadline)
@@ -55,15 +55,15 @@ class Coordinator:
 
     async def fetch(self, plan: Plan, kind: str, key: str, deadline: float) -> Any:
         """Return the merged state of the first r replicas that answer. A Failure is definite, since a read changes nothing."""
-        question = {"op": "get", "kind": kind, "key": key}
-        return (await self._read(plan, kind, question, lambda answer: {key: answer["state"]}, deadline))[key]
+        request = {"op": "get", "kind": kind, "key": key}
+        return (await self._read(plan, kind, request, lambda answer: {key: answer["state"]}, deadline))[key]
 
     async def fetch_all(self, plan: Plan, kind: str, prefix: str, deadline: float) -> dict[str, Any]:
         """Return all cells under a prefix, each merged from the first r replicas. They must be stored on the same nodes."""
         return await self._read(plan, kind, {"op": "scan", "kind": kind, "prefix": prefix}, lambda answer: dict(answer["states"]), deadline)
 
-    async def _read(self, plan: Plan, kind: str, question: dict[str, Any], held: Held, deadline: float) -> dict[str, Any]:
-        asking = self.replicas.ask(plan.names, question, deadline)
+    async def _read(self, plan: Plan, kind: str, request: dict[str, Any], held: Held, deadline: float) -> dict[str, Any]:
+        asking = self.replicas.ask(plan.names, request, deadline)
         try:
             answers = await asking.enough(plan.r)
         except NoQuorum as error:

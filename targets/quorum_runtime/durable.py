@@ -101,9 +101,9 @@ class Log:
                 self.apply(entry)
                 if not future.done():
                     future.set_result(None)
-            self.settled()
+            self.between_writes()
 
-    def settled(self) -> None:
+    def between_writes(self) -> None:
         """Do nothing. This hook is called between writes, with all entries applied, where a subclass can switch to another file."""
 
     def _write(self, line: bytes) -> None:

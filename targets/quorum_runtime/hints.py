@@ -35,28 +35,28 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     hints: dict[str, dict[str, Any]] = {}  # text of (to, kind, key, state) -> the hint with the time when it was written
     ttl = float(settings["ttl"])
 
-    async def missed(asking: Asking, plan: Plan, kind: str, key: str, state: Any) -> None:
+    async def hint_missing_replicas(asking: Asking, plan: Plan, kind: str, key: str, state: Any) -> None:
         answers = await asking.all()
         for name in plan.names:
             if name != node.name and not any(who == name or who.endswith(f" for {name}") for who in answers):
-                await keep({"to": name, "kind": kind, "key": key, "state": state})
+                await store_hint({"to": name, "kind": kind, "key": key, "state": state})
 
     def stand_in(asking: Asking, plan: Plan, kind: str, key: str, state: Any, deadline: float) -> None:
         others = iter(plan.rest)  # in ring order
         for name in plan.names:
             hint = {"op": "hint", "to": name, "kind": kind, "key": key, "state": state}
-            asking.tasks[f"stand-in for {name}"] = node.replicas.start(instead(asking.tasks[name], others, hint, deadline))
+            asking.tasks[f"stand-in for {name}"] = node.replicas.start(write_to_stand_in(asking.tasks[name], others, hint, deadline))
 
-    async def instead(replica: asyncio.Task[Any], others: Iterator[str], hint: Message, deadline: float) -> Any:
+    async def write_to_stand_in(replica: asyncio.Task[Any], others: Iterator[str], hint: Message, deadline: float) -> Any:
         await asyncio.wait({replica}, timeout=min(SUSPECT_S, max(0.0, deadline - time.monotonic())))
         answered = replica.done() and replica.result() is not None
         other = None if answered else next(others, None)
         if other is None:
             return None
-        asked = node.replicas.ask([other], hint, deadline)
-        return (await asked.all()).get(other)
+        pending = node.replicas.ask([other], hint, deadline)
+        return (await pending.all()).get(other)
 
-    async def keep(hint: Message) -> None:
+    async def store_hint(hint: Message) -> None:
         text = json.dumps([hint[name] for name in FIELDS])
         if text not in hints:
             node.count("hints kept")
@@ -64,20 +64,20 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             await node.cells.join("hint", text, {"since": since})
             hints[text] = {**hint, "since": since}  # not earlier: delivery drops the cell, which must exist by then
 
-    async def take(message: Message, deadline: float) -> None:
+    async def receive_hint(message: Message, deadline: float) -> None:
         node.cells.check(message["kind"], message["key"], message["state"])
         if message["to"] not in node.replicas.peers:
             raise LookupError("a hint must be for another node")
-        await keep({name: message[name] for name in FIELDS})
+        await store_hint({name: message[name] for name in FIELDS})
 
-    async def remember() -> None:
+    async def load_hints() -> None:
         hints.update((text, {**dict(zip(FIELDS, json.loads(text))), **held}) for text, held in node.cells.states["hint"].items())
 
-    async def hand_over() -> None:
+    async def deliver_all() -> None:
         for name in {hint["to"] for hint in hints.values()}:
-            await hand_to(name)
+            await deliver_to(name)
 
-    async def hand_to(name: str) -> None:
+    async def deliver_to(name: str) -> None:
         for text, hint in [(text, hint) for text, hint in hints.items() if hint["to"] == name]:
             if time.time() + node.ahead_s - hint["since"] > ttl:
                 node.count("hints expired")
@@ -93,10 +93,10 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             await node.cells.drop("hint", text, node.cells.get("hint", text))
             del hints[text]
 
-    node.coordinator.after_writing.append(missed)
+    node.coordinator.after_writing.append(hint_missing_replicas)
     if settings["sloppy"]:
         node.coordinator.while_writing.append(stand_in)
-    node.peer_ops["hint"] = take
-    node.background.append(remember)
-    node.rounds["hints"] = (lambda: HAND_EVERY_S, hand_over)
+    node.peer_ops["hint"] = receive_hint
+    node.background.append(load_hints)
+    node.rounds["hints"] = (lambda: HAND_EVERY_S, deliver_all)
     node.status["hints"] = lambda: len(hints)

@@ -39,9 +39,9 @@ class Interval(NamedTuple):
 def meeting(intervals: list[Interval], need: int) -> Interval | None:
     """Return the span from the first to the last point that lies in at least `need` of the intervals, or None if there is none."""
     edges = sorted([(one.low, 0) for one in intervals] + [(one.high, 1) for one in intervals])  # starts before ends
-    deep, shared = 0, []
-    for point, ends in edges:
-        if deep >= need or (not ends and deep + 1 >= need):
+    depth, shared = 0, []
+    for point, is_end in edges:
+        if depth >= need or (not is_end and depth + 1 >= need):
             shared.append(point)
-        deep += -1 if ends else 1
+        depth += -1 if is_end else 1
     return Interval(shared[0], shared[-1]) if shared else None

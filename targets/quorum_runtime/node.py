@@ -46,10 +46,10 @@ class Node:
         """Build the node. `pattern_package` is needed only without start.py, which adds the pattern files to this package."""
         self.config, self.name = config, config["node"]
         self._pattern_package = pattern_package
-        kinds: dict[str, Kind] = {kind: self.part(f"kind_{kind}") for kind in config["kinds"]}
+        kinds: dict[str, Kind] = {kind: self.load_module(f"kind_{kind}") for kind in config["kinds"]}
         self.cells = Cells(self.name, Disk(config["data"]), kinds, config["fsync"])
         others = {name: where for name, where in config["peers"].items() if name != self.name}
-        connection = self.part(config["peer"]).Peer if "peer" in config else Peer  # the peers may be another kind of server
+        connection = self.load_module(config["peer"]).Peer if "peer" in config else Peer  # the peers may be another kind of server
         peers = {name: connection(name, host, port, config["cluster"]) for name, (host, port) in others.items()}
         self.client_ops: dict[str, Operation] = {}
         self.peer_ops: dict[str, Operation] = {
@@ -64,11 +64,11 @@ class Node:
         self.levels = Levels(self.name, self.ring, config["n"], config["r"], config["w"], self.refusal)
         self.coordinator = Coordinator(self.cells, self.replicas)
         self.wall: Callable[[], float] = time.time
-        self.stamps: Any = self.part(f"stamps_{config['stamps']}").Stamps(lambda: self.wall())
+        self.stamps: Any = self.load_module(f"stamps_{config['stamps']}").Stamps(lambda: self.wall())
         self.beside: Callable[[Message], Message] = lambda request: {}
         self.background: list[Work] = []
         self.rounds: dict[str, tuple[Callable[[], float], Work]] = {}
-        self.turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)  # one per kind of round
+        self.round_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)  # one per kind of round
         self.timed = True  # False: rounds wait for commands (directed.py)
         self.ahead_s = 0.0  # how far a directed node's clocks have been moved forward; must be added to every age
         self.status: dict[str, Callable[[], Any]] = {}  # additional fields of `status`
@@ -77,9 +77,9 @@ class Node:
         self.events: Any = None
         self.projection: Any = None
         for name, settings in config["patterns"].items():
-            self.part(name).install(self, settings)
+            self.load_module(name).install(self, settings)
 
-    def part(self, name: str) -> Any:
+    def load_module(self, name: str) -> Any:
         """Import and return a module of the node's program: one of the runtime, or else a pattern file."""
         in_runtime = importlib.util.find_spec(f".{name}", __package__) is not None
         return importlib.import_module(f".{name}", __package__ if in_runtime else self._pattern_package)
@@ -88,7 +88,7 @@ class Node:
         """Increase an event counter."""
         self.counts[what] += times
 
-    async def again(self, name: str) -> None:
+    async def repeat_round(self, name: str) -> None:
         """Run one kind of round periodically."""
         pause_s, _ = self.rounds[name]
         while True:
@@ -97,16 +97,16 @@ class Node:
 
     async def round(self, name: str) -> None:
         """Run one round now. Rounds of the same kind never overlap."""
-        async with self.turns[name]:
+        async with self.round_locks[name]:
             await self.rounds[name][1]()
 
-    def says(self, text: str) -> None:
+    def log(self, text: str) -> None:
         """Write a line to the node's log."""
         print(f"{self.name}: {text}", file=sys.stderr, flush=True)
 
     def refusal(self, why: str) -> Failure:
         """Log an invalid request, and return the Failure to raise."""
-        self.says(f"refused: {why}")
+        self.log(f"refused: {why}")
         return Failure(why, definite=True)
 
     async def as_replica(self, message: Message) -> Message:

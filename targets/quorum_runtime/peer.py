@@ -43,7 +43,7 @@ class Peer:
         """Send a request and return its answer. Raise Unreachable after `timeout_s` at the latest."""
         end = time.monotonic() + timeout_s
         if self.writer is None:
-            await self._connected(timeout_s)
+            await self._wait_for_connection(timeout_s)
         if self.writer is None:
             raise Unreachable(f"{self.name} cannot be connected to", sent=False)
         self.serial += 1
@@ -63,8 +63,8 @@ class Peer:
             self.waiting.pop(number, None)
         if answer is None:
             raise Unreachable(f"{self.name} was disconnected")
-        for told in self.answered:
-            told(message, time.monotonic() - sent)
+        for callback in self.answered:
+            callback(message, time.monotonic() - sent)
         return dict(answer)
 
     def request(self, message: dict[str, Any], number: int) -> bytes:
@@ -79,7 +79,7 @@ class Peer:
         answer = json.loads(line)
         return answer["id"], answer
 
-    async def _connected(self, timeout_s: float) -> None:
+    async def _wait_for_connection(self, timeout_s: float) -> None:
         """Wait for a connection; all callers share one attempt at a time."""
         if self.connecting is None or self.connecting.done():
             self.connecting = asyncio.ensure_future(self._connect())

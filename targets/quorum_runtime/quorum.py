@@ -72,7 +72,7 @@ class Replicas:
 
     def __init__(self, me: str, local: Callable[[dict[str, Any]], Awaitable[dict[str, Any]]], peers: dict[str, Peer]) -> None:
         self.me, self.local, self.peers = me, local, peers
-        self.under_way: set[asyncio.Task[Any]] = set()  # the event loop keeps only weak references to tasks
+        self.running_tasks: set[asyncio.Task[Any]] = set()  # the event loop keeps only weak references to tasks
         # Every message between nodes goes through one of these two; directed.py wraps them.
         self.reach: Reach = self._until_answered
         self.once: Once = self._once
@@ -84,8 +84,8 @@ class Replicas:
     def start(self, work: Any) -> asyncio.Task[Any]:
         """Start a task and keep a reference until it ends."""
         task: asyncio.Task[Any] = asyncio.ensure_future(work)
-        self.under_way.add(task)
-        task.add_done_callback(self.under_way.discard)
+        self.running_tasks.add(task)
+        task.add_done_callback(self.running_tasks.discard)
         return task
 
     async def _once(self, name: str, message: dict[str, Any], timeout_s: float) -> dict[str, Any]:

@@ -29,12 +29,12 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     """Repair after reads. The settings are {"how": "blocking" | "background", "chance": 0..1}."""
     coordinator, blocking, chance = node.coordinator, settings["how"] == "blocking", float(settings["chance"])
 
-    def apart(kind: str, answers: Answers, held: Held) -> Iterator[tuple[list[str], dict[str, Any]]]:
+    def stale_groups(kind: str, answers: Answers, held: Held) -> Iterator[tuple[list[str], dict[str, Any]]]:
         """Yield (stale replicas, key -> merged state) for each group of replicas that are behind on the same keys."""
-        cells, nothing = {name: held(answer) for name, answer in answers.items()}, node.cells.kinds[kind].EMPTY
+        cells, empty = {name: held(answer) for name, answer in answers.items()}, node.cells.kinds[kind].EMPTY
         missed: dict[tuple[str, ...], dict[str, Any]] = {}
         for key, state in coordinator.joined_all(kind, cells.values()).items():
-            if stale := tuple(name for name, mine in cells.items() if mine.get(key, nothing) != state):
+            if stale := tuple(name for name, mine in cells.items() if mine.get(key, empty) != state):
                 missed.setdefault(stale, {})[key] = state
         yield from ((list(stale), states) for stale, states in missed.items())
 
@@ -44,7 +44,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             asking.stop()
             silent = [name for name in plan.names if name not in answers]
             spare = len(answers) - plan.w  # number of replicas that may stay behind
-            late = [(stale, states) for stale, states in apart(kind, answers, held) if len(stale) > spare]
+            late = [(stale, states) for stale, states in stale_groups(kind, answers, held) if len(stale) > spare]
             await asyncio.gather(*(repair(kind, states, [*stale, *silent], deadline).enough(len(stale) - spare) for stale, states in late))
         except NoQuorum as error:
             raise Failure(f"read, but not repaired: {error}", definite=True) from None
@@ -60,10 +60,10 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         if random.random() >= chance:
             asking.stop()
             return
-        node.replicas.start(behind_the_answer(asking, kind, held))
+        node.replicas.start(repair_in_background(asking, kind, held))
 
-    async def behind_the_answer(asking: Asking, kind: str, held: Held) -> None:
-        for stale, states in apart(kind, await asking.all(), held):
+    async def repair_in_background(asking: Asking, kind: str, held: Held) -> None:
+        for stale, states in stale_groups(kind, await asking.all(), held):
             repair(kind, states, stale, time.monotonic() + REPAIR_S)
 
     coordinator.after_reading.append(wait if blocking else later)

@@ -49,23 +49,23 @@ class Server:
 
     async def run(self) -> None:
         """Recover, then serve."""
-        says = self.node.cells.recover()
+        summary = self.node.cells.recover()
         host, port = self.config["listen"]
         server = await asyncio.start_server(self._connection, host, port, limit=LINE_LIMIT, backlog=512)
         for work in self.node.background:
-            self.node.replicas.start(self._behind(getattr(work, "func", work).__module__.rpartition(".")[2], work()))
+            self.node.replicas.start(self._run_in_background(getattr(work, "func", work).__module__.rpartition(".")[2], work()))
         for name in self.node.rounds if self.node.timed else ():
-            self.node.replicas.start(self._behind(name, self.node.again(name)))
-        self.node.says(f"serves on {host}:{port}, {', '.join(self.config['patterns'])}: {says}")
+            self.node.replicas.start(self._run_in_background(name, self.node.repeat_round(name)))
+        self.node.log(f"serves on {host}:{port}, {', '.join(self.config['patterns'])}: {summary}")
         async with server:
             await server.serve_forever()
 
-    async def _behind(self, name: str, work: Awaitable[None]) -> None:
+    async def _run_in_background(self, name: str, work: Awaitable[None]) -> None:
         """Run background work. If it fails, log that, because the node continues to serve."""
         try:
             await work
         except Exception as error:
-            self.node.says(f"{name} failed, restart the node: {type(error).__name__}: {error}")
+            self.node.log(f"{name} failed, restart the node: {type(error).__name__}: {error}")
 
     async def _connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         _keep_alive(writer)
@@ -108,25 +108,25 @@ class Server:
         return None
 
     def _refuse(self, writer: asyncio.StreamWriter, number: Any, why: str) -> None:
-        self.node.says(f"refused: {why}")
+        self.node.log(f"refused: {why}")
         _send(writer, {"id": number, "error": why, "definite": True})
 
     async def _answer(self, message: Message, writer: asyncio.StreamWriter) -> None:
         op, deadline = message["op"], time.monotonic() + self.config["timeout"]
-        beside: Message = {}
+        extra_fields: Message = {}
         try:
             if op in self.node.peer_ops:
                 answer = await self.node.as_replica(message)
             else:
-                beside = self.node.beside(message)
+                extra_fields = self.node.beside(message)
                 answer = {"value": await self.node.client_ops[op](message, deadline)}
         except Failure as failure:
             answer = {"error": str(failure), "definite": failure.definite}
         except Exception as error:
             # a missing or invalid field, or a bug: it is unknown whether the request had an effect
             answer = {"error": f"{type(error).__name__}: {error} in {str(message)[:SHOWN]}", "definite": False}
-            self.node.says(answer["error"])
-        _send(writer, {"id": message.get("id"), **beside, **answer})
+            self.node.log(answer["error"])
+        _send(writer, {"id": message.get("id"), **extra_fields, **answer})
 
     async def _dump(self, message: Message, deadline: float) -> dict[str, Any]:
         return self.node.cells.dump(message.get("prefix", ""))
@@ -144,17 +144,17 @@ class Server:
         messages = sum(peer.serial for peer in node.replicas.peers.values())
         ops = sorted({*node.client_ops, *node.peer_ops})
         files = sorted(name.rpartition(".")[2] for name in sys.modules if name.startswith(f"{__package__}."))
-        shown = {"messages": messages, "ops": ops, "files": files, "counts": dict(node.counts)}
-        shown.update((name, show()) for name, show in node.status.items())
+        fields = {"messages": messages, "ops": ops, "files": files, "counts": dict(node.counts)}
+        fields.update((name, show()) for name, show in node.status.items())
         asking = node.replicas.ask(list(config["peers"]), {"op": "ping"}, time.monotonic() + STATUS_S)
         try:
             # with fewer replicas than nodes, a quorum of every key's replicas must be reachable
             await asking.enough(len(config["peers"]) - config["n"] + max(config["r"], config["w"]))
         except NoQuorum as error:
-            return {"ready": False, "says": str(error), **shown}
+            return {"ready": False, "says": str(error), **fields}
         finally:
             asking.stop()
-        return {"ready": True, "says": f"epoch {node.cells.epoch}", **shown}
+        return {"ready": True, "says": f"epoch {node.cells.epoch}", **fields}
 
 
 def _no_number(text: str) -> None:

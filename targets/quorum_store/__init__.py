@@ -160,9 +160,9 @@ class QuorumStore(Target):
         opt = self.opt
         if opt["mode"] != "lww" or "LOCAL" in (opt["read_level"], opt["write_level"]):
             return None
-        of = self._quorums(nodes)
-        r, w = (number_of(opt[f"{f}_level"], of["n"]) or of[f[0]] for f in ("read", "write"))
-        return Quorum(of["n"], r, w)
+        sizes = self._quorums(nodes)
+        r, w = (number_of(opt[f"{f}_level"], sizes["n"]) or sizes[f[0]] for f in ("read", "write"))
+        return Quorum(sizes["n"], r, w)
 
     async def ready(self, access: Access) -> str | None:
         """Return None if this node reaches the replicas that a request needs; otherwise the reason."""

@@ -85,8 +85,8 @@ class QuorumClient:
 
     async def status(self) -> Mapping[str, Any]:
         """Return the node's status, in which "ready" and "says" tell whether it reaches the replicas that it needs."""
-        says: Mapping[str, Any] = await self._call({"op": "status"})
-        return says
+        reply: Mapping[str, Any] = await self._call({"op": "status"})
+        return reply
 
     def _session(self) -> dict[str, Any]:
         """Return the state that a session keeps across clients. Outside a run, each client is its own session."""
@@ -100,20 +100,20 @@ class QuorumClient:
         return await self._call({"op": command, **fields})
 
     async def _call(self, request: dict[str, Any], ext: Ext = None) -> Any:
-        asked = {name: ext[name] for name in ("n", "r", "w", "level") if ext and name in ext}
+        quorum_fields = {name: ext[name] for name in ("n", "r", "w", "level") if ext and name in ext}
         kind = "read_level" if request["op"] in READS else "write_level"
-        if not asked and (level := self.access.options.get(kind)) and request["op"] not in ("dump", "status"):
-            asked = {"level": level}
+        if not quorum_fields and (level := self.access.options.get(kind)) and request["op"] not in ("dump", "status"):
+            quorum_fields = {"level": level}
         if self.access.options.get("skew_refuse") and request["op"] not in CLOCKLESS:
-            await self._trust_its_clock(self.access.options["skew_bound"])
-        return await self._exchange({**request, **asked})
+            await self._check_node_clock(self.access.options["skew_bound"])
+        return await self._exchange({**request, **quorum_fields})
 
-    async def _trust_its_clock(self, bound: float) -> None:
+    async def _check_node_clock(self, bound: float) -> None:
         """Raise Definite if the node's clock is certainly wrong. Measure it anew unless the last answer showed that it may be right."""
-        off = self.clock.off(bound)
+        off = self.clock.offset(bound)
         if off is None or off.least() > bound:
             await self._exchange({"op": "time"})
-            off = self.clock.off(bound)
+            off = self.clock.offset(bound)
         if off is not None and off.least() > bound:
             says = f"the clock of {self.access.node.name} is {off.text()} from this client's, the limit is {bound:g} s"
             raise Definite(f"{says}: the request was not sent")
@@ -122,10 +122,10 @@ class QuorumClient:
         assert self.reader is not None and self.writer is not None, "open() comes first"
         self.serial += 1
         sent = time.monotonic()
-        self.writer.write(json.dumps({"id": self.serial, **request, **self.clock.brought()}).encode() + b"\n")
+        self.writer.write(json.dumps({"id": self.serial, **request, **self.clock.request_fields()}).encode() + b"\n")
         answer = json.loads(await asyncio.wait_for(self._line(), self.access.timeout_s))
         assert answer["id"] == self.serial, "only one request at a time, so an answer belongs to the last one"
-        self.clock.told(answer, sent)
+        self.clock.observe_answer(answer, sent)
         if "error" in answer:
             raise (Definite if answer["definite"] else Indefinite)(answer["error"])
         return answer["value"]
@@ -246,20 +246,20 @@ class EventsClient(QuorumClient):
         """Append a deposit of this amount."""
         retries = self.access.options["retries"]
         event = {"amount": element, **({"id": uuid.uuid4().hex} if retries == "keyed" else {})}
-        end, patience_s, unknown = time.monotonic() + self.access.timeout_s, PATIENCE_S, ""
+        end, attempt_timeout_s, unknown = time.monotonic() + self.access.timeout_s, PATIENCE_S, ""
         while True:
-            request = {"op": "append", "name": name, "event": event, "expected": self._known(name)}
+            request = {"op": "append", "name": name, "event": event, "expected": self._known_version(name)}
             left = end - time.monotonic()
             try:
-                answer = await asyncio.wait_for(self._call(request, ext), left if retries == "off" else min(left, patience_s))
+                answer = await asyncio.wait_for(self._call(request, ext), left if retries == "off" else min(left, attempt_timeout_s))
             except (TimeoutError, Definite, Indefinite, OSError) as error:
                 if retries == "off":
                     raise
                 unknown = unknown if isinstance(error, Definite) else f"an attempt had no answer: {str(error) or type(error).__name__}"
                 if time.monotonic() + PATIENCE_S > end:
                     raise Indefinite(unknown) if unknown else error from None
-                patience_s *= 2
-                await self._anew()
+                attempt_timeout_s *= 2
+                await self._reconnect()
                 continue
             self._keep(name, answer["version"])
             if answer["appended"]:
@@ -270,22 +270,22 @@ class EventsClient(QuorumClient):
         if self.access.options["projections"] == "off":
             answer = await self._call({"op": "state", "name": name}, ext)
         else:
-            answer = await self._call({"op": "projection", "name": name, "at_least": self._known(name)}, ext)
+            answer = await self._call({"op": "projection", "name": name, "at_least": self._known_version(name)}, ext)
         self._keep(name, answer["version"])
         return int(answer["balance"])
 
-    async def _anew(self) -> None:
+    async def _reconnect(self) -> None:
         """Open a new connection, since an old answer may still arrive on this one."""
         await self.close()
         await asyncio.sleep(PAUSE_S)
         with contextlib.suppress(OSError, asyncio.TimeoutError):
             await self.open()
 
-    def _known(self, name: str) -> int:
+    def _known_version(self, name: str) -> int:
         return int(self._session().get(f"version {name}", 0))
 
     def _keep(self, name: str, version: int) -> None:
-        self._session()[f"version {name}"] = max(version, self._known(name))
+        self._session()[f"version {name}"] = max(version, self._known_version(name))
 
 
 class MergingClient(QuorumClient):

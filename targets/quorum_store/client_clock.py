@@ -24,15 +24,15 @@ class NodeClock:
         self.line = Line()
         self.seen: Seen | None = None
 
-    def brought(self) -> dict[str, Any]:
+    def request_fields(self) -> dict[str, Any]:
         """Return the fields to send with a request: how far the node's timeline is ahead of ours."""
         return {} if self.seen is None else {"clock": list(self.seen.line.now())}
 
-    def told(self, answer: Mapping[str, Any], sent: float) -> None:
+    def observe_answer(self, answer: Mapping[str, Any], sent: float) -> None:
         """Update the measurement from the answer to a request that was sent at the monotonic time `sent`."""
         if "clock" in answer:
-            self.seen = self.line.measured(answer["clock"], sent, time.monotonic(), self.seen)
+            self.seen = self.line.measure(answer["clock"], sent, time.monotonic(), self.seen)
 
-    def off(self, bound: float) -> Interval | None:
+    def offset(self, bound: float) -> Interval | None:
         """Return the offset of the node's wall clock from true time, allowing for our own error, or None before the first answer."""
         return None if self.seen is None else self.seen.clock().wider(bound / 4)

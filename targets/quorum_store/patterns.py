@@ -155,10 +155,12 @@ ALL = ("lww", "abd", "paxos")
 FLAWS = ("none", "order", "tombstones", "hints")
 
 
-def _numbered(opt: Options, asked: str) -> Settings:
+def _numbered(opt: Options, option_text: str) -> Settings:
     """Return the settings of a pattern whose nodes number their own writes. Refuse fsync=never, which could reuse a number."""
     if opt["fsync"] == "never":
-        raise UsageError(f"{asked} needs each node's own numbers on its disk, and fsync=never may lose them", way_out="-o fsync=always")
+        raise UsageError(
+            f"{option_text} needs each node's own numbers on its disk, and fsync=never may lose them", way_out="-o fsync=always"
+        )
     return {}
 
 

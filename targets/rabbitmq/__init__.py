@@ -113,24 +113,24 @@ class RabbitMQ(Database):
         if access.node.instance is not None and self.opt["queue"] == "mirrored":
             return "its own policies decide which classic queues are mirrored: use -o queue=classic"
         try:
-            async with places.wire(access) as wire:
-                joined = access.node.instance is not None or await wire.there(places.JOINED, exchange=True)
+            async with places.wire(access) as connection:
+                joined = access.node.instance is not None or await connection.exists(places.JOINED, exchange=True)
         except (Definite, Indefinite) as error:
             return str(error)
         return None if joined else f"it is not in one cluster with {access.site.nodes[0].name}"
 
     async def in_sync(self, access: Access) -> str | None:
         """Return None if the most recent queues are available through this node, else the reason."""
-        async with places.wire(access) as wire:
+        async with places.wire(access) as connection:
             for queue in list(self.queues.known)[-LATEST:]:
-                if not await wire.there(queue):
+                if not await connection.exists(queue):
                     return f"{queue} cannot be used yet"
         return None
 
     async def version(self, access: Access) -> str:
         """Return the version that the server reports."""
-        async with places.wire(access) as wire:
-            return wire.server["version"]
+        async with places.wire(access) as connection:
+            return connection.server["version"]
 
     async def tidy(self, site: Site, prefix: str) -> int:
         """Delete the run's queues through any node."""

@@ -35,9 +35,9 @@ class Queues:
 
     def __init__(self) -> None:
         self.known: dict[str, None] = {}  # in order of first use
-        self.making = asyncio.Lock()
-        self.reading: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self.held: dict[str, int] = {}
+        self.declare_lock = asyncio.Lock()
+        self.read_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self.requeued_counts: dict[str, int] = {}
 
 
 class Publisher:
@@ -47,50 +47,50 @@ class Publisher:
 
     def __init__(self, access: Access, queues: Queues | None = None) -> None:
         self.access, self.queues = access, queues or Queues()
-        self._wire: Wire = wire_to(access)
+        self._connection: Wire = wire_to(access)
         self._declared: set[str] = set()  # queues declared on this connection, as applications do after connecting
 
     async def open(self) -> None:
         """Connect. Raise Definite outside a run (`splitbrain diff`), because queues cannot be read without changing them."""
         if not self.access.site.run_id:
             raise Definite("RabbitMQ's nodes cannot be compared: reading a queue changes it")
-        await self._wire.open()
+        await self._connection.open()
 
     async def close(self) -> None:
         """Close the connection."""
-        await self._wire.close()
+        await self._connection.close()
 
-    async def _to(self, name: str) -> tuple[Wire, str]:
+    async def _prepare_queue(self, name: str) -> tuple[Wire, str]:
         """Reconnect and declare the queue if necessary. Return the connection and the queue's full name."""
-        if self._wire.broken:
-            self._wire, self._declared = wire_to(self.access), set()
-            await self._wire.open()
+        if self._connection.broken:
+            self._connection, self._declared = wire_to(self.access), set()
+            await self._connection.open()
         queue = OURS + name
         if queue not in self._declared:
-            await self._make(queue)
-        return self._wire, queue
+            await self._declare_queue(queue)
+        return self._connection, queue
 
-    async def _make(self, queue: str) -> None:
+    async def _declare_queue(self, queue: str) -> None:
         """Declare a queue. Its name is put on the run's list first, so that it can be cleaned up however the run ends."""
-        wire, kind = self._wire, KINDS[self.access.options["queue"]]
+        connection, kind = self._connection, KINDS[self.access.options["queue"]]
         try:
             if queue not in self.queues.known:
                 # a queue refuses messages while it is being created
-                async with asyncio.timeout(self.access.timeout_s / 2), self.queues.making:
+                async with asyncio.timeout(self.access.timeout_s / 2), self.queues.declare_lock:
                     if queue not in self.queues.known:
-                        names = names_of(f"{self.access.site.run_id}-")
-                        await wire.declare(names, "quorum")
-                        await wire.publish(names, queue.encode())
-                        await wire.declare(queue, kind)
+                        list_queue = names_of(f"{self.access.site.run_id}-")
+                        await connection.declare(list_queue, "quorum")
+                        await connection.publish(list_queue, queue.encode())
+                        await connection.declare(queue, kind)
                         self.queues.known[queue] = None
-            await wire.declare(queue, kind)
+            await connection.declare(queue, kind)
         except (Indefinite, TimeoutError) as error:
             raise Definite(f"not sent, the queue is not there yet: {error}") from error
         self._declared.add(queue)
 
     async def _publish(self, name: str, value: Any) -> None:
-        wire, queue = await self._to(name)
-        await wire.publish(queue, json.dumps(value).encode())
+        connection, queue = await self._prepare_queue(name)
+        await connection.publish(queue, json.dumps(value).encode())
 
 
 class RabbitClient(Publisher):
@@ -104,7 +104,7 @@ class RabbitClient(Publisher):
 
     async def close(self) -> None:
         """Close the connection. Unacknowledged messages are redelivered."""
-        self._let_go()
+        self._release_contents()
         await super().close()
 
     async def enqueue(self, name: str, value: Any, ext: Ext = None) -> None:
@@ -113,28 +113,28 @@ class RabbitClient(Publisher):
 
     async def dequeue(self, name: str, ext: Ext = None) -> Any:
         """Take the first message with automatic acknowledgement. Return None if there is none."""
-        wire, queue = await self._to(name)
-        return _value(await wire.take(queue))
+        connection, queue = await self._prepare_queue(name)
+        return _value(await connection.get_auto_ack(queue))
 
     async def receive(self, name: str, ext: Ext = None) -> Any:
         """Return the first message, which must still be acknowledged, or None if there is none."""
-        wire, queue = await self._to(name)
-        message = await wire.get(queue)
+        connection, queue = await self._prepare_queue(name)
+        message = await connection.get(queue)
         return None if message is None else Result(_value(message), {"delivery": message.tag})
 
     async def ack(self, name: str, delivery: int, ext: Ext = None) -> None:
         """Acknowledge a delivery on the channel that it came from."""
-        await self._wire.ack(delivery)
+        await self._connection.ack(delivery)
 
     async def drain(self, name: str, ext: Ext = None) -> list[Any]:
         """Remove and return all remaining values. If there are too many for one call, the next call continues."""
-        contents = await self._whole(name)
+        contents = await self._read_whole_queue(name)
         found = [json.loads(body) for body in contents.elements()]
         try:
-            await contents.take()
+            await contents.acknowledge_all()
         finally:
-            self._let_go()
-        self.queues.held.pop(contents.queue, None)
+            self._release_contents()
+        self.queues.requeued_counts.pop(contents.queue, None)
         return found
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
@@ -143,50 +143,50 @@ class RabbitClient(Publisher):
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
         """Return everything that a consumer on this node would receive, and requeue it."""
-        contents = await self._whole(name)
+        contents = await self._read_whole_queue(name)
         found = [json.loads(body) for body in contents.elements()]
         try:
-            await contents.give_back()
+            await contents.requeue()
         finally:
-            self._let_go()
-        self.queues.held[contents.queue] = len(found)
+            self._release_contents()
+        self.queues.requeued_counts[contents.queue] = len(found)
         return found
 
-    async def _whole(self, name: str) -> Contents:
+    async def _read_whole_queue(self, name: str) -> Contents:
         """Receive everything that the queue holds. Raise Definite if that takes longer than one call may."""
-        _, queue = await self._to(name)
-        until = time.monotonic() + 0.75 * self.access.timeout_s
+        _, queue = await self._prepare_queue(name)
+        deadline = time.monotonic() + 0.75 * self.access.timeout_s
         if self._contents is None:
             try:
                 async with asyncio.timeout(0.5 * self.access.timeout_s):
-                    await self.queues.reading[queue].acquire()
+                    await self.queues.read_locks[queue].acquire()
             except TimeoutError as error:
                 raise Definite("not asked: another client reads the whole queue") from error
             self._contents = Contents(self.access, queue)
-            await self._or_let_go(self._contents.open(self.queues.held.get(queue, 0)))
+            await self._release_on_error(self._contents.open(self.queues.requeued_counts.get(queue, 0)))
         contents = self._contents
-        if not await self._or_let_go(contents.whole(until)):
-            if not contents.grew():
-                self._let_go()
+        if not await self._release_on_error(contents.wait_until_complete(deadline)):
+            if not contents.has_grown():
+                self._release_contents()
             raise Definite(f"{len(contents.found)} messages came, and there are more")
         return contents
 
-    async def _or_let_go(self, doing: Awaitable[T]) -> T:
+    async def _release_on_error(self, awaitable: Awaitable[T]) -> T:
         """Await a step of a whole read. Any error requeues everything and is definite, since nothing has been acknowledged yet."""
         try:
-            return await doing
+            return await awaitable
         except Indefinite as error:
-            self._let_go()
+            self._release_contents()
             raise Definite(str(error)) from error
         except BaseException:
-            self._let_go()
+            self._release_contents()
             raise
 
-    def _let_go(self) -> None:
+    def _release_contents(self) -> None:
         """End the whole read, if there is one: requeue what is unacknowledged, and release the queue's read lock."""
         if self._contents is not None:
             self._contents.close()
-            self.queues.reading[self._contents.queue].release()
+            self.queues.read_locks[self._contents.queue].release()
         self._contents = None
 
 

@@ -27,55 +27,55 @@ class Contents:
 
     def __init__(self, access: Access, queue: str) -> None:
         self.queue, self.found = queue, list[Message]()
-        self._wire = wire_to(access)
-        self._end = END + secrets.token_hex(8).encode()
-        self._before = -1  # the number of messages at the last call of `has_grown`
-        self._ended_s = 0.0  # 0: not yet
+        self._connection = wire_to(access)
+        self._end_marker = END + secrets.token_hex(8).encode()
+        self._previous_count = -1  # the number of messages at the last call of `has_grown`
+        self._marker_arrived_at = 0.0  # 0: not yet
 
     async def open(self, held: int) -> None:
         """Start consuming, after briefly waiting for the `held` elements that the previous reader requeued."""
-        await self._wire.open()
+        await self._connection.open()
         until = time.monotonic() + BACK_S
-        while await self._wire.count(self.queue) < held and time.monotonic() < until:
+        while await self._connection.count(self.queue) < held and time.monotonic() < until:
             await asyncio.sleep(LOOK_EVERY_S)
-        await self._wire.consume(self.queue, self._came)
-        await self._wire.publish(self.queue, self._end)
+        await self._connection.consume(self.queue, self._on_message)
+        await self._connection.publish(self.queue, self._end_marker)
 
-    def _came(self, message: Message) -> None:
+    def _on_message(self, message: Message) -> None:
         self.found.append(message)
-        if message.body == self._end:
-            self._ended_s = time.monotonic()
+        if message.body == self._end_marker:
+            self._marker_arrived_at = time.monotonic()
 
-    async def whole(self, until: float) -> bool:
+    async def wait_until_complete(self, until: float) -> bool:
         """Wait until everything has arrived and return True, or return False at the deadline."""
         while time.monotonic() < until:
-            if self._wire.broken:
+            if self._connection.broken:
                 raise Definite("the connection has ended, and all is given back")
-            if self._ended_s and time.monotonic() > self._ended_s + STILL_S:
+            if self._marker_arrived_at and time.monotonic() > self._marker_arrived_at + STILL_S:
                 return True
             await asyncio.sleep(LOOK_EVERY_S)
         return False
 
-    def grew(self) -> bool:
+    def has_grown(self) -> bool:
         """Return whether more messages have arrived since the last call. If not, the server may have dropped the consumer."""
-        self._before, before = len(self.found), self._before
-        return self._before > before
+        self._previous_count, before = len(self.found), self._previous_count
+        return self._previous_count > before
 
     def elements(self) -> list[bytes]:
         """Return the bodies of the received messages, without end markers."""
         return [message.body for message in self.found if not message.body.startswith(END)]
 
-    async def take(self) -> None:
+    async def acknowledge_all(self) -> None:
         """Acknowledge everything received. Raise Indefinite if the outcome is unknown."""
-        await self._wire.ack(self.found[-1].tag, and_before=True)
+        await self._connection.ack(self.found[-1].tag, and_before=True)
         self.close()
 
-    async def give_back(self) -> None:
+    async def requeue(self) -> None:
         """Requeue the elements, and remove the end markers."""
         try:
             for message in self.found:
                 if message.body.startswith(END):
-                    await self._wire.ack(message.tag)
+                    await self._connection.ack(message.tag)
         except Indefinite as error:
             raise Definite(str(error)) from error
         finally:
@@ -83,4 +83,4 @@ class Contents:
 
     def close(self) -> None:
         """Close the connection, which requeues everything that was not acknowledged."""
-        self._wire.drop()
+        self._connection.abort()

@@ -31,7 +31,7 @@ def add_limits(found: Survey, members: Listed, policies: Sequence[Listed], optio
 
     `policies` has two lists, the users' and the operator's; at most one policy from each applies.
     """
-    warnings = [says for member in members for says in _describe_watermarks(member)]
+    warnings = [message for member in members for message in _describe_watermarks(member)]
     for member in members:
         if member.get("mem_alarm") or member.get("disk_free_alarm"):
             resource = "memory" if member.get("mem_alarm") else "disk"
@@ -41,12 +41,12 @@ def add_limits(found: Survey, members: Listed, policies: Sequence[Listed], optio
         definition = policy["definition"]
         rejects = str(definition.get("overflow")).startswith("reject")  # then a full queue confirms nothing, and drops nothing
         for key in (key for key in DROPPING if key in definition and not (rejects and key.startswith("max-length"))):
-            says = (
+            message = (
                 f"the policy {policy['name']} sets {key}={definition[key]} for a run's queues: messages that it drops would count as lost"
             )
             if definition[key] < DROPPING[key]:
-                return found._replace(unsafe=says, way_out="use a virtual host without that policy: -o vhost=NAME")
-            warnings.append(says)
+                return found._replace(unsafe=message, way_out="use a virtual host without that policy: -o vhost=NAME")
+            warnings.append(message)
     return found._replace(warnings=tuple(warnings))
 
 

@@ -33,12 +33,12 @@ def wire(access: Access) -> AbstractAsyncContextManager[Wire]:
 
 async def remove(connection: Wire, prefix: str) -> int:
     """Delete the queues on the run's list, and then the list. Return how many were listed."""
-    names, found = names_of(prefix), set()
-    if not await connection.there(names):
+    list_queue, found = names_of(prefix), set()
+    if not await connection.exists(list_queue):
         return 0
-    while (message := await connection.get(names)) is not None:
+    while (message := await connection.get(list_queue)) is not None:
         found.add(message.body.decode())
     for queue in sorted(found):
         await connection.delete(queue)
-    await connection.delete(names)
+    await connection.delete(list_queue)
     return len(found)

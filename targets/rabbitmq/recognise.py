@@ -22,16 +22,16 @@ def recognise(container: Container) -> Instance | None:
     """Return the RabbitMQ node that runs in the container, or None."""
     if not any(_boots(argv) for argv in container.processes):
         return None
-    named = first_env(container.env, PORTS)
-    port = int(named) if named.isdigit() else PORT
-    secured = port not in container.ports and TLS_PORT in container.ports
-    ports = {"client": TLS_PORT if secured else port, **({"management": MANAGEMENT} if MANAGEMENT in container.ports else {})}
+    configured_port = first_env(container.env, PORTS)
+    port = int(configured_port) if configured_port.isdigit() else PORT
+    tls_only = port not in container.ports and TLS_PORT in container.ports
+    ports = {"client": TLS_PORT if tls_only else port, **({"management": MANAGEMENT} if MANAGEMENT in container.ports else {})}
     options = {
         "user": first_env(container.env, USERS),
         "password": first_env(container.env, PASSWORDS),
         "vhost": first_env(container.env, VHOSTS),
     }
-    return Instance("RabbitMQ", ports=ports, options={**options, **({"tls": True} if secured else {})})
+    return Instance("RabbitMQ", ports=ports, options={**options, **({"tls": True} if tls_only else {})})
 
 
 def _boots(argv: tuple[str, ...]) -> bool:

@@ -38,8 +38,8 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
     """Return the shell command that executes the server, with its environment and configuration files."""
     first, data, conf = site.nodes[0], site.data(node), site.conf(node)
     if site.listen(node) != site.address(node):
-        seen = "RabbitMQ's nodes need a network of their own each, which this machine does not give them"
-        raise UsageError(seen, "nothing was started", "--cluster docker")
+        message = "RabbitMQ's nodes need a network of their own each, which this machine does not give them"
+        raise UsageError(message, "nothing was started", "--cluster docker")
     settings = {
         "listeners.tcp.1": f"{site.listen(node)}:{PORT}",
         "loopback_users": "none",
@@ -78,8 +78,8 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
         "enabled_plugins": "[].\n",
         "definitions.json": json.dumps(_definitions(options, node.name == first.name)),
     }
-    joins = "" if node.name == first.name else site.address(first)
-    return Service(["/bin/bash", "-c", START, "rabbitmq", data, joins, str(PORT)], env=env, files=files)
+    seed_address = "" if node.name == first.name else site.address(first)
+    return Service(["/bin/bash", "-c", START, "rabbitmq", data, seed_address, str(PORT)], env=env, files=files)
 
 
 def _name(node: Node, site: Site) -> str:
@@ -92,13 +92,13 @@ def _definitions(options: Mapping[str, Any], first: bool) -> dict[str, Any]:
     The first node also declares an exchange, which the others have only if they have joined its cluster.
     """
     exchange = {"name": JOINED, "vhost": "/", "type": "direct", "durable": True, "auto_delete": False, "internal": False, "arguments": {}}
-    everything = {"user": "guest", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}
+    permissions = {"user": "guest", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}
     mirroring = {"ha-mode": "all", "ha-sync-mode": "automatic"}
     policy = {"vhost": "/", "name": "mirrored", "pattern": f"^{OURS}", "apply-to": "queues", "priority": 0, "definition": mirroring}
     return {
         "users": [{"name": "guest", "password": "guest", "tags": "administrator"}],
         "vhosts": [{"name": "/"}],
-        "permissions": [everything],
+        "permissions": [permissions],
         "exchanges": [exchange] if first else [],
         "policies": [policy] if options["queue"] == "mirrored" else [],
     }

@@ -30,36 +30,36 @@ class Reader:
     """A consumer of one stream, with its own connection, that starts at `offset`."""
 
     def __init__(self, access: Access, offset: int = 0) -> None:
-        self.wire, self.offset = wire_to(access), offset
-        self._came: asyncio.Queue[Message] = asyncio.Queue()
+        self.connection, self.offset = wire_to(access), offset
+        self._inbox: asyncio.Queue[Message] = asyncio.Queue()
         self._stream = ""
 
-    async def begin(self, stream: str) -> None:
+    async def start(self, stream: str) -> None:
         """Start consuming the stream, unless already started."""
         if not self._stream:
-            await self.wire.open()
-            await self.wire.consume(stream, self._came.put_nowait, self.offset)
+            await self.connection.open()
+            await self.connection.consume(stream, self._inbox.put_nowait, self.offset)
             self._stream = stream
 
     async def read(self, least: float) -> list[list[Any]]:
         """Return [offset, value] for the messages that have arrived. Wait for `least` of them, or for all that are confirmed by now."""
-        mark, found = MARK + uuid.uuid4().hex.encode(), list[list[Any]]()
+        marker, found = MARK + uuid.uuid4().hex.encode(), list[list[Any]]()
         if least:
-            await self.wire.publish(self._stream, mark)
-        async with asyncio.timeout(self.wire.timeout_s):
-            while len(found) < least or not self._came.empty():
-                message = await self._came.get()
-                if message.body == mark:
+            await self.connection.publish(self._stream, marker)
+        async with asyncio.timeout(self.connection.timeout_s):
+            while len(found) < least or not self._inbox.empty():
+                message = await self._inbox.get()
+                if message.body == marker:
                     least = 0
                 elif not message.body.startswith(MARK):
                     found.append([message.offset, json.loads(message.body)])
                 if message.tag % ACK_EVERY == 0:
-                    await self.wire.ack(message.tag, and_before=True)
+                    await self.connection.ack(message.tag, and_before=True)
         return found
 
     async def aclose(self) -> None:
         """Close the connection."""
-        await self.wire.close()
+        await self.connection.close()
 
 
 class StreamClient(Publisher):
@@ -99,7 +99,7 @@ class StreamClient(Publisher):
             raise Definite("not asked: this connection has no topics yet")
         try:
             for topic, reader in self._readers.items():
-                await reader.begin((await self._to(topic))[1])
+                await reader.start((await self._prepare_queue(topic))[1])
             return await self._read(0) or await self._read(1)
         except Definite as error:  # other readers have moved on, so this client must not poll again
             raise Indefinite(str(error)) from error
@@ -114,7 +114,7 @@ class StreamClient(Publisher):
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
         """Return all elements in this node's replica."""
-        _, stream = await self._to(name)
+        _, stream = await self._prepare_queue(name)
         async with contextlib.aclosing(Reader(self.access)) as reader:
-            await reader.begin(stream)
+            await reader.start(stream)
             return [value for _, value in await reader.read(math.inf)]

@@ -36,24 +36,26 @@ Asked = list[dict[str, Any]]
 async def survey(site: Site, options: Mapping[str, Any], failover_s: float) -> Survey:
     """Query all nodes. Raise UsageError for a refused login or several clusters, and SetupError if a node does not answer."""
     nodes = serving_nodes(site)
-    said = dict(zip([node.name for node in nodes], await asyncio.gather(*(_server(node, site, options) for node in nodes)), strict=True))
-    versions = {name: each["version"] for name, each in said.items()}
+    properties = dict(
+        zip([node.name for node in nodes], await asyncio.gather(*(_server(node, site, options) for node in nodes)), strict=True)
+    )
+    versions = {name: each["version"] for name, each in properties.items()}
     clusters, queues = await _managed(nodes, site, options, NODES), await _managed(nodes, site, options, QUEUES)
     if len({frozenset(each["name"] for each in members) for members in clusters}) > 1:
-        seen = f"{display_names(nodes)} are clusters of their own, which know nothing of each other"
-        raise UsageError(seen, "nothing was touched", "test one: --service")
+        message = f"{display_names(nodes)} are clusters of their own, which know nothing of each other"
+        raise UsageError(message, "nothing was touched", "test one: --service")
     if not clusters or not queues:
-        holds = "queues that only its management plugin could count, which does not answer or refuses this user"
-        return Survey(versions=versions, holds=holds, losing=dict.fromkeys((*CUTS, *ENDS), "nobody knows what is in its queues"))
-    members, theirs = clusters[0], [queue for queue in queues[0] if not queue["name"].startswith(OURS)]
+        existing_data = "queues that only its management plugin could count, which does not answer or refuses this user"
+        return Survey(versions=versions, holds=existing_data, losing=dict.fromkeys((*CUTS, *ENDS), "nobody knows what is in its queues"))
+    members, user_queues = clusters[0], [queue for queue in queues[0] if not queue["name"].startswith(OURS)]
     tick_s = min(float(each.get("net_ticktime") or 0) for each in members)
-    losing = _losing(theirs, tick_s < LONGEST * failover_s and len(members) > 1, tick_s)
+    destructive = _losing(user_queues, tick_s < LONGEST * failover_s and len(members) > 1, tick_s)
     found = Survey(
         versions=versions,
-        holds=_holds(theirs),
-        losing=losing,
-        trouble=_trouble(members, theirs),
-        faults=tuple(kind for kind in ("partition", "pause", "kill") if kind not in losing),
+        holds=_holds(user_queues),
+        losing=destructive,
+        trouble=_trouble(members, user_queues),
+        faults=tuple(kind for kind in ("partition", "pause", "kill") if kind not in destructive),
     )
     policies = [next(iter(await _managed(nodes[:1], site, options, path)), []) for path in POLICIES]
     return add_limits(found, members, policies, options)
@@ -61,27 +63,27 @@ async def survey(site: Site, options: Mapping[str, Any], failover_s: float) -> S
 
 async def _server(node: Node, site: Site, options: Mapping[str, Any]) -> Mapping[str, str]:
     """Check that the user may log in and declare queues, and return the server's properties."""
-    called = display_name(node)
+    node_name = display_name(node)
     try:
-        async with wire(Access(node, site, options, stretch(ASK_S))) as asked:
-            if not await asked.may_declare(f"{OURS}check"):
-                way_out = "export RABBITMQ_PASSWORD=…; add -o user=NAME -o password=env:RABBITMQ_PASSWORD of somebody who may"
-                raise AccessError(f"{called} lets this user make no queue", "nothing was touched", way_out)
-            return asked.server
+        async with wire(Access(node, site, options, stretch(ASK_S))) as connection:
+            if not await connection.may_declare(f"{OURS}check"):
+                hint = "export RABBITMQ_PASSWORD=…; add -o user=NAME -o password=env:RABBITMQ_PASSWORD of somebody who may"
+                raise AccessError(f"{node_name} lets this user make no queue", "nothing was touched", hint)
+            return connection.server
     except (Definite, Indefinite) as error:
         text = str(error).removeprefix("not sent: ")
         if "ACCESS_REFUSED" in text:
-            way_out = "export RABBITMQ_PASSWORD=…; add -o user=NAME -o password=env:RABBITMQ_PASSWORD"
-            raise AccessError(f"{called} refuses the login: {text}", "nothing was touched", way_out) from error
+            hint = "export RABBITMQ_PASSWORD=…; add -o user=NAME -o password=env:RABBITMQ_PASSWORD"
+            raise AccessError(f"{node_name} refuses the login: {text}", "nothing was touched", hint) from error
         if "virtual host" in text:
-            raise AccessError(f"{called}: {text}", "nothing was touched", "add -o vhost=NAME") from error
+            raise AccessError(f"{node_name}: {text}", "nothing was touched", "add -o vhost=NAME") from error
         raise await explain_silence(Access(node, site, options, stretch(ASK_S)), node.port("client", PORT), error) from error
 
 
 async def _managed(nodes: Sequence[Node], site: Site, options: Mapping[str, Any], path: str) -> list[Asked]:
     """Request a path from every node that has the management plugin, and return the successful responses."""
-    asked = [site.endpoint(node, port) for node in nodes if (port := node.port("management", 0))]
-    answers = await asyncio.gather(*(asyncio.to_thread(_get, address, options, path) for address in asked))
+    addresses = [site.endpoint(node, port) for node in nodes if (port := node.port("management", 0))]
+    answers = await asyncio.gather(*(asyncio.to_thread(_get, address, options, path) for address in addresses))
     return [answer for answer in answers if answer is not None]
 
 
@@ -102,19 +104,19 @@ def _get(address: tuple[str, int], options: Mapping[str, Any], path: str) -> Ask
 
 def _holds(queues: Asked) -> str:
     messages = sum(queue.get("messages", 0) for queue in queues)
-    named = f"{len(queues)} queue{'s' * (len(queues) > 1)}"
-    return f"{named} with {messages} message{'s' * (messages != 1)}" if queues else ""
+    queue_count = f"{len(queues)} queue{'s' * (len(queues) > 1)}"
+    return f"{queue_count} with {messages} message{'s' * (messages != 1)}" if queues else ""
 
 
-def _losing(queues: Asked, apart: bool, tick_s: float) -> dict[str, str]:
+def _losing(queues: Asked, splits: bool, tick_s: float) -> dict[str, str]:
     """Return kind of fault -> the damage that it could do. `splits`: a fault lasts long enough for nodes to consider each other down."""
     found: dict[str, str] = {}
-    if apart:
-        words = (
+    if splits:
+        reason = (
             f"nodes that do not hear of each other for {tick_s:g} s go separate ways; by cluster_partition_handling one side then forgets "
             "what it had, or all stay apart until they are restarted"
         )
-        found = dict.fromkeys(CUTS, words)
+        found = dict.fromkeys(CUTS, reason)
     if any(not queue["durable"] for queue in queues):
         found |= dict.fromkeys(ENDS, "some of its queues are not durable: they are gone when their node restarts")
     if any(queue.get("messages", 0) > queue.get("messages_persistent", 0) for queue in queues if queue["type"] not in RAFT):
@@ -126,8 +128,8 @@ def _trouble(members: Asked, queues: Asked) -> str:
     """Return why the system is already broken, or "" if it is healthy."""
     if down := [each["name"] for each in members if not each.get("running")]:
         return f"{', '.join(down)} is down"
-    if apart := [each["name"] for each in members if each.get("partitions")]:
-        return f"{', '.join(apart)} is cut off from other nodes since a partition, and has to be restarted"
+    if partitioned := [each["name"] for each in members if each.get("partitions")]:
+        return f"{', '.join(partitioned)} is cut off from other nodes since a partition, and has to be restarted"
     if down := [queue["name"] for queue in queues if queue.get("state") in ("down", "crashed")]:
         return f"the queue {down[0]} is down"
     return ""

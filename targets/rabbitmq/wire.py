@@ -58,7 +58,7 @@ class Wire:
     def __init__(self, address: tuple[str, int], options: Mapping[str, Any], timeout_s: float) -> None:
         self.address, self.options, self.timeout_s = address, options, timeout_s
         self.server: Mapping[str, str] = {}  # the server's properties: version, cluster_name, ...
-        self._road = _Road(build_context(options))
+        self._transport = _Road(build_context(options))
         self._connection: Any = None
         self._channel: Any = None
 
@@ -81,23 +81,23 @@ class Wire:
         )
         try:
             async with asyncio.timeout(self.timeout_s):
-                self._connection = library_.Connection(url, transport_factory=self._road)
+                self._connection = library_.Connection(url, transport_factory=self._transport)
                 await self._connection.connect()
                 self._channel = await self._connection.channel(publisher_confirms=True)
         except TimeoutError as error:
-            self.drop()
+            self.abort()
             raise Definite(f"not sent: no connection within {self.timeout_s:g} s") from error
         except Exception as error:  # the library lets its dependencies' exceptions through
-            self.drop()
-            refused = f"no virtual host {options.get('vhost') or '/'} for this user" if "Connection.OpenOk" in said(error) else said(error)
-            raise Definite(f"not sent: {refused}") from error
+            self.abort()
+            reason = f"no virtual host {options.get('vhost') or '/'} for this user" if "Connection.OpenOk" in said(error) else said(error)
+            raise Definite(f"not sent: {reason}") from error
         self.server = {name: _text(value) for name, value in self._connection.server_properties.items()}
         return self
 
     async def declare(self, queue: str, kind: str) -> None:
         """Declare a durable queue of this type."""
-        again = {"x-delivery-limit": MANY_TIMES} if kind == "quorum" else {}
-        await self._call(lambda channel: channel.queue_declare(queue, durable=True, arguments={"x-queue-type": kind, **again}))
+        extra_arguments = {"x-delivery-limit": MANY_TIMES} if kind == "quorum" else {}
+        await self._call(lambda channel: channel.queue_declare(queue, durable=True, arguments={"x-queue-type": kind, **extra_arguments}))
 
     async def may_declare(self, queue: str) -> bool:
         """Return whether this user may declare such a queue. None is created: permissions are checked before the invalid argument."""
@@ -111,7 +111,7 @@ class Wire:
         """Return the number of ready messages in a queue; also 0 if the server cannot tell now."""
         return int((await self._call(lambda channel: channel.queue_declare(queue, passive=True))).message_count)
 
-    async def there(self, name: str, exchange: bool = False) -> bool:
+    async def exists(self, name: str, exchange: bool = False) -> bool:
         """Return whether the queue is available, or the exchange exists."""
         try:
             if exchange:
@@ -137,7 +137,7 @@ class Wire:
         """Return the next message, or None if the queue is empty. It is redelivered if this channel closes before its `ack`."""
         return _message(await self._call(lambda channel: channel.basic_get(queue)))
 
-    async def take(self, queue: str) -> Message | None:
+    async def get_auto_ack(self, queue: str) -> Message | None:
         """Remove and return the next message, or None. Any error after sending is Indefinite: a removed message may be lost in transit."""
         if self.broken:
             raise Definite("not sent: the connection had ended")
@@ -149,14 +149,14 @@ class Wire:
     async def consume(self, queue: str, came: Callable[[Message], None], offset: int | None = None) -> None:
         """Pass all messages to the callback `came`, for a stream from `offset` on, with up to MAX_PREFETCH unacknowledged."""
 
-        def pass_on(message: Any) -> None:
+        def deliver(message: Any) -> None:
             came(Message(message.body, message.delivery.delivery_tag, (message.header.properties.headers or {}).get(OFFSET)))
 
-        async def begin(channel: Any) -> None:
+        async def start_consuming(channel: Any) -> None:
             await channel.basic_qos(prefetch_count=MOST)
-            await channel.basic_consume(queue, pass_on, arguments=None if offset is None else {OFFSET: offset or "first"})
+            await channel.basic_consume(queue, deliver, arguments=None if offset is None else {OFFSET: offset or "first"})
 
-        await self._call(begin)
+        await self._call(start_consuming)
 
     async def ack(self, tag: int, and_before: bool = False) -> None:
         """Acknowledge a message, or all up to it. AMQP has no reply to that, so the reply to a following request serves as confirmation."""
@@ -177,24 +177,24 @@ class Wire:
             async with asyncio.timeout(self.timeout_s):
                 return await call(self._channel)
         except TimeoutError as error:
-            self.drop()
+            self.abort()
             raise Indefinite(f"no answer within {self.timeout_s:g} s") from error
         except asyncio.CancelledError:
-            self.drop()
+            self.abort()
             raise
         except Exception as error:  # the library re-raises whatever stopped its reader task
             if type(error).__name__ != "PublishError":
-                self.drop()
+                self.abort()
             raise told(error) from error
 
-    def drop(self) -> None:
+    def abort(self) -> None:
         """Abort the connection. A graceful close would wait for a node that may be paused."""
         self._channel = None
-        self._road.end()
+        self._transport.abort()
 
     async def close(self) -> None:
         """Abort the connection, and stop the library's tasks."""
-        self.drop()
+        self.abort()
         if self._connection is not None:
             with contextlib.suppress(Exception):
                 await self._connection.close()
@@ -212,13 +212,13 @@ class _Road:
         reader, self._writer = await asyncio.open_connection(url.host, url.port, ssl=self._context)
         return reader, self._writer
 
-    def end(self) -> None:
+    def abort(self) -> None:
         if self._writer is not None:
             self._writer.transport.abort()
 
 
-def _message(got: Any) -> Message | None:
-    return Message(got.body, got.delivery.delivery_tag) if type(got.delivery).__name__ == "GetOk" else None
+def _message(response: Any) -> Message | None:
+    return Message(response.body, response.delivery.delivery_tag) if type(response.delivery).__name__ == "GetOk" else None
 
 
 def _text(value: Any) -> str:

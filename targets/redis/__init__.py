@@ -119,16 +119,16 @@ class Redis(Database):
 
     async def check_ready(self, access: Access) -> str | None:
         """Return None if the node's server and Sentinel have taken up their roles, else the reason."""
-        if access.node in places.sentinels(access.site, self.opt) and (lacks := await self._sentinel_lacks(access)):
-            return lacks
+        if access.node in places.sentinels(access.site, self.opt) and (problem := await self._check_sentinel(access)):
+            return problem
         if access.node not in serving_nodes(access.site):
             return None
-        if self.opt["topology"] == "cluster" and (lacks := await self._cluster_lacks(access)):
-            return lacks
-        said = await places.ask(access, "ROLE")
-        return None if said[0] == "master" or said[3] == "connected" else f"a replica whose link is {said[3]}"
+        if self.opt["topology"] == "cluster" and (problem := await self._check_cluster(access)):
+            return problem
+        reply = await places.ask(access, "ROLE")
+        return None if reply[0] == "master" or reply[3] == "connected" else f"a replica whose link is {reply[3]}"
 
-    async def _sentinel_lacks(self, access: Access) -> str:
+    async def _check_sentinel(self, access: Access) -> str:
         """Return "" if the Sentinel knows all other Sentinels and replicas, else the reason. It can only promote known replicas."""
         watched = await places.monitored(access.site, self.opt, access.node)
         if watched is None:
@@ -139,37 +139,43 @@ class Redis(Database):
             return f"its Sentinel knows {watched['num-slaves']} replicas and {watched['num-other-sentinels']} other Sentinels"
         return ""
 
-    async def _cluster_lacks(self, access: Access) -> str:
+    async def _check_cluster(self, access: Access) -> str:
         """Return "" if the node knows all other nodes and every slot has a primary, else the reason."""
-        said = places.fields(await places.ask(access, "CLUSTER", "INFO"))
-        if said["cluster_state"] != "ok":
-            return f"the cluster's state is {said['cluster_state']}"
+        reply = places.fields(await places.ask(access, "CLUSTER", "INFO"))
+        if reply["cluster_state"] != "ok":
+            return f"the cluster's state is {reply['cluster_state']}"
         return (
-            "" if int(said["cluster_known_nodes"]) >= len(serving_nodes(access.site)) else f"it knows {said['cluster_known_nodes']} nodes"
+            "" if int(reply["cluster_known_nodes"]) >= len(serving_nodes(access.site)) else f"it knows {reply['cluster_known_nodes']} nodes"
         )
 
     async def in_sync(self, access: Access) -> str | None:
         """Return None if the node has all of its primary's data, else the reason."""
-        leading = await places.believers(access.site, self.opt)
+        primaries = await places.believers(access.site, self.opt)
         clustered = self.opt["topology"] == "cluster"
-        if len(leading) != 1 and self.opt["topology"] != "single" and not clustered:
-            return f"{len(leading)} nodes say that they are the primary"
-        if access.node in leading:
+        if len(primaries) != 1 and self.opt["topology"] != "single" and not clustered:
+            return f"{len(primaries)} nodes say that they are the primary"
+        if access.node in primaries:
             return None
         if clustered:
-            leading = [master_of(await places.info(access, "replication"), access)]
+            primaries = [master_of(await places.info(access, "replication"), access)]
         # Read the primary's offset first, because the node's own offset only grows.
-        its = await places.info(access._replace(node=leading[0]), "replication")
-        own = await places.info(access, "replication")
-        if own["role"] == "master" or own["master_link_status"] != "up" or own["master_replid"] != its["master_replid"]:
-            return "its full resync is under way" if own.get("master_sync_in_progress") == "1" else "it does not follow the primary yet"
-        behind = int(its["master_repl_offset"]) - int(own["slave_repl_offset"])
+        primary_info = await places.info(access._replace(node=primaries[0]), "replication")
+        own_info = await places.info(access, "replication")
+        if (
+            own_info["role"] == "master"
+            or own_info["master_link_status"] != "up"
+            or own_info["master_replid"] != primary_info["master_replid"]
+        ):
+            return (
+                "its full resync is under way" if own_info.get("master_sync_in_progress") == "1" else "it does not follow the primary yet"
+            )
+        behind = int(primary_info["master_repl_offset"]) - int(own_info["slave_repl_offset"])
         return f"{behind} bytes behind the primary" if behind > 0 else None
 
     async def version(self, access: Access) -> str:
         """Return the version from INFO."""
-        said = await places.info(access, "server")
-        return said.get("valkey_version") or said["redis_version"]
+        reply = await places.info(access, "server")
+        return reply.get("valkey_version") or reply["redis_version"]
 
     async def remove_run(self, access: Access, prefix: str) -> int:
         """Delete the run's keys on one primary, and return how many there were."""

@@ -52,58 +52,58 @@ class RedisClient(Objects):
     def __init__(self, access: Access) -> None:
         super().__init__()
         self.access = access
-        self._wires: dict[str, Wire] = {}  # keyed by "own" and "primary"
+        self._connections: dict[str, Wire] = {}  # keyed by "own" and "primary"
         self._guards: dict[str, EvictionGuard] = {}  # one for each connection that has written
 
     async def open(self) -> None:
         """Connect to the node that will serve reads. Outside a run (`splitbrain diff`) that is the own node, even without a primary."""
-        await self._to("primary" if self.access.options["reads"] == "primary" and self.access.site.run_id else "own")
-        if "primary" in self._wires:
+        await self._get_connection("primary" if self.access.options["reads"] == "primary" and self.access.site.run_id else "own")
+        if "primary" in self._connections:
             with contextlib.suppress(Definite):  # the first write reports it
                 await self._guard_memory("primary")
 
     async def close(self) -> None:
         """Close all connections."""
-        for wire in self._wires.values():
-            await wire.close()
+        for connection in self._connections.values():
+            await connection.close()
 
-    async def _to(self, whom: str) -> Wire:
+    async def _get_connection(self, whom: str) -> Wire:
         """Return the "own" or the "primary" connection, opening it if necessary."""
-        if whom not in self._wires:
+        if whom not in self._connections:
             access = self.access if whom == "own" else self.access._replace(node=await primary(self.access))
-            wire = await Wire(access.endpoint(access.node.port("client", PORT)), access.options, access.timeout_s).open()
-            if whom == "primary" and (role := await _role(wire)) != "master":  # a partitioned Sentinel may name a former primary
-                await wire.close()
+            connection = await Wire(access.endpoint(access.node.port("client", PORT)), access.options, access.timeout_s).open()
+            if whom == "primary" and (role := await _role(connection)) != "master":  # a partitioned Sentinel may name a former primary
+                await connection.close()
                 raise Definite(f"not sent: {access.node.name} was named as the primary, but answers: {role}")
-            self._wires[whom] = wire
-        return self._wires[whom]
+            self._connections[whom] = connection
+        return self._connections[whom]
 
     async def _ask(self, whom: str, *words: Any) -> Any:
-        wire = await self._to(whom)
+        connection = await self._get_connection(whom)
         try:
-            return await wire.ask(*words)
+            return await connection.ask(*words)
         except (Definite, Indefinite):  # the primary may have changed: the next operation asks again
-            await self._drop(whom)
+            await self._disconnect(whom)
             raise
 
-    async def _drop(self, whom: str) -> None:
+    async def _disconnect(self, whom: str) -> None:
         self._guards.pop(whom, None)
-        if whom in self._wires:
-            await self._wires.pop(whom).close()
+        if whom in self._connections:
+            await self._connections.pop(whom).close()
 
     async def _guard_memory(self, whom: str) -> None:
         """Raise Definite if a write on this connection could evict keys, unless the user accepts that."""
         if self.access.options.get("evict"):
             return
         if whom not in self._guards:
-            self._guards[whom] = EvictionGuard(await self._to(whom))
+            self._guards[whom] = EvictionGuard(await self._get_connection(whom))
         try:
             await self._guards[whom].check()
         except Indefinite as error:
-            await self._drop(whom)
+            await self._disconnect(whom)
             raise Definite(f"not sent: {error}") from error
 
-    async def _writer(self, words: Sequence[Any]) -> str:
+    async def _route_write(self, words: Sequence[Any]) -> str:
         """Return the name of the connection for a write command."""
         return "primary"
 
@@ -118,19 +118,19 @@ class RedisClient(Objects):
     async def ask_write(self, command: str, *words: Any) -> Any:
         """Execute a write command, and wait for as many replicas as the option `wait` says."""
         if command not in FREEING:
-            await self._guard_memory(await self._writer((command, *words)))
+            await self._guard_memory(await self._route_write((command, *words)))
         answer = await self._ask("primary", command, *words)
-        await self._replicated()
+        await self._wait_for_replicas()
         return answer
 
-    async def _replicated(self) -> None:
+    async def _wait_for_replicas(self) -> None:
         if wanted := self.access.options["wait"]:
             try:
-                have = await self._ask("primary", "WAIT", wanted, round(500 * self.access.timeout_s))
+                acknowledged = await self._ask("primary", "WAIT", wanted, round(500 * self.access.timeout_s))
             except Definite as error:  # only the WAIT was refused, not the write before it
                 raise Indefinite(str(error)) from error
-            if int(have) < wanted:
-                raise Indefinite(f"{have} of {wanted} replicas have it")
+            if int(acknowledged) < wanted:
+                raise Indefinite(f"{acknowledged} of {wanted} replicas have it")
 
     async def read(self, key: str, ext: Ext = None) -> Any:
         """Return a register's value, or None if it was never written."""
@@ -152,13 +152,13 @@ class RedisClient(Objects):
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
         """Return all elements of a set."""
-        found = await self._scanned(OURS + name) if await self.ask_read("SCARD", name) > LARGE else None
+        found = await self._scan_set(OURS + name) if await self.ask_read("SCARD", name) > LARGE else None
         found = found or await self.ask_read("SMEMBERS", name)
         return list(msgspec.json.decode(f"[{','.join(found)}]"))  # one decode for what may be millions of elements
 
-    async def _scanned(self, key: str) -> set[str] | None:
+    async def _scan_set(self, key: str) -> set[str] | None:
         """Read a set's members page by page. Return None if it changed meanwhile, since the pages are then not a snapshot."""
-        whom, found, cursor = await self._reader(key), set[str](), ""
+        whom, found, cursor = await self._route_read(key), set[str](), ""
         await self._ask(whom, "WATCH", key)
         while cursor != "0":
             cursor, page = await self._ask(whom, "SSCAN", key, cursor or "0", "COUNT", 10 * PAGE)
@@ -167,7 +167,7 @@ class RedisClient(Objects):
         await self._ask(whom, "MULTI")
         return None if await self._ask(whom, "EXEC") is None else found
 
-    async def _reader(self, key: str) -> str:
+    async def _route_read(self, key: str) -> str:
         """Return the name of the connection on which a key is read."""
         return "primary" if self.access.options["reads"] == "primary" else "own"
 
@@ -182,7 +182,7 @@ class RedisClient(Objects):
 
     async def drain(self, name: str, ext: Ext = None) -> list[Any]:
         """Remove and return all remaining values atomically. One by one, an error would lose the values already taken."""
-        found, _ = await self._at_once([("LRANGE", OURS + name, 0, -1), ("DEL", OURS + name)], True)
+        found, _ = await self._multi_exec([("LRANGE", OURS + name, 0, -1), ("DEL", OURS + name)], True)
         return [json.loads(each) for each in found]
 
     async def increase(self, name: str, amount: int, ext: Ext = None) -> None:
@@ -200,7 +200,7 @@ class RedisClient(Objects):
     async def txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> list[list[Any]]:
         """Run list appends and reads in one MULTI/EXEC."""
         commands = [("LRANGE", OURS + key, 0, -1) if f == "r" else ("RPUSH", OURS + key, json.dumps(value)) for f, key, value in micro_ops]
-        answers = await self._at_once(commands, any(f != "r" for f, _, _ in micro_ops))
+        answers = await self._multi_exec(commands, any(f != "r" for f, _, _ in micro_ops))
         return [
             [f, key, [json.loads(each) for each in answer] if f == "r" else value]
             for (f, key, value), answer in zip(micro_ops, answers, strict=True)
@@ -209,7 +209,7 @@ class RedisClient(Objects):
     async def rw_txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> list[list[Any]]:
         """Run register writes and reads in one MULTI/EXEC."""
         commands = [("GET", OURS + key) if f == "r" else ("SET", OURS + key, json.dumps(value)) for f, key, value in micro_ops]
-        answers = await self._at_once(commands, any(f != "r" for f, _, _ in micro_ops))
+        answers = await self._multi_exec(commands, any(f != "r" for f, _, _ in micro_ops))
         return [
             [f, key, (None if answer is None else json.loads(answer)) if f == "r" else value]
             for (f, key, value), answer in zip(micro_ops, answers, strict=True)
@@ -217,29 +217,29 @@ class RedisClient(Objects):
 
     async def transaction(self, body: Callable[[OpenTransaction], Answer[Any]], ext: Ext = None) -> Any:
         """Run an interactive transaction optimistically: every key read is watched, and if one changes, nothing is written."""
-        opened = _Watched(self)
+        transaction = _Watched(self)
         try:
-            made = body(opened)
-            answer = await made if inspect.isawaitable(made) else made
+            result = body(transaction)
+            answer = await result if inspect.isawaitable(result) else result
         except Indefinite as error:  # nothing was written yet
             raise Definite(str(error)) from error
         except BaseException:
-            await self._drop("primary")  # which discards its watched keys
+            await self._disconnect("primary")  # which discards its watched keys
             raise
-        if opened.writes:
-            await self._at_once([("SET", OURS + key, json.dumps(value)) for key, value in opened.writes.items()], True)
-        elif opened.read:
-            await self._at_once([("PING",)], False, "primary")  # fails if a key has changed, because then the reads are not a snapshot
+        if transaction.writes:
+            await self._multi_exec([("SET", OURS + key, json.dumps(value)) for key, value in transaction.writes.items()], True)
+        elif transaction.read_keys:
+            await self._multi_exec([("PING",)], False, "primary")  # fails if a key has changed, because then the reads are not a snapshot
         return answer
 
-    async def _at_once(self, commands: Sequence[tuple[Any, ...]], writes: bool, whom: str = "") -> list[Any]:
+    async def _multi_exec(self, commands: Sequence[tuple[Any, ...]], writes: bool, whom: str = "") -> list[Any]:
         """Execute commands between MULTI and EXEC, and return their replies."""
         whom = whom or ("primary" if writes or self.access.options["reads"] == "primary" else "own")
         if writes and not FREEING.issuperset(command[0] for command in commands):
             try:
                 await self._guard_memory(whom)
             except Definite:
-                await self._drop(whom)  # which discards its watched keys
+                await self._disconnect(whom)  # which discards its watched keys
                 raise
         try:
             await self._ask(whom, "MULTI")
@@ -253,26 +253,26 @@ class RedisClient(Objects):
         if refused := next((each for each in answers if isinstance(each, Exception)), None):
             raise Indefinite(str(refused))  # the others were executed
         if writes:
-            await self._replicated()
+            await self._wait_for_replicas()
         return list(answers)
 
     async def dump(self, prefix: str = "", ext: Ext = None) -> dict[str, Any]:
         """Return this node's local data: the runs' keys without their prefix or, outside a run (`splitbrain diff`), all keys."""
-        ours = OURS if self.access.site.run_id else ""
+        key_prefix = OURS if self.access.site.run_id else ""
         found: dict[str, Any] = {}
         cursor = "0"
         while True:
-            cursor, keys = await self._ask("own", "SCAN", cursor, "MATCH", beginning_with(ours + prefix), "COUNT", PAGE)
+            cursor, keys = await self._ask("own", "SCAN", cursor, "MATCH", beginning_with(key_prefix + prefix), "COUNT", PAGE)
             for key in keys:
                 kind = await self._ask("own", "TYPE", key)
                 if kind not in (*READS, "none"):  # none: it has expired
                     raise Definite(f"{key} is of the type {kind}, which cannot be compared")
                 if kind in READS:
-                    found[key.removeprefix(ours)] = await self._whole(key, kind)
+                    found[key.removeprefix(key_prefix)] = await self._read_whole_key(key, kind)
             if str(cursor) == "0":
                 return found
 
-    async def _whole(self, key: str, kind: str) -> Any:
+    async def _read_whole_key(self, key: str, kind: str) -> Any:
         command, *words = READS[kind]
         value = await self._ask("own", command, key, *words)
         if kind in ("zset", "hash"):
@@ -292,7 +292,7 @@ class _Watched:
 
     def __init__(self, client: RedisClient) -> None:
         self._client = client
-        self.read: set[str] = set()
+        self.read_keys: set[str] = set()
         self.writes: dict[str, Any] = {}
 
     async def get(self, key: str) -> Any:
@@ -300,7 +300,7 @@ class _Watched:
         if key in self.writes:
             return self.writes[key]
         await self._client.ask_primary("WATCH", OURS + key)
-        self.read.add(key)
+        self.read_keys.add(key)
         text = await self._client.ask_primary("GET", OURS + key)
         return None if text is None else json.loads(text)
 

@@ -66,7 +66,7 @@ class EvictionGuard:
     """Monitors the memory of one connection's server. A server that never evicts is queried only once."""
 
     def __init__(self, connection: Wire) -> None:
-        self._wire = connection
+        self._connection = connection
         self._memory: Memory | None = None
         self._checked_at, self._writes = 0.0, 0
 
@@ -82,6 +82,6 @@ class EvictionGuard:
 
     async def _read_memory(self) -> Memory:
         try:
-            return Memory.from_info(fields(await self._wire.ask("INFO", "memory")))
+            return Memory.from_info(fields(await self._connection.ask("INFO", "memory")))
         except Definite as error:  # Indefinite makes the client reconnect, as after a lost connection
             raise Indefinite(f"INFO, which says whether a write would evict keys, is refused: {error}") from error

@@ -30,8 +30,8 @@ def beginning_with(prefix: str) -> str:
 
 def sentinels(site: Site, options: Mapping[str, Any]) -> list[Node]:
     """Return the nodes that run a Sentinel."""
-    made = options["topology"] == "sentinel"
-    return [node for node in site.nodes if (made if node.instance is None else node.instance.role == "sentinel")]
+    runs_sentinel = options["topology"] == "sentinel"
+    return [node for node in site.nodes if (runs_sentinel if node.instance is None else node.instance.role == "sentinel")]
 
 
 def check_cluster(options: Mapping[str, Any]) -> None:
@@ -44,25 +44,25 @@ def check_cluster(options: Mapping[str, Any]) -> None:
 
 def wire(access: Access, sentinel: bool = False) -> AbstractAsyncContextManager[Wire]:
     """Return a context manager with an open connection to the node's server, or to its Sentinel."""
-    name, usual = ("sentinel", SENTINEL_PORT) if sentinel else ("client", PORT)
-    return opening(Wire(access.endpoint(access.node.port(name, usual)), access.options, access.timeout_s, sentinel))
+    name, default_port = ("sentinel", SENTINEL_PORT) if sentinel else ("client", PORT)
+    return opening(Wire(access.endpoint(access.node.port(name, default_port)), access.options, access.timeout_s, sentinel))
 
 
 async def ask(access: Access, *words: Any, sentinel: bool = False) -> Any:
     """Execute one command on a new connection, and return the reply."""
-    async with wire(access, sentinel) as asked:
-        return await asked.ask(*words)
+    async with wire(access, sentinel) as connection:
+        return await connection.ask(*words)
 
 
 async def ask_all(nodes: Sequence[Node], site: Site, options: Mapping[str, Any], *words: Any, sentinel: bool = False) -> dict[str, Any]:
     """Send a command to several nodes concurrently. Return node -> reply for those that answer."""
 
-    async def one(node: Node) -> Any:
+    async def ask_one(node: Node) -> Any:
         with contextlib.suppress(OSError, Definite, Indefinite):
             return await ask(Access(node, site, options, ASK_S), *words, sentinel=sentinel)
         return None
 
-    answers = await asyncio.gather(*(one(node) for node in nodes))
+    answers = await asyncio.gather(*(ask_one(node) for node in nodes))
     return {node.name: answer for node, answer in zip(nodes, answers, strict=True) if answer is not None}
 
 
@@ -78,14 +78,14 @@ def fields(text: Any) -> dict[str, str]:
 
 async def believers(site: Site, options: Mapping[str, Any]) -> list[Node]:
     """Return the nodes that claim to be primary."""
-    said = await ask_all(serving_nodes(site), site, options, "ROLE")
-    return [node for node in serving_nodes(site) if said.get(node.name, [""])[0] == "master"]
+    replies = await ask_all(serving_nodes(site), site, options, "ROLE")
+    return [node for node in serving_nodes(site) if replies.get(node.name, [""])[0] == "master"]
 
 
 async def monitored(site: Site, options: Mapping[str, Any], node: Node) -> dict[str, str] | None:
     """Return a Sentinel's fields about the primary that it monitors, or None if it does not answer or monitors none."""
-    said = (await ask_all([node], site, options, "SENTINEL", "MASTERS", sentinel=True)).get(node.name)
-    return dict(zip(said[0][::2], said[0][1::2], strict=False)) if said else None
+    replies = (await ask_all([node], site, options, "SENTINEL", "MASTERS", sentinel=True)).get(node.name)
+    return dict(zip(replies[0][::2], replies[0][1::2], strict=False)) if replies else None
 
 
 def names(node: Node, site: Site) -> tuple[str, ...]:
@@ -102,9 +102,9 @@ async def primary(access: Access) -> Node:
     for node in sorted(sentinels(site, options), key=lambda each: each.name != access.node.name):
         if (watched := await monitored(site, options, node)) is not None:
             host = watched["ip"]
-            named = [each for each in serving_nodes(site) if host in names(each, site)]
-            if len(named) == 1:
-                return named[0]
+            matches = [each for each in serving_nodes(site) if host in names(each, site)]
+            if len(matches) == 1:
+                return matches[0]
             break
     found = await believers(site, options)
     if len(found) != 1:

@@ -26,9 +26,9 @@ def recognise(container: Container) -> Instance | None:
     program = argv[0].rpartition("/")[2]
     words = [*argv, *container.words(), *container.split(container.env.get("REDIS_ARGS", ""))]
     is_sentinel = program.endswith("sentinel") or "[sentinel]" in argv or "--sentinel" in words
-    titled = next((found[1] for word in argv[1:2] if (found := TITLE.fullmatch(word))), "")
-    usual = (*container.ports, 26379 if is_sentinel else 6379)[0]
-    port = int(next(text for text in (titled, option_of(words, "--port"), str(usual)) if text.isdigit()))
+    title_port = next((found[1] for word in argv[1:2] if (found := TITLE.fullmatch(word))), "")
+    default_port = (*container.ports, 26379 if is_sentinel else 6379)[0]
+    port = int(next(text for text in (title_port, option_of(words, "--port"), str(default_port)) if text.isdigit()))
     if is_sentinel:
         options = {"sentinel_password": option_of(words, "--requirepass") or first_env(container.env, SENTINEL_PASSWORDS)}
         return Instance(PROGRAMS[program], "sentinel", serves=False, ports={"sentinel": port}, options=options)

@@ -30,16 +30,18 @@ Slots = Sequence[tuple[int, int, Node]]  # (first slot, last slot, the primary t
 async def slots_of(access: Access) -> Slots:
     """Return the slot map from the first node whose cluster state is ok, trying the client's own node first."""
     nodes = sorted(serving_nodes(access.site), key=lambda each: each.name != access.node.name)
-    why = ""
+    reason = ""
     for node in nodes:
-        asked = access._replace(node=node, timeout_s=min(ASK_S, access.timeout_s))
+        node_access = access._replace(node=node, timeout_s=min(ASK_S, access.timeout_s))
         try:
-            if (state := fields(await ask(asked, "CLUSTER", "INFO")).get("cluster_state")) == "ok":
-                return [(first, last, _named(owner[0], node, access)) for first, last, owner, *_ in await ask(asked, "CLUSTER", "SLOTS")]
-            why = f"{node.name} says that the cluster's state is {state}"
+            if (state := fields(await ask(node_access, "CLUSTER", "INFO")).get("cluster_state")) == "ok":
+                return [
+                    (first, last, _named(owner[0], node, access)) for first, last, owner, *_ in await ask(node_access, "CLUSTER", "SLOTS")
+                ]
+            reason = f"{node.name} says that the cluster's state is {state}"
         except (OSError, Definite, Indefinite) as error:
-            why = f"{node.name}: {error}"
-    raise Definite(f"not sent: no node knows who has which slot; {why}")
+            reason = f"{node.name}: {error}"
+    raise Definite(f"not sent: no node knows who has which slot; {reason}")
 
 
 def owner_of(slots: Slots, key: str) -> Node:
@@ -51,9 +53,9 @@ def owner_of(slots: Slots, key: str) -> Node:
     return found
 
 
-def _named(host: str | None, asked: Node, access: Access) -> Node:
+def _named(host: str | None, queried_node: Node, access: Access) -> Node:
     """Return the node with this host name or address. An empty host means the node that was queried."""
-    found = [node for node in serving_nodes(access.site) if host in names(node, access.site)] if host else [asked]
+    found = [node for node in serving_nodes(access.site) if host in names(node, access.site)] if host else [queried_node]
     if len(found) != 1:
         raise Definite(f"not sent: the cluster names {host}, which is none of the nodes")
     return found[0]
@@ -71,68 +73,68 @@ class ClusterClient(RedisClient):
     def __init__(self, access: Access) -> None:
         super().__init__(access)
         self._slots: Slots = ()
-        self._wrote_at = ""  # the node of the last command, where WAIT must go
+        self._last_node = ""  # the node of the last command, where WAIT must go
 
     async def open(self) -> None:
         """Read the slot map. Outside a run (`splitbrain diff`), connect to the client's own node instead."""
         if self.access.site.run_id:
             self._slots = await slots_of(self.access)
         else:
-            await self._to("own")
+            await self._get_connection("own")
 
-    async def _to(self, whom: str) -> Wire:
+    async def _get_connection(self, whom: str) -> Wire:
         """Return the connection for `whom`, which is "own" or a node's name, opening it if necessary."""
-        if whom not in self._wires:
+        if whom not in self._connections:
             node = self.access.node if whom == "own" else next(node for node in serving_nodes(self.access.site) if node.name == whom)
             access = self.access._replace(node=node)
-            wire = await Wire(access.endpoint(node.port("client", PORT)), access.options, access.timeout_s).open()
+            connection = await Wire(access.endpoint(node.port("client", PORT)), access.options, access.timeout_s).open()
             if whom == "own":
-                await wire.ask("READONLY")  # else a replica serves no key
-            self._wires[whom] = wire
-        return self._wires[whom]
+                await connection.ask("READONLY")  # else a replica serves no key
+            self._connections[whom] = connection
+        return self._connections[whom]
 
-    async def _owner(self, key: str) -> str:
+    async def _find_owner(self, key: str) -> str:
         self._slots = self._slots or await slots_of(self.access)
         return owner_of(self._slots, key).name
 
-    async def _reader(self, key: str) -> str:
-        return await self._owner(key) if self.access.options["reads"] == "primary" else "own"
+    async def _route_read(self, key: str) -> str:
+        return await self._find_owner(key) if self.access.options["reads"] == "primary" else "own"
 
-    async def _writer(self, words: Sequence[Any]) -> str:
-        return await self._owner(words[3] if words[0] == "EVAL" else words[1])
+    async def _route_write(self, words: Sequence[Any]) -> str:
+        return await self._find_owner(words[3] if words[0] == "EVAL" else words[1])
 
     async def _guard_memory(self, whom: str) -> None:
         try:
             await super()._guard_memory(whom)
         except Definite:
-            if whom not in self._wires:  # it cannot be reached: another node may have its slots by now
+            if whom not in self._connections:  # it cannot be reached: another node may have its slots by now
                 self._slots = ()
             raise
 
     async def _ask(self, whom: str, *words: Any) -> Any:
         if whom != "primary":
-            return await self._asked(whom, *words)
+            return await self._ask_node(whom, *words)
         if words[0] == "WAIT":
-            return await self._asked(self._wrote_at, *words)
+            return await self._ask_node(self._last_node, *words)
         for last in (False, True):
-            self._wrote_at = await self._writer(words)
+            self._last_node = await self._route_write(words)
             try:
-                return await self._asked(self._wrote_at, *words)
+                return await self._ask_node(self._last_node, *words)
             except Definite as error:
                 if last or "MovedError" not in str(error):
                     raise
         raise AssertionError("the last try returns or raises")
 
-    async def _asked(self, whom: str, *words: Any) -> Any:
+    async def _ask_node(self, whom: str, *words: Any) -> Any:
         try:
             return await super()._ask(whom, *words)
         except (Definite, Indefinite):
             self._slots = ()
             raise
 
-    async def _at_once(self, commands: Sequence[tuple[Any, ...]], writes: bool, whom: str = "") -> list[Any]:
-        self._wrote_at = await self._owner(commands[0][1])
-        return await super()._at_once(commands, writes, self._wrote_at)
+    async def _multi_exec(self, commands: Sequence[tuple[Any, ...]], writes: bool, whom: str = "") -> list[Any]:
+        self._last_node = await self._find_owner(commands[0][1])
+        return await super()._multi_exec(commands, writes, self._last_node)
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
         """Add an element to the key that it hashes to."""

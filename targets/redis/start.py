@@ -53,10 +53,10 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
         raise UsageError(f"a Redis Cluster has {LEAST} nodes or more: three primaries, each with a replica", way_out=f"--nodes {LEAST}")
     if options["topology"] == "cluster":
         check_cluster(options)
-    first, own, data = site.nodes[0], site.listen(node), site.data(node)
+    first, listen_address, data = site.nodes[0], site.listen(node), site.data(node)
     settings = {
         "port": PORT,
-        "bind": own,
+        "bind": listen_address,
         "protected-mode": "no",
         "dir": data,
         **SAVED[options["persistence"]],
@@ -67,21 +67,21 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
         "repl-ping-replica-period": 1,
         "replica-announce-ip": site.address(node),
     }
-    places = []  # given only to n1, which creates the Redis Cluster from them
+    cluster_addresses = []  # given only to n1, which creates the Redis Cluster from them
     if options["topology"] == "cluster":
         settings |= {
             "cluster-enabled": "yes",
             "cluster-node-timeout": round(1000 * options["down_after"]),
             "cluster-announce-ip": site.address(node),
         }
-        places = [f"{site.address(each)}:{PORT}" for each in site.nodes] if node.name == first.name else []
+        cluster_addresses = [f"{site.address(each)}:{PORT}" for each in site.nodes] if node.name == first.name else []
     elif options["topology"] != "single" and node.name != first.name:
         settings["replicaof"] = f"{site.address(first)} {PORT}"
     files = {"redis.conf": _text(settings)}
     if options["topology"] == "sentinel":
-        watched = {
+        sentinel_settings = {
             "port": SENTINEL_PORT,
-            "bind": own,
+            "bind": listen_address,
             "protected-mode": "no",
             "dir": data,
             "sentinel announce-ip": site.address(node),
@@ -89,10 +89,13 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
             "sentinel down-after-milliseconds": f"shop {round(1000 * options['down_after'])}",
             "sentinel failover-timeout": f"shop {round(3000 * options['down_after'])}",
         }
-        files["sentinel.conf"] = _text(watched)
-    primary, whole = own if node.name == first.name else site.address(first), f"connected_slaves:{len(site.nodes) - 1}"
+        files["sentinel.conf"] = _text(sentinel_settings)
+    primary, all_connected = listen_address if node.name == first.name else site.address(first), f"connected_slaves:{len(site.nodes) - 1}"
     programs = [site.program(name) for name in RECIPES[options["program"]].binaries]
-    return Service(["/bin/sh", "-c", START, "redis", data, site.conf(node), *programs, primary, str(PORT), whole, *places], files=files)
+    return Service(
+        ["/bin/sh", "-c", START, "redis", data, site.conf(node), *programs, primary, str(PORT), all_connected, *cluster_addresses],
+        files=files,
+    )
 
 
 def _text(settings: Mapping[str, Any]) -> str:

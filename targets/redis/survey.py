@@ -31,94 +31,98 @@ Said = Mapping[str, dict[str, str]]
 async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
     """Query all servers and Sentinels. Raise UsageError for a refused login or several systems; SetupError if a node does not answer."""
     nodes = serving_nodes(site)
-    said = dict(zip([node.name for node in nodes], await asyncio.gather(*(_info(node, site, options) for node in nodes)), strict=True))
-    primaries = [node for node in nodes if said[node.name]["role"] == "master"]
-    if any(each.get("cluster_enabled") == "1" for each in said.values()):
-        return _add_memory(await _of_a_cluster(site, options, said, primaries), said, primaries, options)
+    infos = dict(zip([node.name for node in nodes], await asyncio.gather(*(_info(node, site, options) for node in nodes)), strict=True))
+    primaries = [node for node in nodes if infos[node.name]["role"] == "master"]
+    if any(each.get("cluster_enabled") == "1" for each in infos.values()):
+        return _add_memory(await _of_a_cluster(site, options, infos, primaries), infos, primaries, options)
     if len(primaries) > 1:
         names = display_names(primaries)
-        way_out = "test one: --service; if they are one system, wait until its failover has ended"
-        raise UsageError(f"{names} are independent primaries", "nothing was touched", way_out)
-    watched = {node.name: await monitored(site, options, node) for node in sentinels(site, options)}
-    down_ms = max((int(each["down-after-milliseconds"]) for each in watched.values() if each), default=0)
-    keys = sum(_keys(said[node.name]) for node in primaries)
+        hint = "test one: --service; if they are one system, wait until its failover has ended"
+        raise UsageError(f"{names} are independent primaries", "nothing was touched", hint)
+    sentinel_views = {node.name: await monitored(site, options, node) for node in sentinels(site, options)}
+    down_ms = max((int(each["down-after-milliseconds"]) for each in sentinel_views.values() if each), default=0)
+    keys = sum(_keys(infos[node.name]) for node in primaries)
     for node in primaries[:1]:
         await _may_write(node, site, options)
-    changed = await _others_write(primaries, site, options, said)
-    losing = _losing(said, primaries, changed and bool(watched)) if keys else {}
-    return _add_memory(_told(said, keys, losing, down_ms, _trouble(site, said, primaries, watched)), said, primaries, options)
+    changed = await _others_write(primaries, site, options, infos)
+    destructive = _losing(infos, primaries, changed and bool(sentinel_views)) if keys else {}
+    return _add_memory(
+        _told(infos, keys, destructive, down_ms, _trouble(site, infos, primaries, sentinel_views)), infos, primaries, options
+    )
 
 
-def _told(said: Said, keys: int, losing: Mapping[str, str], down_ms: int, trouble: str) -> Survey:
+def _told(infos: Said, keys: int, destructive: Mapping[str, str], down_ms: int, trouble: str) -> Survey:
     """Assemble the survey. `down_ms` is how long a primary may be silent before a replica is promoted; 0 means never."""
-    safe = [kind for kind in ("partition", "pause", "kill") if kind not in losing]
+    safe = [kind for kind in ("partition", "pause", "kill") if kind not in destructive]
     return Survey(
-        roles={name: {"master": "primary", "slave": "replica"}[each["role"]] for name, each in said.items()},
-        versions={name: each.get("valkey_version") or each["redis_version"] for name, each in said.items()},
+        roles={name: {"master": "primary", "slave": "replica"}[each["role"]] for name, each in infos.items()},
+        versions={name: each.get("valkey_version") or each["redis_version"] for name, each in infos.items()},
         failover_s=down_ms / 1000 + ELECTION_S if down_ms else None,
         holds=f"{keys} key{'s' * (keys > 1)}" if keys else "",
-        losing=losing,
+        losing=destructive,
         trouble=trouble,
         schedule="abandoned-primary" if down_ms and "partition" in safe else "",
         faults=tuple(safe),
     )
 
 
-async def _of_a_cluster(site: Site, options: Mapping[str, Any], said: Said, primaries: list[Node]) -> Survey:
+async def _of_a_cluster(site: Site, options: Mapping[str, Any], infos: Said, primaries: list[Node]) -> Survey:
     """Inspect a Redis Cluster, which has several primaries and promotes replicas without Sentinels."""
     check_cluster(options)
-    asked = Access(serving_nodes(site)[0], site, options, stretch(ASK_S))
-    state = fields(await ask(asked, "CLUSTER", "INFO"))
-    if int(state["cluster_known_nodes"]) < len(said) or any(each.get("cluster_enabled") != "1" for each in said.values()):
-        called = display_name(asked.node)
-        seen = f"{called} knows {state['cluster_known_nodes']} nodes of its Redis Cluster, and there are {len(said)} servers"
-        raise UsageError(seen, "nothing was touched", "test one system: --service")
-    trouble = _trouble(site, said, primaries, {})
+    access = Access(serving_nodes(site)[0], site, options, stretch(ASK_S))
+    state = fields(await ask(access, "CLUSTER", "INFO"))
+    if int(state["cluster_known_nodes"]) < len(infos) or any(each.get("cluster_enabled") != "1" for each in infos.values()):
+        node_name = display_name(access.node)
+        message = f"{node_name} knows {state['cluster_known_nodes']} nodes of its Redis Cluster, and there are {len(infos)} servers"
+        raise UsageError(message, "nothing was touched", "test one system: --service")
+    trouble = _trouble(site, infos, primaries, {})
     try:
-        await _may_write(owner_of(await slots_of(asked), f"{OURS}check"), site, options)
+        await _may_write(owner_of(await slots_of(access), f"{OURS}check"), site, options)
     except Definite as error:
         trouble = trouble or str(error).removeprefix("not sent: ")
-    keys = sum(_keys(said[node.name]) for node in primaries)
-    losing = _losing(said, primaries, await _others_write(primaries, site, options, said)) if keys else {}
+    keys = sum(_keys(infos[node.name]) for node in primaries)
+    destructive = _losing(infos, primaries, await _others_write(primaries, site, options, infos)) if keys else {}
     try:
-        down_ms = int((await ask(asked, "CONFIG", "GET", "cluster-node-timeout"))[1])
+        down_ms = int((await ask(access, "CONFIG", "GET", "cluster-node-timeout"))[1])
     except Definite:  # this user may not run CONFIG
         down_ms = USUAL_MS
-    return _told(said, keys, losing, down_ms, trouble)
+    return _told(infos, keys, destructive, down_ms, trouble)
 
 
-def _add_memory(found: Survey, said: Said, primaries: list[Node], options: Mapping[str, Any]) -> Survey:
+def _add_memory(report: Survey, infos: Said, primaries: list[Node], options: Mapping[str, Any]) -> Survey:
     """Return the survey with the consequences of the memory limits added."""
-    memories = {display_name(node): Memory.from_info(said[node.name]) for node in primaries}
+    memories = {display_name(node): Memory.from_info(infos[node.name]) for node in primaries}
     unsafe, warnings = assess_memory(memories, bool(options.get("evict")))
-    return found._replace(unsafe=unsafe, warnings=warnings, way_out=EVICT_HINT if unsafe else "")
+    return report._replace(unsafe=unsafe, warnings=warnings, way_out=EVICT_HINT if unsafe else "")
 
 
 async def _info(node: Node, site: Site, options: Mapping[str, Any]) -> dict[str, str]:
-    access, called = Access(node, site, options, stretch(ASK_S)), display_name(node)
+    access, node_name = Access(node, site, options, stretch(ASK_S)), display_name(node)
     try:
         return fields(await ask(access, "INFO"))
     except (Definite, Indefinite, OSError) as error:
         text = str(error)
         if "protected mode" in text:
-            seen = f"{called} is in protected mode: without a password it serves only clients in its own container"
-            raise AccessError(seen, UNTOUCHED, "start it with --requirepass PASSWORD, or with --protected-mode no") from error
+            message = f"{node_name} is in protected mode: without a password it serves only clients in its own container"
+            raise AccessError(message, UNTOUCHED, "start it with --requirepass PASSWORD, or with --protected-mode no") from error
         if any(word in text for word in ("Authentication", "NOAUTH", "WRONGPASS")):
             whose = f" of user {options['user']}" if options.get("user") else ""
-            seen = f"{called} refuses the password{whose}" if options["password"] else f"{called} needs a password, and none was found"
-            alone = "; if these are several systems, test one: --service" if len(serving_nodes(site)) > 1 else ""
-            raise AccessError(seen, UNTOUCHED, f"{LOGIN_HINT} (without ACL users: -o user=default){alone}") from error
+            message = (
+                f"{node_name} refuses the password{whose}" if options["password"] else f"{node_name} needs a password, and none was found"
+            )
+            service_hint = "; if these are several systems, test one: --service" if len(serving_nodes(site)) > 1 else ""
+            raise AccessError(message, UNTOUCHED, f"{LOGIN_HINT} (without ACL users: -o user=default){service_hint}") from error
         if "NoPermission" in text:
             user = options.get("user") or "default"
-            seen = f"{called} does not let user {user} run INFO; a run needs INFO and ROLE"
-            raise _lacks_permission(seen, f"ACL SETUSER {user} +info +role") from error
+            message = f"{node_name} does not let user {user} run INFO; a run needs INFO and ROLE"
+            raise _lacks_permission(message, f"ACL SETUSER {user} +info +role") from error
         raise await explain_silence(access, node.port("client", PORT), error) from error
 
 
-def _lacks_permission(seen: str, grant: str = "") -> AccessError:
+def _lacks_permission(message: str, grant: str = "") -> AccessError:
     """Return the error for a missing permission. `grant` is the command that would give it to this user."""
     otherwise = f", or grant it in redis-cli: {grant}" if grant else ""
-    return AccessError(seen, UNTOUCHED, f"{LOGIN_HINT} of a user who may{otherwise}")
+    return AccessError(message, UNTOUCHED, f"{LOGIN_HINT} of a user who may{otherwise}")
 
 
 async def _may_write(node: Node, site: Site, options: Mapping[str, Any]) -> None:
@@ -126,18 +130,18 @@ async def _may_write(node: Node, site: Site, options: Mapping[str, Any]) -> None
 
     Nothing is executed: Redis checks each command when it is queued in a transaction, and the transaction is discarded.
     """
-    called, key = display_name(node), f"{OURS}check"
-    async with wire(Access(node, site, options, stretch(ASK_S))) as asked:
+    node_name, key = display_name(node), f"{OURS}check"
+    async with wire(Access(node, site, options, stretch(ASK_S))) as connection:
         for command in (("MULTI",), ("SET", key, 1), ("UNLINK", key), ("SCAN", 0), ("ROLE",), ("DISCARD",)):
             try:
-                await asked.ask(*command)
+                await connection.ask(*command)
             except Definite as error:
                 what = "accepts no writes" if command[0] == "SET" else f"refuses {command[0]}, which a run needs"
-                seen = f"{called} {what}: {error}"
+                message = f"{node_name} {what}: {error}"
                 if "NoPermission" in str(error):
-                    raise _lacks_permission(seen) from error
-                way_out = "raise its maxmemory" if "OutOfMemory" in str(error) else f"repair it first: docker logs {called}"
-                raise UsageError(seen, UNTOUCHED, way_out) from error
+                    raise _lacks_permission(message) from error
+                hint = "raise its maxmemory" if "OutOfMemory" in str(error) else f"repair it first: docker logs {node_name}"
+                raise UsageError(message, UNTOUCHED, hint) from error
 
 
 async def _others_write(primaries: list[Node], site: Site, options: Mapping[str, Any], before: Said) -> bool:
@@ -149,35 +153,35 @@ async def _others_write(primaries: list[Node], site: Site, options: Mapping[str,
     return any(_changes(now[name]) != _changes(before[name]) for name in now)
 
 
-def _losing(said: Said, primaries: list[Node], writing: bool) -> dict[str, str]:
+def _losing(infos: Said, primaries: list[Node], writing: bool) -> dict[str, str]:
     """Return kind of fault -> the damage that it could do to existing data."""
     found: dict[str, str] = {}
-    if any(said[node.name].get("aof_enabled") != "1" for node in primaries):
-        words = "there is no append-only file: a server that comes back has its last snapshot, if it has one"
-        found = dict.fromkeys(DOWN_KINDS, words)
+    if any(infos[node.name].get("aof_enabled") != "1" for node in primaries):
+        reason = "there is no append-only file: a server that comes back has its last snapshot, if it has one"
+        found = dict.fromkeys(DOWN_KINDS, reason)
     if writing:
-        words = "other clients are writing there: a failover loses writes that were not replicated"
-        found |= dict.fromkeys(("partition", "pause", *DOWN_KINDS), words)
+        reason = "other clients are writing there: a failover loses writes that were not replicated"
+        found |= dict.fromkeys(("partition", "pause", *DOWN_KINDS), reason)
     return found
 
 
-def _trouble(site: Site, said: Said, primaries: list[Node], watched: Mapping[str, dict[str, str] | None]) -> str:
+def _trouble(site: Site, infos: Said, primaries: list[Node], sentinel_views: Mapping[str, dict[str, str] | None]) -> str:
     """Return why the system is already broken, or "" if it is healthy."""
-    called = {node.name: display_name(node) for node in site.nodes}
+    node_names = {node.name: display_name(node) for node in site.nodes}
     if not primaries:
         return "no node is the primary"
-    if alone := [called[name] for name, each in said.items() if each["role"] == "slave" and each["master_link_status"] != "up"]:
-        return f"{', '.join(alone)} has no link to the primary"
-    if dumb := [called[name] for name, each in watched.items() if each is None]:
-        return f"{', '.join(dumb)} does not say which primary it watches (its login: -o sentinel_user=NAME -o sentinel_password=env:NAME)"
-    if down := [called[name] for name, each in watched.items() if each and "down" in each["flags"]]:
+    if disconnected := [node_names[name] for name, each in infos.items() if each["role"] == "slave" and each["master_link_status"] != "up"]:
+        return f"{', '.join(disconnected)} has no link to the primary"
+    if silent := [node_names[name] for name, each in sentinel_views.items() if each is None]:
+        return f"{', '.join(silent)} does not say which primary it watches (its login: -o sentinel_user=NAME -o sentinel_password=env:NAME)"
+    if down := [node_names[name] for name, each in sentinel_views.items() if each and "down" in each["flags"]]:
         return f"{', '.join(down)} takes the primary for down"
     return ""
 
 
-def _keys(said: Mapping[str, str]) -> int:
-    return sum(int(text.partition("keys=")[2].partition(",")[0]) for name, text in said.items() if name[:2] == "db" and "keys=" in text)
+def _keys(info: Mapping[str, str]) -> int:
+    return sum(int(text.partition("keys=")[2].partition(",")[0]) for name, text in info.items() if name[:2] == "db" and "keys=" in text)
 
 
-def _changes(said: Mapping[str, str]) -> str:
-    return said.get("rdb_changes_since_last_save", "")
+def _changes(info: Mapping[str, str]) -> str:
+    return info.get("rdb_changes_since_last_save", "")

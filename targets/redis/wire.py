@@ -44,24 +44,24 @@ class Wire:
     """A connection. `ask` raises Definite if the server refused the command, Indefinite if the outcome is unknown."""
 
     def __init__(self, address: tuple[str, int], options: Mapping[str, Any], timeout_s: float, sentinel: bool = False) -> None:
-        asyncio_part = library()
+        redis_asyncio = library()
         backoff, retry = importlib.import_module("redis.backoff"), importlib.import_module("redis.asyncio.retry")
         self.errors = importlib.import_module("redis.exceptions")
         self.address = address
-        before = "sentinel_" if sentinel else ""
-        secured = uses_tls(options)
-        made = asyncio_part.SSLConnection if secured else asyncio_part.Connection
-        self._connection = made(
+        option_prefix = "sentinel_" if sentinel else ""
+        use_tls = uses_tls(options)
+        connection_class = redis_asyncio.SSLConnection if use_tls else redis_asyncio.Connection
+        self._connection = connection_class(
             host=address[0],
             port=address[1],
-            username=options.get(f"{before}user") or None,
-            password=options.get(f"{before}password") or None,
+            username=options.get(f"{option_prefix}user") or None,
+            password=options.get(f"{option_prefix}password") or None,
             socket_timeout=timeout_s,
             socket_connect_timeout=timeout_s,
             retry=retry.Retry(backoff.NoBackoff(), 0),
             decode_responses=True,
             protocol=2,
-            **(_tls_arguments(options) if secured else {}),
+            **(_tls_arguments(options) if use_tls else {}),
         )
 
     async def open(self) -> Wire:

@@ -36,13 +36,13 @@ class ZookeeperClient(Objects):
         super().__init__()
         self.access, self.timeout_s = access, access.timeout_s
         self._root = root(access.site.run_id) if access.site.run_id else ""
-        self._wire: Wire | None = None
-        self._process = access.session if access.session is not None else {}  # shared by the process's clients on all nodes
-        self._process.setdefault("zxid", 0)
+        self._connection: Wire | None = None
+        self._process_state = access.session if access.session is not None else {}  # shared by the process's clients on all nodes
+        self._process_state.setdefault("zxid", 0)
 
     async def open(self) -> None:
         """Open a session, and create the run's root znode. Outside a run (`splitbrain diff`) nothing is written."""
-        await self._session()
+        await self._ensure_session()
         if self._root and await self.ask("exists", self._root) is None:
             try:
                 await self.ask("create", self._root)
@@ -52,16 +52,16 @@ class ZookeeperClient(Objects):
 
     async def close(self) -> None:
         """End the session."""
-        if self._wire is not None:
-            await self._wire.close()
+        if self._connection is not None:
+            await self._connection.close()
 
-    async def _session(self) -> Wire:
+    async def _ensure_session(self) -> Wire:
         """Return the current session, or open a new one if it has ended."""
-        if self._wire is None or self._wire.ended:
+        if self._connection is None or self._connection.ended:
             await self.close()
-            self._wire = wire_to(self.access, self._process["zxid"])
-            await self._wire.open()
-        return self._wire
+            self._connection = wire_to(self.access, self._process_state["zxid"])
+            await self._connection.open()
+        return self._connection
 
     def path(self, name: str) -> str:
         """Return the path of an object below the run's root znode."""
@@ -69,21 +69,21 @@ class ZookeeperClient(Objects):
 
     async def ask(self, request: str, *words: Any, **named_words: Any) -> Any:
         """Send a request to this node's server, and remember the latest zxid seen."""
-        wire = await self._session()
+        connection = await self._ensure_session()
         try:
-            return await wire.ask(request, *words, **named_words)
+            return await connection.ask(request, *words, **named_words)
         finally:
-            self._process["zxid"] = max(wire.seen, self._process["zxid"])
+            self._process_state["zxid"] = max(connection.last_zxid, self._process_state["zxid"])
 
-    async def at_once(self, requests: Sequence[tuple[Any, ...]]) -> list[Any]:
+    async def multi(self, requests: Sequence[tuple[Any, ...]]) -> list[Any]:
         """Execute requests atomically in a multi, and remember the latest zxid seen."""
-        wire = await self._session()
+        connection = await self._ensure_session()
         try:
-            return await wire.at_once(requests)
+            return await connection.multi(requests)
         finally:
-            self._process["zxid"] = max(wire.seen, self._process["zxid"])
+            self._process_state["zxid"] = max(connection.last_zxid, self._process_state["zxid"])
 
-    async def fresh(self) -> None:
+    async def catch_up(self) -> None:
         """Bring the server up to date before a read: by a write to the run's root znode or by a sync, as the option `reads` says."""
         if self.access.options["reads"] == "quorum" and self._root:
             try:
@@ -93,7 +93,7 @@ class ZookeeperClient(Objects):
         elif self.access.options["reads"] != "plain":
             await self.ask("sync", self._root)
 
-    async def versioned(self, key: str) -> tuple[Any, int]:
+    async def read_versioned(self, key: str) -> tuple[Any, int]:
         """Return a register's value and version as this server knows them, or (None, -1) if it does not exist."""
         try:
             data, stat = await self.ask("get", self.path(key))
@@ -105,27 +105,27 @@ class ZookeeperClient(Objects):
 
     async def read(self, key: str, ext: Ext = None) -> Any:
         """Return a register's value, or None if it was never written."""
-        await self.fresh()
-        return (await self.versioned(key))[0]
+        await self.catch_up()
+        return (await self.read_versioned(key))[0]
 
     async def write(self, key: str, value: Any, ext: Ext = None) -> None:
         """Write a register regardless of its version."""
         data = json.dumps(value).encode()
         # Set the znode, or create it if it is missing. If another client creates it in between, start again.
         while True:
-            for request, missing in (("set", "NoNodeError"), ("create", "NodeExistsError")):
+            for request, expected_error in (("set", "NoNodeError"), ("create", "NodeExistsError")):
                 try:
                     await self.ask(request, self.path(key), data)
                 except Refused as error:
-                    if error.kind != missing:
+                    if error.kind != expected_error:
                         raise
                 else:
                     return
 
     async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool:
         """Compare and set: read the register, and write it only if its version is unchanged."""
-        await self.fresh()
-        value, version = await self.versioned(key)
+        await self.catch_up()
+        value, version = await self.read_versioned(key)
         if value != old:
             return False
         data = json.dumps(new).encode()
@@ -141,21 +141,21 @@ class ZookeeperClient(Objects):
         """Run a transaction of list appends, register writes and reads. Retry it if a version has changed."""
 
         async def body(txn: OpenTransaction) -> list[list[Any]]:
-            opened: Any = txn
+            transaction: Any = txn
             done = []
             for f, key, value in micro_ops:
                 if f == "r":
-                    done.append([f, key, await opened.get(key)])
+                    done.append([f, key, await transaction.get(key)])
                 else:
-                    await (opened.append if f == "append" else opened.put)(key, value)
+                    await (transaction.append if f == "append" else transaction.put)(key, value)
                     done.append([f, key, value])
             return done
 
-        for left in range(TRIES - 1, -1, -1):
+        for attempts_left in range(TRIES - 1, -1, -1):
             try:
                 return list(await self.transaction(body))
             except Refused as error:
-                if error.kind != "BadVersionError" or not left:
+                if error.kind != "BadVersionError" or not attempts_left:
                     raise
             await self.ask("sync", self._root)  # else this server may give the same old values again
         raise AssertionError("the last try raises or returns")
@@ -164,25 +164,25 @@ class ZookeeperClient(Objects):
 
     async def transaction(self, body: Callable[[OpenTransaction], Answer[Any]], ext: Ext = None) -> Any:
         """Run an interactive transaction. Its writes are sent at the commit, with the versions of everything that it read."""
-        opened = _Open(self)
+        transaction = _Open(self)
         try:
-            made = body(opened)
-            answer = await made if inspect.isawaitable(made) else made
-            requests = await opened.requests()
+            result = body(transaction)
+            answer = await result if inspect.isawaitable(result) else result
+            requests = await transaction.build_commit_requests()
         except Indefinite as error:  # at most empty placeholder znodes were created
             raise Definite(str(error)) from error
         if requests:
-            await self.at_once(requests)
+            await self.multi(requests)
         return answer
 
     async def transfer(self, source: str, target: str, amount: int, ext: Ext = None) -> None:
         """Move an amount between two accounts by reading both balances and writing the new ones."""
 
         async def body(txn: OpenTransaction) -> None:
-            opened: Any = txn
-            held = {account: await opened.get(account) or 0 for account in (source, target)}
-            await opened.put(source, held[source] - amount)
-            await opened.put(target, held[target] + amount)
+            transaction: Any = txn
+            balances = {account: await transaction.get(account) or 0 for account in (source, target)}
+            await transaction.put(source, balances[source] - amount)
+            await transaction.put(target, balances[target] + amount)
 
         await self.transaction(body)
 
@@ -192,23 +192,23 @@ class ZookeeperClient(Objects):
 
     async def dump(self, prefix: str = "", ext: Ext = None) -> dict[str, Any]:
         """Return this server's local data: the run's objects by name or, outside a run (`splitbrain diff`), all znodes by path."""
-        wire = await self._session()
+        connection = await self._ensure_session()
         if self._root:
-            paths = {unnamed(child): f"{self._root}/{child}" for child in await children(wire, self._root)}
+            paths = {unnamed(child): f"{self._root}/{child}" for child in await children(connection, self._root)}
         else:
-            paths = {path: path for path in await walk(wire, "/") if path != SETTINGS}
+            paths = {path: path for path in await walk(connection, "/") if path != SETTINGS}
         wanted = {name: path for name, path in paths.items() if name.startswith(prefix)}
-        held = await each(self._held_at, list(wanted.values()))
-        return {name: value for name, value in zip(wanted, held, strict=True) if value is not None}
+        contents = await each(self._read_contents, list(wanted.values()))
+        return {name: value for name, value in zip(wanted, contents, strict=True) if value is not None}
 
-    async def _held_at(self, path: str) -> Any:
+    async def _read_contents(self, path: str) -> Any:
         """Return the names of a run object's children if it has any, else the znode's text; None if it has been deleted."""
         try:
             data, stat = await self.ask("get", path)
         except Refused:
             return None
-        below = sorted(map(unnamed, await children(await self._session(), path))) if self._root and stat.numChildren else []
-        return below or (data or b"").decode(errors="backslashreplace")
+        child_names = sorted(map(unnamed, await children(await self._ensure_session(), path))) if self._root and stat.numChildren else []
+        return child_names or (data or b"").decode(errors="backslashreplace")
 
 
 class _Open:
@@ -224,11 +224,11 @@ class _Open:
         if key in self._writes:
             return self._writes[key]
         while True:
-            value, version = await self._client.versioned(key)
+            value, version = await self._client.read_versioned(key)
             if version >= 0:
                 self._versions.setdefault(key, version)
                 return value
-            await self._client.there(key, UNWRITTEN)
+            await self._client.ensure_exists(key, UNWRITTEN)
 
     async def put(self, key: str, value: Any) -> None:
         """Buffer a write until the commit."""
@@ -238,10 +238,10 @@ class _Open:
         """Append an element to a list."""
         self._writes[key] = [*(await self.get(key) or ()), value]
 
-    async def requests(self) -> list[tuple[Any, ...]]:
+    async def build_commit_requests(self) -> list[tuple[Any, ...]]:
         """Return the requests of the commit: a version check for each key that was only read, and the writes."""
-        for key in self._writes.keys() - self._versions.keys() - self._client.made:
-            await self._client.there(key, UNWRITTEN)
+        for key in self._writes.keys() - self._versions.keys() - self._client.created:
+            await self._client.ensure_exists(key, UNWRITTEN)
         path = self._client.path
         checks = [("check", path(key), version) for key, version in self._versions.items() if key not in self._writes]
         writes = [("set_data", path(key), json.dumps(value).encode(), self._versions.get(key, -1)) for key, value in self._writes.items()]

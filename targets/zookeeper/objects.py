@@ -43,7 +43,7 @@ class Objects(abc.ABC):
 
     def __init__(self) -> None:
         self._held: dict[str, Held] = {}  # lock -> its znode
-        self.made: set[str] = set()  # objects that are known to exist
+        self.created: set[str] = set()  # objects that are known to exist
 
     @abc.abstractmethod
     def path(self, name: str) -> str:
@@ -54,18 +54,18 @@ class Objects(abc.ABC):
         """Send a request and return the response."""
 
     @abc.abstractmethod
-    async def at_once(self, requests: Sequence[tuple[Any, ...]]) -> list[Any]:
+    async def multi(self, requests: Sequence[tuple[Any, ...]]) -> list[Any]:
         """Execute requests atomically."""
 
     @abc.abstractmethod
-    async def fresh(self) -> None:
+    async def catch_up(self) -> None:
         """Wait until this server has caught up, as the option `reads` says."""
 
     @abc.abstractmethod
-    async def versioned(self, key: str) -> tuple[Any, int]:
+    async def read_versioned(self, key: str) -> tuple[Any, int]:
         """Return a register's value and version, or (None, -1) if it does not exist."""
 
-    async def child(self, name: str, znode: str, **named_words: Any) -> Any:
+    async def create_child(self, name: str, znode: str, **named_words: Any) -> Any:
         """Create a child znode of an object, and the object itself if it is missing."""
         while True:
             try:
@@ -73,21 +73,21 @@ class Objects(abc.ABC):
             except Refused as error:
                 if error.kind != "NoNodeError":
                     raise
-            await self.there(name)
+            await self.ensure_exists(name)
 
-    async def there(self, name: str, value: bytes = b"") -> None:
+    async def ensure_exists(self, name: str, value: bytes = b"") -> None:
         """Create an object's znode unless it exists."""
         try:
             await self.ask("create", self.path(name), value)
         except Refused as error:
             if error.kind != "NodeExistsError":
                 raise
-        self.made.add(name)
+        self.created.add(name)
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
         """Add an element to a set, as a child znode named after it."""
         try:
-            await self.child(name, named(json.dumps(element)))
+            await self.create_child(name, named(json.dumps(element)))
         except Refused as error:
             if error.kind != "NodeExistsError":
                 raise
@@ -104,15 +104,15 @@ class Objects(abc.ABC):
 
     async def contains(self, name: str, element: Any, ext: Ext = None) -> bool:
         """Return whether the element is in the set."""
-        await self.fresh()
+        await self.catch_up()
         return await self.ask("exists", f"{self.path(name)}/{named(json.dumps(element))}") is not None
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
         """Return all elements of a set."""
-        await self.fresh()
-        return [json.loads(unnamed(child)) for child in await self._children(name)]
+        await self.catch_up()
+        return [json.loads(unnamed(child)) for child in await self._list_children(name)]
 
-    async def _children(self, name: str) -> list[str]:
+    async def _list_children(self, name: str) -> list[str]:
         try:
             return list(await self.ask("get_children", self.path(name)))
         except Refused as error:
@@ -122,7 +122,7 @@ class Objects(abc.ABC):
 
     async def next_id(self, ext: Ext = None) -> int:
         """Create a sequential znode, and return its number."""
-        return number(await self.child("ids", NUMBERED, sequence=True))
+        return number(await self.create_child("ids", NUMBERED, sequence=True))
 
     async def acquire(self, name: str, ext: Ext = None) -> Result:
         """Take a lock that is held until it is released. Its fencing token is the zxid that created the znode."""
@@ -133,27 +133,27 @@ class Objects(abc.ABC):
         return await self._acquire(name, ephemeral=True)
 
     async def _acquire(self, name: str, ephemeral: bool) -> Result:
-        path, stat = await self.child(name, NUMBERED, sequence=True, ephemeral=ephemeral, include_data=True)
+        path, stat = await self.create_child(name, NUMBERED, sequence=True, ephemeral=ephemeral, include_data=True)
         try:
-            got = await self._comes_first(name, path)
-            if not got:
+            acquired = await self._wait_for_turn(name, path)
+            if not acquired:
                 await self.ask("delete", path)
         except (Definite, Indefinite) as error:  # our znode may be there, and whoever comes later waits for it
             raise Indefinite(str(error)) from error
-        if not got:
+        if not acquired:
             raise Definite("somebody else has it")
         self._held[name] = Held(path, stat.czxid)
         return Result(True, {"token": stat.czxid})
 
-    async def _comes_first(self, name: str, path: str) -> bool:
+    async def _wait_for_turn(self, name: str, path: str) -> bool:
         """Wait until no znode precedes ours. Return False if that takes too long."""
-        own, end = number(path), asyncio.get_running_loop().time() + WAIT_SHARE * self.timeout_s
-        while before := [child for child in await self._children(name) if number(child) < own]:
+        own_number, deadline = number(path), asyncio.get_running_loop().time() + WAIT_SHARE * self.timeout_s
+        while predecessors := [child for child in await self._list_children(name) if number(child) < own_number]:
             changed = asyncio.Event()
-            if await self.ask("exists", f"{self.path(name)}/{max(before, key=number)}", watch=waking(changed)) is None:
+            if await self.ask("exists", f"{self.path(name)}/{max(predecessors, key=number)}", watch=waking(changed)) is None:
                 continue
             try:
-                async with asyncio.timeout_at(end):
+                async with asyncio.timeout_at(deadline):
                     await changed.wait()
             except TimeoutError:
                 return False
@@ -176,7 +176,7 @@ class Objects(abc.ABC):
         """Return whether our lock znode still exists, as far as this server knows."""
         if name not in self._held:
             return False
-        await self.fresh()
+        await self.catch_up()
         return await self.ask("exists", self._held[name].path) is not None
 
     async def use(self, name: str, ext: Ext = None) -> int:
@@ -184,64 +184,64 @@ class Objects(abc.ABC):
         if name not in self._held:
             raise Definite("the lock is not held any more")
         guarded = f"{name}-guarded"
-        value, version = await self.versioned(guarded)
+        value, version = await self.read_versioned(guarded)
         if version < 0:
-            await self.there(guarded, b"0")
-            value, version = await self.versioned(guarded)
+            await self.ensure_exists(guarded, b"0")
+            value, version = await self.read_versioned(guarded)
         await asyncio.sleep(WORK_S)
-        following = int(value) + 1
-        await self.at_once([("check", self._held[name].path, 0), ("set_data", self.path(guarded), str(following).encode(), version)])
-        return following
+        next_value = int(value) + 1
+        await self.multi([("check", self._held[name].path, 0), ("set_data", self.path(guarded), str(next_value).encode(), version)])
+        return next_value
 
     async def put(self, key: str, value: Any, ext: Ext = None) -> Result:
         """Write a key and log the change, in one multi."""
         data = json.dumps(value).encode()
         while True:
             for request in (("set_data", self.path(key), data), ("create", self.path(key), data)):
-                revision = await self._changed(request, {"key": key, "kind": "put", "value": value})
+                revision = await self._apply_and_log(request, {"key": key, "kind": "put", "value": value})
                 if revision is not None:
                     return Result(None, {"revision": revision})
 
     async def delete(self, key: str, ext: Ext = None) -> Result:
         """Delete a key and log the change, in one multi."""
-        return Result(None, {"revision": await self._changed(("delete", self.path(key)), {"key": key, "kind": "delete"})})
+        return Result(None, {"revision": await self._apply_and_log(("delete", self.path(key)), {"key": key, "kind": "delete"})})
 
-    async def _changed(self, request: tuple[Any, ...], event: dict[str, Any]) -> int | None:
+    async def _apply_and_log(self, request: tuple[Any, ...], event: dict[str, Any]) -> int | None:
         """Execute a request and log its event atomically. Return the revision, or None if the key is missing (for create: exists)."""
         text = json.dumps(event)
-        for name in {CHANGES, SUMMARY} - self.made:
-            await self.there(name)
-        noted = ("create", f"{self.path(CHANGES)}/{NUMBERED}", text.encode(), None, False, True)
-        named_so = ("create", f"{self.path(SUMMARY)}/{named(text)}", b"", None, False, True)
+        for name in {CHANGES, SUMMARY} - self.created:
+            await self.ensure_exists(name)
+        log_entry = ("create", f"{self.path(CHANGES)}/{NUMBERED}", text.encode(), None, False, True)
+        summary_entry = ("create", f"{self.path(SUMMARY)}/{named(text)}", b"", None, False, True)
         try:
-            _, made, _ = await self.at_once([request, noted, named_so])
+            _, entry_path, _ = await self.multi([request, log_entry, summary_entry])
         except Refused as error:
             if error.kind not in ("NoNodeError", "NodeExistsError"):
                 raise
             return None
-        return number(made) + 1
+        return number(entry_path) + 1
 
     async def watch(self, prefix: str, from_revision: int, ext: Ext = None) -> AsyncIterator[Any]:
         """Yield all changes to keys with this prefix after a revision: first the logged ones, then each new one as it appears."""
-        revision, ahead = from_revision + 1, 1
+        revision, read_ahead = from_revision + 1, 1
         while True:
-            came = await (self._noted(revision, ahead) if ahead < MANY else self._summary(revision))
-            for event in came:
+            events = await (self._read_changes(revision, read_ahead) if read_ahead < MANY else self._read_summary(revision))
+            for event in events:
                 if event["key"].startswith(prefix):
                     yield {"revision": revision, **event}
                 revision += 1
             # While every requested change exists, the watch is behind, so it doubles the number that it reads at once.
-            ahead = 2 * ahead if len(came) == ahead else 1
+            read_ahead = 2 * read_ahead if len(events) == read_ahead else 1
             appeared = asyncio.Event()
-            if not came and await self.ask("exists", self._change(revision), watch=waking(appeared)) is None:
+            if not events and await self.ask("exists", self._change_path(revision), watch=waking(appeared)) is None:
                 await appeared.wait()
 
-    def _change(self, revision: int) -> str:
+    def _change_path(self, revision: int) -> str:
         return f"{self.path(CHANGES)}/{NUMBERED}{revision - 1:010}"
 
-    async def _noted(self, revision: int, most: int) -> list[Any]:
+    async def _read_changes(self, revision: int, limit: int) -> list[Any]:
         """Return up to `limit` changes from this revision on. Stop at the first missing one, even if a later one has just appeared."""
-        paths = [self._change(revision + i) for i in range(most)]
+        paths = [self._change_path(revision + i) for i in range(limit)]
         answers = await asyncio.gather(*(self.ask("get", path) for path in paths), return_exceptions=True)
         found = []
         for answer in answers:
@@ -252,9 +252,9 @@ class Objects(abc.ABC):
             found.append(json.loads(answer[0]))
         return found
 
-    async def _summary(self, revision: int) -> list[Any]:
+    async def _read_summary(self, revision: int) -> list[Any]:
         """Return all changes from this revision on, in one request."""
-        names = sorted((name for name in await self._children(SUMMARY) if number(name) + 1 >= revision), key=number)
+        names = sorted((name for name in await self._list_children(SUMMARY) if number(name) + 1 >= revision), key=number)
         return [json.loads(unnamed(name[:-10])) for name in names]
 
 

@@ -93,8 +93,8 @@ async def status(access: Access) -> Status:
         raise OSError("it closed the connection without an answer")
     if FORBIDDEN in text:
         return Status()
-    said = dict(line.split(": ", 1) for line in text.splitlines() if ": " in line)
-    return Status(said.get("Mode", ""), said.get("Zookeeper version", "").partition("-")[0].partition(",")[0], "Mode" in said)
+    fields = dict(line.split(": ", 1) for line in text.splitlines() if ": " in line)
+    return Status(fields.get("Mode", ""), fields.get("Zookeeper version", "").partition("-")[0].partition(",")[0], "Mode" in fields)
 
 
 async def leaders(site: Site, options: Mapping[str, Any]) -> list[Node]:
@@ -157,13 +157,13 @@ async def delete_run_tree(connection: Wire, path: str) -> int:
 async def _delete(connection: Wire, paths: Sequence[str]) -> None:
     """Delete znodes in batches. If some are already gone, because another client deletes them too, delete that batch one by one."""
     for start in range(0, len(paths), AT_ONCE):
-        some = paths[start : start + AT_ONCE]
+        batch = paths[start : start + AT_ONCE]
         try:
-            await connection.at_once([("delete", path) for path in some])
+            await connection.multi([("delete", path) for path in batch])
         except Refused as error:
             if error.kind != "NoNodeError":
                 raise
-            await each(lambda path: _gone(connection, path), some)
+            await each(lambda path: _gone(connection, path), batch)
 
 
 async def _gone(connection: Wire, path: str) -> None:

@@ -25,10 +25,16 @@ def recognise(container: Container) -> Instance | None:
     argv = next((each for each in container.processes if each and os.path.basename(each[0]) == "java" and set(MAINS) & set(each)), None)
     if argv is None:
         return None
-    said = next((container.env[name] for name in PORTS if container.env.get(name, "").isdigit()), "")
-    port = int(said) if said else PORT if PORT in container.ports else next((each for each in container.ports if each not in OTHERS), PORT)
+    configured_port = next((container.env[name] for name in PORTS if container.env.get(name, "").isdigit()), "")
+    port = (
+        int(configured_port)
+        if configured_port
+        else PORT
+        if PORT in container.ports
+        else next((each for each in container.ports if each not in OTHERS), PORT)
+    )
     options: dict[str, Any] = {"fsync": False} if UNSAFE in argv else {}
-    for tick, ticks in TICKS:
-        if container.env.get(tick, "").isdigit() and container.env.get(ticks, "").isdigit():
-            options["T"] = failover_s(int(container.env[tick]), int(container.env[ticks]))
+    for tick_time_var, sync_limit_var in TICKS:
+        if container.env.get(tick_time_var, "").isdigit() and container.env.get(sync_limit_var, "").isdigit():
+            options["T"] = failover_s(int(container.env[tick_time_var]), int(container.env[sync_limit_var]))
     return Instance("ZooKeeper", ports={"client": port}, options=options)

@@ -42,7 +42,7 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
         for other in site.nodes:
             host = site.listen(node) if other.name == node.name else site.address(other)
             settings[f"server.{other.index + 1}"] = f"{host}:{QUORUM_PORT}:{ELECTION_PORT}"
-    file = "".join(f"{name}={value}\n" for name, value in settings.items())
-    unsafe = [] if options["fsync"] else ["-Dzookeeper.forceSync=no"]
-    argv = ["/bin/sh", "-c", START, "zookeeper", site.data(node), site.conf(node), str(node.index + 1), *unsafe]
-    return Service(argv, files={"zoo.cfg": file})
+    config = "".join(f"{name}={value}\n" for name, value in settings.items())
+    no_fsync_flags = [] if options["fsync"] else ["-Dzookeeper.forceSync=no"]
+    argv = ["/bin/sh", "-c", START, "zookeeper", site.data(node), site.conf(node), str(node.index + 1), *no_fsync_flags]
+    return Service(argv, files={"zoo.cfg": config})

@@ -49,25 +49,27 @@ UNTOLD = "server; srvr is switched off, so it does not say whether it leads"
 async def survey(site: Site, options: Mapping[str, Any]) -> Survey:
     """Query all servers. Raise UsageError for several ensembles or a user who may not write; SetupError if a server does not answer."""
     nodes = serving_nodes(site)
-    said = dict(zip(nodes, await asyncio.gather(*(_said(node, site, options) for node in nodes)), strict=True))
-    roles = {node.name: ROLES.get(each.mode, each.mode) or UNTOLD for node, each in said.items()}
-    versions = {node.name: each.version for node, each in said.items()}
-    if idle := [node for node, each in said.items() if not each.serves]:
-        return Survey(roles=roles, versions=versions, trouble=f"{display_names(idle)} serves nobody: too few servers reach each other")
-    if not await _together(said, site, options):
+    statuses = dict(zip(nodes, await asyncio.gather(*(_said(node, site, options) for node in nodes)), strict=True))
+    roles = {node.name: ROLES.get(each.mode, each.mode) or UNTOLD for node, each in statuses.items()}
+    versions = {node.name: each.version for node, each in statuses.items()}
+    if without_quorum := [node for node, each in statuses.items() if not each.serves]:
+        return Survey(
+            roles=roles, versions=versions, trouble=f"{display_names(without_quorum)} serves nobody: too few servers reach each other"
+        )
+    if not await _together(statuses, site, options):
         raise UsageError(f"{display_names(nodes)} are not servers of one ensemble", "nothing was touched", "test one: --service")
-    async with _opened(nodes[0], site, options) as first:
-        await _may_write(first, nodes[0])
-        members, (znodes, owned) = await _members(first), await _of_others(first)
-    losing = _losing(owned, bool(options["fsync"])) if znodes else {}
+    async with _opened(nodes[0], site, options) as connection:
+        await _may_write(connection, nodes[0])
+        members, (znodes, ephemeral) = await _members(connection), await _of_others(connection)
+    destructive = _losing(ephemeral, bool(options["fsync"])) if znodes else {}
     return Survey(
         roles=roles,
         versions=versions,
         failover_s=await _failover_s(nodes[0], site, options) if len(nodes) > 1 else None,
         holds=f"{'more than ' * (znodes > MOST)}{counted(min(znodes, MOST), 'znode')}" if znodes else "",
-        losing=losing,
+        losing=destructive,
         trouble=f"its settings name {members} servers, and {len(nodes)} of them run here" if members > len(nodes) else "",
-        faults=tuple(kind for kind in KINDS if kind not in losing),
+        faults=tuple(kind for kind in KINDS if kind not in destructive),
     )
 
 
@@ -82,35 +84,35 @@ async def _said(node: Node, site: Site, options: Mapping[str, Any]) -> Status:
 async def _opened(node: Node, site: Site, options: Mapping[str, Any]) -> AsyncIterator[Wire]:
     """Yield an open session. Raise AccessError if the login is refused, and SetupError if the server does not answer."""
     try:
-        async with wire(Access(node, site, options, stretch(ASK_S))) as opened:
-            yield opened
+        async with wire(Access(node, site, options, stretch(ASK_S))) as connection:
+            yield connection
     except (Definite, Indefinite, OSError) as error:
         if any(kind in str(error) for kind in LOGIN_ERRORS):
             raise AccessError(f"{display_name(node)} refuses this login: {error}", "nothing was touched", LOGIN_HINT) from error
         raise await explain_silence(Access(node, site, options, stretch(ASK_S)), node.port("client", PORT), error) from error
 
 
-async def _together(said: Mapping[Node, Status], site: Site, options: Mapping[str, Any]) -> bool:
+async def _together(statuses: Mapping[Node, Status], site: Site, options: Mapping[str, Any]) -> bool:
     """Return whether the servers form one ensemble, which has one leader.
 
     If `srvr` is disabled, zxids decide. Opening a session is a transaction, so within one ensemble a session on each server in turn, and
     then on the first again, sees increasing zxids that are close together.
     """
-    if all(each.mode for each in said.values()):
-        return sum(each.mode in LEADING for each in said.values()) <= 1
-    numbers: list[int] = []
-    for node in [*said, next(iter(said))]:
-        async with _opened(node, site, options) as opened:
-            await opened.ask("sync", "/")
-            await opened.ask("exists", "/")
-            numbers.append(opened.seen)
-    return len(said) == 1 or (numbers == sorted(set(numbers)) and numbers[-1] - numbers[0] < BUSY)
+    if all(each.mode for each in statuses.values()):
+        return sum(each.mode in LEADING for each in statuses.values()) <= 1
+    zxids: list[int] = []
+    for node in [*statuses, next(iter(statuses))]:
+        async with _opened(node, site, options) as connection:
+            await connection.ask("sync", "/")
+            await connection.ask("exists", "/")
+            zxids.append(connection.last_zxid)
+    return len(statuses) == 1 or (zxids == sorted(set(zxids)) and zxids[-1] - zxids[0] < BUSY)
 
 
 async def _may_write(connection: Wire, node: Node) -> None:
     """Raise AccessError if this user may not create znodes. The multi's second request always fails, so nothing is created."""
     try:
-        await connection.at_once([("create", f"{root('check')}"), ("check", "/", IMPOSSIBLE)])
+        await connection.multi([("create", f"{root('check')}"), ("check", "/", IMPOSSIBLE)])
     except Refused as error:
         if error.kind == "NoAuthError":
             raise AccessError(f"{display_name(node)} lets this user create no znode below /", "nothing was touched", LOGIN_HINT) from error
@@ -138,12 +140,12 @@ async def _of_others(connection: Wire) -> tuple[int, int]:
     return len(found), sum(bool(stat and stat.ephemeralOwner) for stat in found.values())
 
 
-def _losing(owned: int, syncs: bool) -> dict[str, str]:
+def _losing(ephemeral: int, syncs: bool) -> dict[str, str]:
     """Return kind of fault -> the damage that it could do to existing data."""
     found: dict[str, str] = {}
-    if owned:
-        words = f"{counted(owned, 'znode')} of it belong{'s' * (owned == 1)} to somebody's session, which such a fault may end"
-        found = dict.fromkeys(ENDING, words)
+    if ephemeral:
+        reason = f"{counted(ephemeral, 'znode')} of it belong{'s' * (ephemeral == 1)} to somebody's session, which such a fault may end"
+        found = dict.fromkeys(ENDING, reason)
     if not syncs:
         found["power"] = "forceSync is off: after a power cut the last writes are gone"
     return found

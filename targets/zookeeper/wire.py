@@ -66,7 +66,7 @@ class Wire:
     """
 
     def __init__(self, address: tuple[str, int], options: Mapping[str, Any], timeout_s: float, seen: int = 0) -> None:
-        self.address, self.options, self.timeout_s, self.seen = address, options, timeout_s, seen
+        self.address, self.options, self.timeout_s, self.last_zxid = address, options, timeout_s, seen
         self.ended = False  # once set, the session is not used: the library would start a new one that has lost the last zxid
         self._client: Any = None
 
@@ -77,14 +77,14 @@ class Wire:
         handler = importlib.import_module("kazoo.handlers.threading").SequentialThreadingHandler()
         connect = handler.create_connection
 
-        def connecting(*words: Any, **named: Any) -> Any:
+        def connect_and_report(*words: Any, **named: Any) -> Any:
             try:
                 return connect(*words, **named)
             except OSError as error:
                 _tell(loop, opened, None, error)
                 raise
 
-        handler.create_connection = connecting
+        handler.create_connection = connect_and_report
         host, port = self.address
         login = f"{self.options['user']}:{self.options.get('password') or ''}" if self.options.get("user") else ""
         self._client = kazoo.KazooClient(
@@ -97,14 +97,14 @@ class Wire:
             logger=SILENT,
             **_tls_arguments(self.options),
         )
-        self._client.last_zxid = self.seen
+        self._client.last_zxid = self.last_zxid
 
-        def changed(state: str) -> None:
+        def on_state_change(state: str) -> None:
             if state == "CONNECTED":
                 _tell(loop, opened, None)
             self.ended = self.ended or state == "LOST"
 
-        self._client.add_listener(changed)
+        self._client.add_listener(on_state_change)
         self._client.start_async()
         try:
             async with asyncio.timeout(self.timeout_s):
@@ -122,7 +122,7 @@ class Wire:
         """False while the connection is lost. The library reconnects, within the same session if the server still knows it."""
         return self._client is not None and not self.ended and bool(self._client.connected)
 
-    async def _connected(self) -> None:
+    async def _wait_until_connected(self) -> None:
         """Wait briefly for a lost connection to return. Raise Definite if it does not."""
         end = time.monotonic() + BACK_S
         while not self.connected:
@@ -132,35 +132,35 @@ class Wire:
 
     async def ask(self, request: str, *words: Any, **named: Any) -> Any:
         """Send one request, by the name of the library's method, and wait for its answer."""
-        await self._connected()
-        return await self._answer(getattr(self._client, f"{request}_async")(*words, **named))
+        await self._wait_until_connected()
+        return await self._await_result(getattr(self._client, f"{request}_async")(*words, **named))
 
-    async def at_once(self, requests: Sequence[tuple[Any, ...]]) -> list[Any]:
+    async def multi(self, requests: Sequence[tuple[Any, ...]]) -> list[Any]:
         """Execute requests atomically in a multi. Each is (method, arguments...) of the library's transaction object."""
-        await self._connected()
+        await self._wait_until_connected()
         made = self._client.transaction()
         for method, *words in requests:
             getattr(made, method)(*words)
-        answers: list[Any] = await self._answer(made.commit_async())
+        answers: list[Any] = await self._await_result(made.commit_async())
         errors = [type(each).__name__ for each in answers if isinstance(each, Exception)]
         if errors:  # those before the one that is refused are rolled back, those after it are not tried
             kind = next((name for name in errors if name not in ("RolledBackError", "RuntimeInconsistency")), errors[0])
             raise Refused(kind, REFUSED[kind][0] if kind in REFUSED else "nothing of it was done")
         return answers
 
-    async def _answer(self, made: Any) -> Any:
+    async def _await_result(self, made: Any) -> Any:
         loop = asyncio.get_running_loop()
-        came: asyncio.Future[Any] = loop.create_future()
-        made.rawlink(lambda result: _tell(loop, came, result.value, result.exception))
+        future: asyncio.Future[Any] = loop.create_future()
+        made.rawlink(lambda result: _tell(loop, future, result.value, result.exception))
         try:
             async with asyncio.timeout(self.timeout_s):  # wait_for of Python 3.11 may lose a cancellation
-                return await came
+                return await future
         except TimeoutError as error:
             raise Indefinite(f"no answer within {self.timeout_s:g} s") from error
         except Exception as error:
             raise told(error) from error
         finally:
-            self.seen = max(self.seen, self._client.last_zxid if self._client is not None else 0)
+            self.last_zxid = max(self.last_zxid, self._client.last_zxid if self._client is not None else 0)
 
     async def close(self) -> None:
         """End the session, and its ephemeral znodes."""
@@ -170,13 +170,13 @@ class Wire:
         loop = asyncio.get_running_loop()
         ended: asyncio.Future[None] = loop.create_future()
 
-        def end() -> None:
+        def stop_client() -> None:
             with contextlib.suppress(Exception):  # errors do not matter, since the session is no longer needed
                 client.stop()
                 client.close()
             _tell(loop, ended, None)
 
-        threading.Thread(target=end, daemon=True).start()
+        threading.Thread(target=stop_client, daemon=True).start()
         await asyncio.wait({ended}, timeout=CLOSE_S)
 
 

@@ -68,10 +68,10 @@ def by_file(history):
 def difference(history, exact=None):
     """Return how the array path's verdict differs from the plain path's, or None. `exact` is the plain verdict, if already known."""
     exact = exact or judge(read_txns(history), STRICT)
-    swift = judge_lists(lists_of(history), STRICT)
-    if swift is None:
+    fast = judge_lists(lists_of(history), STRICT)
+    if fast is None:
         return "the arrays say nothing"
-    return None if msgspec.json.encode(swift) == msgspec.json.encode(exact) else (swift, exact)
+    return None if msgspec.json.encode(fast) == msgspec.json.encode(exact) else (fast, exact)
 
 
 def unusual(history, rng):

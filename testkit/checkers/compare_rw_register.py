@@ -90,7 +90,7 @@ def difference(history):
     """
     read = by_file(history)
     with mock.patch.object(checker, "settle", return_value=Settled()):
-        swift, exact = judge_columns(read.txns, STRICT, few=0), judge(read_register_txns(history), STRICT)
-    if swift is None:
+        fast, exact = judge_columns(read.txns, STRICT, few=0), judge(read_register_txns(history), STRICT)
+    if fast is None:
         return (exact if exact.valid is False else None), None
-    return (None if msgspec.json.encode(swift) == msgspec.json.encode(exact) else (swift, exact)), set(exact.counts)
+    return (None if msgspec.json.encode(fast) == msgspec.json.encode(exact) else (fast, exact)), set(exact.counts)

@@ -47,9 +47,9 @@ def _compare(history):
             if not proves(txns, decision, model, history.by_sessions):
                 differences.append(f"{model}: the order found is no proof: {decision.moments}")
         else:
-            told = tell(decision, txns)[0]
-            types += [anomaly.type for anomaly in told]
-            differences += _wrong(history, model, told, truth)
+            anomalies = tell(decision, txns)[0]
+            types += [anomaly.type for anomaly in anomalies]
+            differences += _wrong(history, model, anomalies, truth)
     crashed = any(txn.outcome == "info" for txn in txns)
     return Compared(differences, len(txns), crashed, truth, types, searched)
 
@@ -60,8 +60,8 @@ def proves(txns, decision, model, by_sessions):
     return verify_order(txns, decision.moments, snapshots=wanted.snapshots, sessions=sessions, real_time=real_time)
 
 
-def _wrong(history, model, told, truth):
-    for anomaly in told:
+def _wrong(history, model, anomalies, truth):
+    for anomaly in anomalies:
         if not verify_witness(history, anomaly):
             yield f"{model}: no proof: {anomaly.type} {anomaly.message}"
         if spoilt(history, anomaly):
@@ -69,8 +69,8 @@ def _wrong(history, model, told, truth):
         for other in anomaly.rules_out:
             if truth.get(other):
                 yield f"{model}: {anomaly.type} rules out {other}, which holds"
-    if not any(model in anomaly.rules_out or anomaly.type in ("internal",) for anomaly in told):
-        yield f"{model}: {[anomaly.type for anomaly in told]} does not rule it out"
+    if not any(model in anomaly.rules_out or anomaly.type in ("internal",) for anomaly in anomalies):
+        yield f"{model}: {[anomaly.type for anomaly in anomalies]} does not rule it out"
 
 
 def spoilt(history, anomaly: Anomaly) -> bool:

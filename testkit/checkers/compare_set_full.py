@@ -40,8 +40,8 @@ def compare(history, context):
         for anomaly in verdict.anomalies:
             if not verify_witness(history, anomaly):
                 differences.append(f"no proof: {anomaly.type} {anomaly.message}")
-            lacking = wanted["nodes"].get(oracle.name(anomaly.witness.get("element")))
-            if anomaly.type == "lost-write" and lacking and set(anomaly.witness["nodes"]) != lacking:
+            missing_nodes = wanted["nodes"].get(oracle.name(anomaly.witness.get("element")))
+            if anomaly.type == "lost-write" and missing_nodes and set(anomaly.witness["nodes"]) != missing_nodes:
                 differences.append(f"nodes {anomaly.witness['nodes']}: {anomaly.message}")
     for model in ("PRAM", "read-your-writes", "monotonic-reads"):
         verdict = SetFull().check(history, msgspec.structs.replace(context, expected=model))
@@ -58,12 +58,12 @@ def _against_orders(history, context, found):
 
     Without removes, an element has an order exactly if it has no finding. With removes, one that has a finding has no order.
     """
-    told = {element for type_, element in found if type_ in ("lost-write", "stale-read", "phantom-element", "resurrected")}
+    reported = {element for type_, element in found if type_ in ("lost-write", "stale-read", "phantom-element", "resurrected")}
     ops = oracle.operations(history, context)
     removed = {o.value for o in ops if o.f == "remove"}
-    for element in {o.value for o in ops if o.f != "read"} | told:
+    for element in {o.value for o in ops if o.f != "read"} | reported:
         legal = oracle.has_order(history, context, element)
-        if legal and element in told:
+        if legal and element in reported:
             yield f"{element}: found {found}, but it has an order"
-        if not legal and element not in told and element not in removed:
+        if not legal and element not in reported and element not in removed:
             yield f"{element} has no order, but nothing was found"

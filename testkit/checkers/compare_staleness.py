@@ -14,9 +14,9 @@ def compare(recorded, bound):
     """Return (where the checker's measurements differ from the definition, whether the history is invalid)."""
     expected = oracle_staleness.figures(recorded)
     found = measured(by_key(recorded, "auto", "nothing", "cas-register"), None, [op.time for op in recorded.ops])
-    told = {one.read.call: (*one.versions, *one.nanoseconds) for one in found.behind}
-    told |= {op.call: "unsure" for op in found.unsure} | {op.call: "garbage" for _, op in found.garbage}
-    differences = [] if told == expected else [f"{told}, by definition {expected}"]
+    actual = {one.read.call: (*one.versions, *one.nanoseconds) for one in found.behind}
+    actual |= {op.call: "unsure" for op in found.unsure} | {op.call: "garbage" for _, op in found.garbage}
+    differences = [] if actual == expected else [f"{actual}, by definition {expected}"]
     verdict = check(recorded, max_versions=bound)
     sure = [row for row in expected.values() if isinstance(row, tuple)]
     right = not ("garbage" in expected.values() or any(row[0] > bound for row in sure))

@@ -45,9 +45,9 @@ def compare(history, first, thorough=True):
             judgement = judge(txns, LEVELS[level], sessions=sessions, first=first)
             if (judgement.unclear is not None) != unclear:
                 differences.append(f"unclear by definition: {unclear}")
-            if judgement.broken is not None and kept:
+            if judgement.violated_level is not None and kept:
                 differences.append(f"{level}, sessions {sessions}: told as broken, though an order exists")
-            if judgement.broken is None and not kept and not unclear:
+            if judgement.violated_level is None and not kept and not unclear:
                 differences.append(f"{level}, sessions {sessions}: told as kept, though no order exists")
             if sessions and not kept:
                 broken.append(level)

@@ -76,24 +76,24 @@ def valid_history(
     rng = random.Random(seed)
     log, store = Log(), Store(rng, values)
     names = list(range(processes))
-    at_work: dict[int, list[Any]] = {}
+    running: dict[int, list[Any]] = {}
     begun = 0
-    while begun < txns or at_work:
+    while begun < txns or running:
         slot = rng.randrange(processes)
-        if slot not in at_work:
+        if slot not in running:
             if begun < txns:
                 begun += 1
                 mops = [_mop(rng, store, keys, hot, reads) for _ in range(rng.randint(1, most))]
                 log.emit(names[slot], "invoke", mops)
-                at_work[slot] = ["begun", mops, dict(store.now) if snapshots else None]
+                running[slot] = ["begun", mops, dict(store.now) if snapshots else None]
             continue
-        stage, mops, view = at_work[slot]
+        stage, mops, view = running[slot]
         if stage == "begun":
-            at_work[slot] = _act(rng, store, mops, view, crashed)
+            running[slot] = _act(rng, store, mops, view, crashed)
             continue
         log.emit(names[slot], stage, mops)
         names[slot] += processes if stage == "info" else 0
-        del at_work[slot]
+        del running[slot]
     return History(log.ops, {"order": "session"} if by_sessions else {})
 
 

@@ -28,14 +28,14 @@ def interleave(rng, ask, act, *, clients, count, crash=0.1, fail=0.1, final=(), 
     def emit(client, type_, f, value, node, ext=None, error=None):
         ops.append(Op(len(ops), len(ops) * 1000, processes[client], type_, f, value, error, node, ext))
 
-    def end(client, asked):
+    def end(client, pending):
         del open_[client]
-        done = asked.outcome == "ok"
-        if asked.outcome != "info" or rng.random() < 0.7:
+        done = pending.outcome == "ok"
+        if pending.outcome != "info" or rng.random() < 0.7:
             error = None if done else "timeout"
-            value = asked.result if done or asked.shows else asked.value
-            emit(client, asked.outcome, asked.f, value, asked.node, asked.ext if done else None, error)
-        if asked.outcome == "info":
+            value = pending.result if done or pending.shows else pending.value
+            emit(client, pending.outcome, pending.f, value, pending.node, pending.ext if done else None, error)
+        if pending.outcome == "info":
             processes[client] = max(processes) + 1
 
     while started < count or open_:
@@ -48,19 +48,19 @@ def interleave(rng, ask, act, *, clients, count, crash=0.1, fail=0.1, final=(), 
                 open_[client], started = Asked(f, value, client, outcome, node), started + 1
                 emit(client, "invoke", f, value, node)
         elif not open_[client].acted:
-            asked = open_[client]
-            asked.acted = True
-            chance = {"ok": 1.0, "info": 0.5, "fail": dirty}[asked.outcome]
+            pending = open_[client]
+            pending.acted = True
+            chance = {"ok": 1.0, "info": 0.5, "fail": dirty}[pending.outcome]
             if rng.random() < chance:
-                act(asked)
+                act(pending)
         elif rng.random() < haste:
             end(client, open_[client])
     for f, value, node in finals:
-        asked = Asked(f, value, 0, "ok", node)
+        pending = Asked(f, value, 0, "ok", node)
         emit(0, "invoke", f, value, node)
-        act(asked)
-        open_[0] = asked
-        end(0, asked)
+        act(pending)
+        open_[0] = pending
+        end(0, pending)
     return History(ops)
 
 

@@ -14,7 +14,7 @@ def random_history(rng):
     bank = dict.fromkeys(accounts, 10)
     fault = {kind: rng.random() < 0.2 and rng.random() * 0.7 for kind in ("torn", "half", "nil", "new", "debt")}
 
-    def strikes(kind):
+    def occurs(kind):
         return fault[kind] and rng.random() < fault[kind]
 
     def ask(rng, client):
@@ -25,17 +25,17 @@ def random_history(rng):
 
     def act(asked):
         if asked.f == "transfer":
-            moved = asked.value["amount"] * (8 if strikes("debt") else 1)
+            moved = asked.value["amount"] * (8 if occurs("debt") else 1)
             if bank[asked.value["from"]] >= moved or fault["debt"]:
                 bank[asked.value["from"]] -= moved
-                bank[asked.value["to"]] += 0 if strikes("half") else moved
+                bank[asked.value["to"]] += 0 if occurs("half") else moved
             return
         seen = dict(bank)
-        if strikes("torn"):
+        if occurs("torn"):
             seen[rng.choice(accounts)] += rng.choice([-1, 1, -20])
-        if strikes("nil"):
+        if occurs("nil"):
             seen[rng.choice(accounts)] = None
-        if strikes("new"):
+        if occurs("new"):
             seen["9"] = rng.choice([0, 1, None])
         asked.result = seen
 

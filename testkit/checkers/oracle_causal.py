@@ -17,7 +17,7 @@ def random_history(rng):
     crash, fail, clients = rng.choice([0.0, 0.2]), rng.choice([0.0, 0.15]), rng.choice([1, 1, 1, 2])
     state = {key: {"value": 0, "old": 0, "written": 0, "position": None, "n": 0} for key in keys}
 
-    def strikes(kind):
+    def occurs(kind):
         return bad[kind] and rng.random() < bad[kind]
 
     def ask(rng, client):
@@ -27,7 +27,7 @@ def random_history(rng):
         if at["n"] == 1 and rng.random() < 0.7:
             return "read-init", {"key": key, "value": None}
         if rng.random() < 0.45:
-            at["written"] += 2 if strikes("number") else 1
+            at["written"] += 2 if occurs("number") else 1
             return "write", {"key": key, "value": at["written"]}
         return "read", {"key": key, "value": None}
 
@@ -36,10 +36,10 @@ def random_history(rng):
         at = state[key]
         if asked.f == "write":
             at["old"], at["value"] = at["value"], asked.value["value"]
-        elif not strikes("null"):
-            given = at["old"] if strikes("stale") else at["value"]
-            asked.result = {"key": key, "value": 9 if strikes("value") else given}
-        link = 99 if strikes("link") else at["position"] if rng.random() < 0.8 else "init"
+        elif not occurs("null"):
+            given = at["old"] if occurs("stale") else at["value"]
+            asked.result = {"key": key, "value": 9 if occurs("value") else given}
+        link = 99 if occurs("link") else at["position"] if rng.random() < 0.8 else "init"
         asked.ext = {"link": link, "position": rng.randrange(1000)}
         if asked.outcome != "fail":
             at["position"] = asked.ext["position"]

@@ -15,7 +15,7 @@ def random_history(rng):
     start = rng.choice([0, 0, 7, -3])
     state = {"now": start, "old": [start]}
 
-    def strikes(kind):
+    def occurs(kind):
         return fault[kind] and rng.random() < fault[kind]
 
     def ask(rng, client):
@@ -23,11 +23,11 @@ def random_history(rng):
 
     def act(asked):
         if asked.f == "add":
-            state["now"] += 0 if strikes("lost") else asked.value * (2 if strikes("twice") else 1)
+            state["now"] += 0 if occurs("lost") else asked.value * (2 if occurs("twice") else 1)
             state["old"].append(state["now"])
         else:
-            off = rng.choice([-9, 1, 40]) if strikes("junk") else 0
-            asked.result = rng.choice(state["old"]) if strikes("stale") else state["now"] + off
+            off = rng.choice([-9, 1, 40]) if occurs("junk") else 0
+            asked.result = rng.choice(state["old"]) if occurs("stale") else state["now"] + off
 
     crash, fail = rng.choice([0.0, 0.2]), rng.choice([0.0, 0.2])
     count = rng.randint(5, 14)

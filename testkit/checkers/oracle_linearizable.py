@@ -128,7 +128,7 @@ class _Store:
                     processes[c] = max(processes) + 1
                     if not acted:
                         late.append(running)
-                elif not acted or answer is False or (drawn > 1 - self.fail and (f in ("read", "get") or self.strikes("dirty"))):
+                elif not acted or answer is False or (drawn > 1 - self.fail and (f in ("read", "get") or self.is_faulty("dirty"))):
                     self.emit(processes[c], "fail", f, key, argument)
                 else:
                     self.emit(processes[c], "ok", f, key, answer if f in ("read", "get") else argument)
@@ -137,7 +137,7 @@ class _Store:
     def emit(self, process: int, type_: str, f: str, key: int, value: Any) -> None:
         self.ops.append(Op(len(self.ops), len(self.ops), process, type_, f, {"key": key, "value": value}))
 
-    def strikes(self, name: str) -> bool:
+    def is_faulty(self, name: str) -> bool:
         return self.rng.random() < self.fault[name]
 
     def value(self) -> Any:
@@ -164,15 +164,15 @@ class _Store:
     def act(self, running: list[Any]) -> None:
         f, key, argument, _, _ = running
         log = self.log[key]
-        now = self.rng.choice(log[-3:]) if self.strikes("stale") else log[-1]
+        now = self.rng.choice(log[-3:]) if self.is_faulty("stale") else log[-1]
         answer, after = apply(f, now, argument)
-        if f == "cas" and answer is False and self.strikes("blind"):
+        if f == "cas" and answer is False and self.is_faulty("blind"):
             answer, after = None, argument[1]
-        if f == "cas" and answer is None and self.strikes("wrong"):
+        if f == "cas" and answer is None and self.is_faulty("wrong"):
             answer = False  # refused although it matched
         elif f in ("read", "get"):
-            if self.strikes("junk"):
+            if self.is_faulty("junk"):
                 answer = self.rng.choice("zab") if f == "get" else self.rng.choice([*range(1, self.written + 2), 77])
-        elif answer is not False and not self.strikes("lost"):
+        elif answer is not False and not self.is_faulty("lost"):
             log.append(after)
         running[3:] = [True, answer]

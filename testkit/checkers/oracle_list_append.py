@@ -322,18 +322,18 @@ def _act(mop: list[Any], store: dict[int, list[int]], fault: dict[str, Any], fai
     f, k, v = mop
     now = store.setdefault(k, [])
 
-    def strikes(kind: str) -> bool:
+    def is_faulty(kind: str) -> bool:
         return bool(fault[kind]) and rng.random() < fault[kind] * 0.5
 
     if f == "append":
-        if (fails and not strikes("dirty")) or strikes("lost"):
+        if (fails and not is_faulty("dirty")) or is_faulty("lost"):
             return mop
-        store[k] = [*now[:-1], v, *now[-1:]] if strikes("swap") else [*now, v]
+        store[k] = [*now[:-1], v, *now[-1:]] if is_faulty("swap") else [*now, v]
         return mop
-    if strikes("stale"):
+    if is_faulty("stale"):
         now = now[: rng.randint(0, len(now))]
-    if now and strikes("twice"):
+    if now and is_faulty("twice"):
         now = [*now, rng.choice(now)]
-    if strikes("junk"):
+    if is_faulty("junk"):
         now = [*now, 90 + rng.randrange(3)]
     return [f, k, (now or None) if rng.random() < 0.5 else now]

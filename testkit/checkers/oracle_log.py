@@ -27,35 +27,35 @@ class Broker:
         self.fault = {name: rng.random() < 0.1 and rng.random() * 0.7 for name in FAULTS}
         self.next = {"1": 0, "x": 0}
 
-    def strikes(self, name):
+    def has_fault(self, name):
         return self.fault[name] and self.rng.random() < self.fault[name]
 
     def send(self, key, value):
         log, name = self.logs[str(key)], str(key)
         offset = self.next[name]
-        if self.strikes("same") and log:
+        if self.has_fault("same") and log:
             offset = log[-1][0]
-        if not self.strikes("lost"):
+        if not self.has_fault("lost"):
             log.append((offset, value))
-        if self.strikes("twice"):
+        if self.has_fault("twice"):
             log.append((offset + 2, value))
         self.next[name] = max(self.next[name], offset) + self.rng.choice([1, 1, 1, 2, 3])
-        return [None if self.strikes("hidden") else offset, value]
+        return [None if self.has_fault("hidden") else offset, value]
 
     def poll(self, client):
         shown = {}
         for key in self.keys.get(client, []):
             log = sorted(self.logs[key], key=lambda entry: entry[0])
             at = self.at.get((client, key), 0)
-            if self.strikes("back"):
+            if self.has_fault("back"):
                 at = max(0, at - 1)
-            if self.strikes("skip"):
+            if self.has_fault("skip"):
                 at += 1
             much = self.rng.choice([0, 1, 2, 9])
             seen = [list(entry) for entry in log[at : at + much]]
-            if len(seen) > 1 and self.strikes("torn"):
+            if len(seen) > 1 and self.has_fault("torn"):
                 seen.pop(self.rng.randrange(len(seen))) if self.rng.random() < 0.5 else seen.reverse()
-            if seen and self.strikes("junk"):
+            if seen and self.has_fault("junk"):
                 seen[-1] = [seen[-1][0], 777]
             self.at[client, key] = at + len(seen)
             if seen:
@@ -109,7 +109,7 @@ def random_history(rng):
                 asked.result.append(["send", mop[1], early.pop(mop[2], None) or broker.send(mop[1], mop[2])])
             else:
                 asked.result.append(["poll", broker.poll(client)])
-        if broker.strikes("late") and asked.f != "send":
+        if broker.has_fault("late") and asked.f != "send":
             asked.result = [m if m[0] == "send" else ["poll", broker.poll(client)] for m in asked.result]
         if subscribes and rng.random() < 0.2:
             asked.ext = {"rebalanced": rng.choice([[1], ["x"]])}
@@ -163,10 +163,10 @@ def expected(history, context, options):
     losers = {(k, v) for op in ops if op.lost for k, v, _ in op.sends}
     repeated = {name for name, who in senders.items() if len(who) > 1}
     sure = [op for op in ops if op.ok or (not op.lost and any((k, v) in ok_reads - repeated for k, v, _ in op.sends))]
-    placed, rank, spots = logs_of(ops, sure)
+    placed, rank, offsets_by_value = logs_of(ops, sure)
     slots = {(k, o) for k, o, _ in placed}
     counts["inconsistent-offsets"] = sum(len({v for k, o, v in placed if (k, o) == slot}) > 1 for slot in slots)
-    counts["duplicate"] = sum(len(o) > 1 and name not in repeated for name, o in spots.items())
+    counts["duplicate"] = sum(len(o) > 1 and name not in repeated for name, o in offsets_by_value.items())
     counts["garbage-read"] = sum(name not in senders and name not in losers for name in shown)
     for op in ops:
         own, polled = {(k, v) for k, v, _ in op.sends}, {(k, v) for k, v, _ in op.polls}
@@ -175,15 +175,15 @@ def expected(history, context, options):
             same = any((k, v) == name and o in there for k, v, o in op.sends)
             counts["precommitted-read"] += same or not [other for other in senders.get(name, []) if other is not op]
         counts["G1a"] += sum(name not in senders and name in losers for name in polled) if op.ok else 0
-    lost = lost_values(ops, sure, senders, shown, ok_reads - repeated, spots, rank, repeated)
+    lost = lost_values(ops, sure, senders, shown, ok_reads - repeated, offsets_by_value, rank, repeated)
     counts["lost-write"] = len(lost)
 
     def index(entry):
         k, v, o = entry
-        places = [o] if o is not None else spots.get((k, v), []) if (k, v) not in repeated else []
+        places = [o] if o is not None else offsets_by_value.get((k, v), []) if (k, v) not in repeated else []
         return rank.get((k, places[0])) if len(places) == 1 else None
 
-    def far(a, b):
+    def distance(a, b):
         return 1 if index(a) is None or index(b) is None else index(b) - index(a)
 
     for op in ops:
@@ -191,18 +191,18 @@ def expected(history, context, options):
             for key in {k for k, _, _ in line}:
                 mine = [e for e in line if e[0] == key]
                 for a, b in zip(mine, mine[1:]):  # noqa: RUF007
-                    if far(a, b) != 1 and not (kind == "poll" and key in op.rebalanced):
-                        counts[f"int-{kind}-skip" if far(a, b) > 1 else f"int-nonmonotonic-{kind}"] += 1
-    for type_, _, allow in between(ops, far):
+                    if distance(a, b) != 1 and not (kind == "poll" and key in op.rebalanced):
+                        counts[f"int-{kind}-skip" if distance(a, b) > 1 else f"int-nonmonotonic-{kind}"] += 1
+    for type_, _, allow in between(ops, distance):
         counts[type_] += 1
         allowed |= {type_} if allow else set()
-    breaking = {type_ for type_, _, allow in between(ops, far) if not allow}
+    breaking = {type_ for type_, _, allow in between(ops, distance) if not allow}
     given = ok_reads if options.get("final") else shown
     unseen = [n for n, who in senders.items() if n not in given and n not in lost and any(op.ok for op in who)]
     if options.get("final"):
         counts["unseen"] = sum(n not in repeated for n in unseen)
     else:
-        counts["unseen"] = sum(n not in repeated and not_found(n, senders[n][0], ops, index, spots, rank) for n in unseen)
+        counts["unseen"] = sum(n not in repeated and not_found(n, senders[n][0], ops, index, offsets_by_value, rank) for n in unseen)
     bad, shown_types = circles(ops, sure, senders, placed, ok_reads)
     for type_ in bad | shown_types:
         counts[type_] = None
@@ -216,31 +216,31 @@ def expected(history, context, options):
     return ("unknown" if repeated or not ok_reads or len(unseen) > (counts.get("unseen") or 0) else True), counts
 
 
-def lost_values(ops, sure, senders, shown, told, spots, rank, repeated):
+def lost_values(ops, sure, senders, shown, told, offsets_by_value, rank, repeated):
     """Return the (key, value) pairs that were certainly sent and never polled, but precede a value in `told`.
 
     `told` are the values that were sent once and returned by an ok poll.
     """
     lost = set()
-    for name, offsets in spots.items():
+    for name, offsets in offsets_by_value.items():
         if name in shown or len(senders.get(name, [])) != 1 or senders[name][0] not in sure:
             continue
-        firsts = [rank[k, spots[k, v][0]] for k, v in told if k == name[0] and (k, v) in spots]
+        firsts = [rank[k, offsets_by_value[k, v][0]] for k, v in told if k == name[0] and (k, v) in offsets_by_value]
         if (
             firsts
             and rank[name[0], offsets[-1]] <= max(firsts)
-            and not taken(name[0], rank[name[0], offsets[-1]], ops, spots, rank, repeated)
+            and not taken(name[0], rank[name[0], offsets[-1]], ops, offsets_by_value, rank, repeated)
         ):
             lost.add(name)
     return lost
 
 
-def taken(key, place, ops, spots, rank, repeated):
+def taken(key, place, ops, offsets_by_value, rank, repeated):
     """Return whether a poll with unknown result may have moved a consumer past this rank."""
 
     def index(entry):
         k, v, o = entry
-        places = [o] if o is not None else spots.get((k, v), []) if (k, v) not in repeated else []
+        places = [o] if o is not None else offsets_by_value.get((k, v), []) if (k, v) not in repeated else []
         return rank.get((k, places[0])) if len(places) == 1 else None
 
     for process in {op.process for op in ops}:
@@ -267,13 +267,13 @@ def logs_of(ops, sure):
     entries = [e for op in ops for e in op.polls] + [e for op in sure for e in op.sends]
     placed = {(k, o, v) for k, v, o in entries if o is not None}
     rank = {(k, o): len({p for key, p, _ in placed if key == k and p < o}) for k, o, _ in placed}
-    spots = {}
+    offsets_by_value = {}
     for k, o, v in sorted(placed, key=lambda entry: (entry[0], entry[1])):
-        spots.setdefault((k, v), []).append(o)
-    return placed, rank, spots
+        offsets_by_value.setdefault((k, v), []).append(o)
+    return placed, rank, offsets_by_value
 
 
-def between(ops, far):
+def between(ops, distance):
     """Yield (type, key, whether it is allowed) for the anomalies between successive ops of a process."""
     for i, op in enumerate(ops):
         if not op.ok:
@@ -291,18 +291,18 @@ def between(ops, far):
                 elif other.blind and not other.ok:
                     last = None
             first = next(e for e in op.polls if e[0] == key)
-            if last is not None and far(last, first) != 1 and key not in op.rebalanced:
-                yield "poll-skip" if far(last, first) > 1 else "nonmonotonic-poll", key, subscribes
+            if last is not None and distance(last, first) != 1 and key not in op.rebalanced:
+                yield "poll-skip" if distance(last, first) > 1 else "nonmonotonic-poll", key, subscribes
         for key in {k for k, _, _ in op.sends}:
             sent = [e for other in before if other.ok for e in other.sends if e[0] == key]
-            if sent and far(sent[-1], next(e for e in op.sends if e[0] == key)) < 1:
+            if sent and distance(sent[-1], next(e for e in op.sends if e[0] == key)) < 1:
                 yield "nonmonotonic-send", key, False
 
 
-def not_found(name, writer, ops, index, spots, rank):
+def not_found(name, writer, ops, index, offsets_by_value, rank):
     """Return whether an assigned consumer positioned before the value began a poll after its acknowledgement and got nothing."""
     key = name[0]
-    place = rank[key, spots[name][0]] if len(spots.get(name, [])) == 1 else None
+    place = rank[key, offsets_by_value[name][0]] if len(offsets_by_value.get(name, [])) == 1 else None
     for i, op in enumerate(ops):
         if not (op.ok and op.asks and not op.polls and op.call > writer.ret):
             continue

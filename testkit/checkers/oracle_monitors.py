@@ -91,8 +91,8 @@ def fits(kind: str, op: Done, answer: Any) -> bool:
     """Return whether a result matches the recorded one. A set's add or remove that echoes its element matches any."""
     if kind != "set-object":
         return op.f == WORDS[kind][0] or op.result == answer
-    told = op.result[1] if isinstance(op.result, list) else op.result
-    return not isinstance(told, bool) or told is answer
+    recorded = op.result[1] if isinstance(op.result, list) else op.result
+    return not isinstance(recorded, bool) or recorded is answer
 
 
 def random_history(rng: random.Random, kind: str, smallest: bool = False) -> History:
@@ -115,7 +115,7 @@ class _Object:
         self.adding = rng.choice([0.4, 0.5, 0.6])
         self.values = list(range(1, 30))
         rng.shuffle(self.values)
-        self.few, self.told = rng.choice([1, 2, 3]), rng.choice([True, True, False])
+        self.element_count, self.reports_changes = rng.choice([1, 2, 3]), rng.choice([True, True, False])
         self.ops: list[Op] = []
 
     def run(self) -> History:
@@ -153,7 +153,7 @@ class _Object:
             processes[c] = max(processes) + 1
             if not acted:
                 late.append([f, key, argument, False, None])
-        elif not acted or (drawn > 1 - self.fail and (f == look or self.strikes("lost"))):
+        elif not acted or (drawn > 1 - self.fail and (f == look or self.is_faulty("lost"))):
             self.emit(processes[c], "fail", f, key, argument)
         else:
             self.emit(processes[c], "ok", f, key, argument if self.kind != "set-object" and f == add else answer)
@@ -161,7 +161,7 @@ class _Object:
     def emit(self, process: int, type_: str, f: str, key: int, value: Any) -> None:
         self.ops.append(Op(len(self.ops), len(self.ops), process, type_, f, {"key": key, "value": value}))
 
-    def strikes(self, name: str) -> bool:
+    def is_faulty(self, name: str) -> bool:
         return self.rng.random() < self.fault[name]
 
     def invoke(self, process: int) -> list[Any]:
@@ -170,11 +170,11 @@ class _Object:
         f = self.rng.choices([add, remove, look], [adding, 1 - adding, self.looks])[0]
         key, argument = self.rng.randrange(self.keys), None
         if self.kind == "set-object":
-            argument = self.rng.randint(1, self.few)
+            argument = self.rng.randint(1, self.element_count)
         elif f == add:
             argument = self.values[self.added]
             self.added += 1
-            if self.strikes("early"):
+            if self.is_faulty("early"):
                 self.items[key].append(argument)
         self.emit(process, "invoke", f, key, argument)
         return [f, key, argument, False, None]
@@ -185,24 +185,24 @@ class _Object:
         running[3] = True
         before = tuple(self.items[key])
         items, answer = act(self.kind, f, before, argument, self.smallest)
-        if f == add and (self.strikes("lost") or argument in before):
+        if f == add and (self.is_faulty("lost") or argument in before):
             items = before
         if self.kind == "set-object":
-            if self.strikes("other"):
+            if self.is_faulty("other"):
                 answer = not answer
-            if not self.told and f != "contains":
+            if not self.reports_changes and f != "contains":
                 answer = argument
             elif self.rng.random() < 0.2:
                 answer = [argument, answer]
         elif f != add:
-            if before and self.strikes("other"):
+            if before and self.is_faulty("other"):
                 answer = self.rng.choice(before)
                 items = tuple(item for item in before if item != answer) if f == remove else before
-            elif self.gone[key] and self.strikes("again"):
+            elif self.gone[key] and self.is_faulty("again"):
                 answer, items = self.rng.choice(self.gone[key]), before
-            elif self.strikes("blind"):
+            elif self.is_faulty("blind"):
                 answer, items = None, before
-            elif self.strikes("junk"):
+            elif self.is_faulty("junk"):
                 answer, items = self.values[self.added], before
             if f == remove and answer is not None:
                 self.gone[key].append(answer)

@@ -185,8 +185,8 @@ class Counter:
 
     def after(self, state, op):
         answer, after = self.run(state, op.f, op.argument)
-        told = op.f in ("read", "add-and-get", "get-and-add") and op.answer is not MISSING
-        return [after] if not told or same(answer, op.answer) else []
+        has_result = op.f in ("read", "add-and-get", "get-and-add") and op.answer is not MISSING
+        return [after] if not has_result or same(answer, op.answer) else []
 
     def do(self, rng, state, f, argument, process):
         return self.run(state, f, argument)
@@ -380,7 +380,7 @@ class Clients:
             if not acted:
                 late.append(running)
             return max(processes) + 1
-        if not acted or answer is REFUSED or (drawn > 1 - self.fail and self.strikes("dirty")):
+        if not acted or answer is REFUSED or (drawn > 1 - self.fail and self.is_faulty("dirty")):
             self.emit(process, "fail", f, argument)
         else:
             self.emit(process, "ok", f, answer)
@@ -388,17 +388,17 @@ class Clients:
 
     def act(self, running: list[Any]) -> None:
         f, argument, process, _, _ = running
-        state = self.rng.choice(self.log[-3:]) if self.strikes("stale") else self.log[-1]
+        state = self.rng.choice(self.log[-3:]) if self.is_faulty("stale") else self.log[-1]
         answer, after = self.thing.do(self.rng, state, f, argument, process)
         if answer is not REFUSED:
-            if self.strikes("junk"):
-                answer = self.junk(f, argument, answer)
-            if not self.strikes("lost"):
+            if self.is_faulty("junk"):
+                answer = self.corrupt(f, argument, answer)
+            if not self.is_faulty("lost"):
                 self.log.append(after)
             self.answers.append((f, argument, answer))
         running[3:] = [True, answer]
 
-    def junk(self, f: str, argument: Any, answer: Any) -> Any:
+    def corrupt(self, f: str, argument: Any, answer: Any) -> Any:
         """Return a wrong result: another one that the same operation had, or one that is slightly off."""
         others = [other for one, asked, other in self.answers[1:] if one == f and same(asked, argument) and not same(other, answer)]
         if others and self.rng.random() < 0.8:
@@ -416,5 +416,5 @@ class Clients:
     def emit(self, process: int, type_: str, f: str, value: Any) -> None:
         self.ops.append(Op(len(self.ops), len(self.ops), process, type_, f, value))
 
-    def strikes(self, name: str) -> bool:
+    def is_faulty(self, name: str) -> bool:
         return self.rng.random() < self.fault[name]

@@ -344,16 +344,16 @@ def _act(
     f, k, v = mop
     now = versions.setdefault(k, [None])
 
-    def strikes(kind: str) -> bool:
+    def is_faulty(kind: str) -> bool:
         return bool(fault[kind]) and rng.random() < fault[kind] * 0.6
 
     if f == "w":
-        if not (fails and not strikes("dirty")) and not strikes("lost"):
+        if not (fails and not is_faulty("dirty")) and not is_faulty("lost"):
             now.append(v)
         return mop
-    if strikes("junk"):
+    if is_faulty("junk"):
         return [f, k, 90 + rng.randrange(3)]
-    if strikes("stale"):
+    if is_faulty("stale"):
         return [f, k, rng.choice(now)]
     mine = [value for g, key, value in done if key == k and g == "w"]
     return [f, k, mine[-1] if mine and fails else now[-1]]

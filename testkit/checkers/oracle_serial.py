@@ -126,9 +126,9 @@ def _snapshots(txns: list[T], before: list[set[int]], must: set[int]) -> bool:
         if state in tried:
             return False
         tried.add(state)
-        at_work = {i for i, _ in active}
+        running = {i for i, _ in active}
         for i, txn in enumerate(txns):
-            free = i not in done and i not in at_work and before[i] <= done
+            free = i not in done and i not in running and before[i] <= done
             if free and runs(txn, store) is not None:
                 if not any(f == "w" for f, _, _ in txn.mops):  # nobody sees when it commits
                     works = step(done | {i}, active, store)
@@ -177,26 +177,26 @@ def random_history(rng: random.Random, *, txns: int = 0) -> History:
     store = _Replicas(rng, rng.choice([1.0, 0.3, 0.1]))
     ops: list[Op] = []
     past: dict[int, list[Any]] = {key: [None] for key in range(keys)}
-    at_work: dict[int, tuple[list[list[Any]], dict[int, Any]]] = {}
+    running: dict[int, tuple[list[list[Any]], dict[int, Any]]] = {}
     names = list(range(processes))
     begun = 0
 
     def emit(process: int, type_: str, value: list[list[Any]]) -> None:
         ops.append(Op(len(ops), len(ops), process, type_, "txn", [list(mop) for mop in value]))
 
-    while begun < count or at_work:
+    while begun < count or running:
         slot = rng.randrange(processes)
         store.catch_up()
-        if slot not in at_work:
+        if slot not in running:
             if begun < count:
                 begun += 1
                 mops = [_mop(rng, keys, distinct, begun, place) for place in range(rng.randint(2, 4))]
-                at_work[slot] = (mops, dict(store.copies[slot % 2]))
+                running[slot] = (mops, dict(store.copies[slot % 2]))
                 emit(names[slot], "invoke", mops)
             continue
         if rng.random() < 0.4:
             continue
-        mops, snapshot = at_work.pop(slot)
+        mops, snapshot = running.pop(slot)
         outcome = rng.choices(["ok", "fail", "info", "open"], [0.86, 0.03, 0.07, 0.04])[0]
         local, done = _run(rng, mops, snapshot if lag else store.copies[slot % 2], past, slip)
         if outcome == "ok" or (outcome in ("info", "open") and rng.random() < 0.5):

@@ -70,11 +70,11 @@ def by_definition(history: History, context: CheckContext) -> dict[str, Any]:
                     types.add(("resurrected", e))
                     lasting |= {e} if r in at_end else set()
         miss = [r for r in reads if known < r.call and e not in r.value and not any(m.call < r.ret for m in gone)]
-        lacking = [r for r in miss if r.final]
+        final_misses = [r for r in miss if r.final]
         seen_later = {r.call: any(h.ret > r.call for h in reads if e in h.value) for r in miss}
-        if lacking or not all(seen_later.values()):
+        if final_misses or not all(seen_later.values()):
             types.add(("lost-write", e))
-            nodes[e] = {r.node for r in lacking}
+            nodes[e] = {r.node for r in final_misses}
         elif miss:
             types.add(("stale-read", e))
             mine_ok = [a for a in mine if a.outcome == "ok"]
@@ -144,24 +144,24 @@ class Replica:
         self.fault["torn"] = rng.random() < 0.4 and rng.random()
         self.fault["undead"] = rng.random() < 0.5 and rng.random()
 
-    def strikes(self, kind: str) -> bool:
+    def is_faulty(self, kind: str) -> bool:
         return bool(self.fault[kind]) and self.rng.random() < self.fault[kind] * 0.6
 
     def act(self, f: str, value: Any) -> Any:
-        if f == "add" and not self.strikes("lost"):
+        if f == "add" and not self.is_faulty("lost"):
             self.store += [value] if not any(name(value) == name(v) for v in self.store) else []
-        if f == "remove" and not self.strikes("undead"):
+        if f == "remove" and not self.is_faulty("undead"):
             self.store = [v for v in self.store if name(v) != name(value)]
         if f != "read":
             return value
-        seen = list(self.old) if self.strikes("stale") else list(self.store)
+        seen = list(self.old) if self.is_faulty("stale") else list(self.store)
         if self.rng.random() < 0.5:
             self.old = list(self.store)
-        if seen and self.strikes("torn"):
+        if seen and self.is_faulty("torn"):
             seen.pop(self.rng.randrange(len(seen)))
-        seen += [self.rng.choice(seen)] if seen and self.strikes("twice") else []
-        seen += ["junk"] if self.strikes("junk") else []
-        seen += [v for v in self.unused[:1] if self.strikes("early")]
+        seen += [self.rng.choice(seen)] if seen and self.is_faulty("twice") else []
+        seen += ["junk"] if self.is_faulty("junk") else []
+        seen += [v for v in self.unused[:1] if self.is_faulty("early")]
         self.rng.shuffle(seen)
         return seen
 
@@ -247,7 +247,7 @@ def broken_store(rng: random.Random) -> tuple[History, CheckContext]:
             continue
         f, value, node, outcome, done = open_[c]
         if not done:
-            happens = outcome == "ok" or (outcome == "info" and rng.random() < 0.5) or (f == "add" and replica.strikes("dirty"))
+            happens = outcome == "ok" or (outcome == "info" and rng.random() < 0.5) or (f == "add" and replica.is_faulty("dirty"))
             open_[c][1:] = [replica.act(f, value) if happens else value, node, outcome, True]
         elif rng.random() < 0.6:
             del open_[c]

@@ -19,7 +19,7 @@ def random_history(rng):
     fault = {kind: rng.random() < 0.27 and rng.random() * 0.8 for kind in ("lost", "again", "junk", "early")}
     crash, fail, repeat = rng.choice([0.0, 0.0, 0.25]), rng.choice([0.0, 0.2]), rng.choice([0.0, 0.3])
 
-    def strikes(kind):
+    def occurs(kind):
         return fault[kind] and rng.random() < fault[kind]
 
     def ask(rng, client):
@@ -30,9 +30,9 @@ def random_history(rng):
         return ("dequeue", None) if draw < 0.93 else ("drain", None)
 
     def take():
-        if given and strikes("again"):
+        if given and occurs("again"):
             return rng.choice(given)
-        if strikes("junk"):
+        if occurs("junk"):
             return rng.choice([77, next_[0] + 1])
         if not queue:
             return None
@@ -41,9 +41,9 @@ def random_history(rng):
 
     def act(asked):
         if asked.f == "enqueue":
-            queue.extend([] if strikes("lost") else [asked.value])
+            queue.extend([] if occurs("lost") else [asked.value])
         elif asked.f == "dequeue":
-            asked.result = None if strikes("early") else take()
+            asked.result = None if occurs("early") else take()
         else:
             taken = []
             while len(taken) < 20 and (value := take()) is not None:

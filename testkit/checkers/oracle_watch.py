@@ -24,7 +24,7 @@ class Store:
         self.dense = rng.random() < 0.7
         self.fault = {name: rng.random() < 0.08 and rng.random() * 0.8 for name in FAULTS}
 
-    def strikes(self, name):
+    def has_fault(self, name):
         return self.fault[name] and self.rng.random() < self.fault[name]
 
     def write(self, changes):
@@ -41,41 +41,41 @@ class Store:
             events.append({"revision": self.revision, "key": key, "kind": kind, "value": value, "prev": prev,
                            "create": kind == "put" and prev is None})  # fmt: skip
         self.log.append(events)
-        if self.strikes("number"):
+        if self.has_fault("number"):
             return max(1, self.revision - self.rng.choice([1, 2]))
         return self.revision
 
     def stream(self, asked):
-        start = asked["from"] - (2 if self.strikes("early") else 0)
+        start = asked["from"] - (2 if self.has_fault("early") else 0)
         shown = []
         for events in self.log:
             if events[0]["revision"] <= start:
                 continue
-            mine = [self.bent(dict(event)) for event in events if self.wants(asked, event) or self.strikes("filter")]
-            mine = [event for event in mine if not self.strikes("drop")]
-            shown += [[event] for event in mine] if self.strikes("split") else [mine] if mine else []
-            if mine and self.strikes("twice"):
+            mine = [self.corrupt_event(dict(event)) for event in events if self.wants(asked, event) or self.has_fault("filter")]
+            mine = [event for event in mine if not self.has_fault("drop")]
+            shown += [[event] for event in mine] if self.has_fault("split") else [mine] if mine else []
+            if mine and self.has_fault("twice"):
                 shown.append([dict(mine[0])])
             if self.rng.random() < 0.15:
-                shown.append({"progress": events[0]["revision"] + (1 if self.strikes("mark") else 0)})
-        if len(shown) > 1 and self.strikes("swap"):
+                shown.append({"progress": events[0]["revision"] + (1 if self.has_fault("mark") else 0)})
+        if len(shown) > 1 and self.has_fault("swap"):
             at = self.rng.randrange(len(shown) - 1)
             shown[at], shown[at + 1] = shown[at + 1], shown[at]
-        if self.strikes("junk"):
+        if self.has_fault("junk"):
             shown.append({"revision": self.revision + 1, "key": "a", "kind": "put", "value": 999})
         return shown[: self.rng.randint(0, len(shown))] if self.rng.random() < 0.3 else shown
 
     def wants(self, asked, event):
         return asked.get("key") in (None, event["key"]) and event["kind"] in asked.get("kinds", ["put", "delete"])
 
-    def bent(self, event):
-        if self.strikes("prev"):
+    def corrupt_event(self, event):
+        if self.has_fault("prev"):
             event["prev"] = self.rng.choice([None, 77])
-        if self.strikes("create"):
+        if self.has_fault("create"):
             event["create"] = not event["create"]
-        if self.strikes("value"):
+        if self.has_fault("value"):
             event["value"] = 55
-        if self.strikes("late"):
+        if self.has_fault("late"):
             event["revision"] = max(1, event["revision"] + self.rng.choice([1, -1]))
         for name in ("prev", "create"):
             if self.rng.random() < 0.2:

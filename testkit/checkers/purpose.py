@@ -36,11 +36,11 @@ def case(name):
 
 def compare(name, seed):
     """Check one history with the checker and with its definition."""
-    of = case(name)
+    oracle = case(name)
     checker_module = importlib.import_module(f"checkers.{name}")
-    history, context, options = of.random_history(random.Random(seed))
-    verdict = of.CHECKER(**options).check(history, context)
-    valid, counts = of.expected(history, context, options)
+    history, context, options = oracle.random_history(random.Random(seed))
+    verdict = oracle.CHECKER(**options).check(history, context)
+    valid, counts = oracle.expected(history, context, options)
     differences = []
     same = verdict.counts.keys() == counts.keys() and all(count in (None, verdict.counts[type_]) for type_, count in counts.items())
     if verdict.valid != valid or not same:

@@ -30,8 +30,8 @@ def steps(page):
             yield Step(file[1], text)
         elif not language:
             for line in text.splitlines():
-                command, _, told = line.partition("  #")
-                yield Step("", command.strip(), int(told.strip().startswith("INVALID") or command.startswith("splitbrain explain")))
+                command, _, remark = line.partition("  #")
+                yield Step("", command.strip(), int(remark.strip().startswith("INVALID") or command.startswith("splitbrain explain")))
 
 
 def script(wanted):

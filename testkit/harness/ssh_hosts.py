@@ -78,7 +78,7 @@ def prepare():
     engine, target = Engine(), SshHost({})
     tag = recipe_tag(target, target.recipe())
     try:
-        if not engine.image(tag):
+        if not engine.image_id(tag):
             make_ready(engine, target, False, print)
     finally:
         engine.close()

@@ -62,16 +62,16 @@ class Tour:
         listed = json.dumps(await self.ask("n1", "v3/cluster/member/list", {}))
         return [node.name for node in self.cluster.nodes if f"//{self.cluster.address(node)}:{PEER}" in listed]
 
-    async def kept(self, node):
+    async def has_value(self, node):
         """Return True if this member's own copy still has the value that was written at the start."""
         found = await self.ask(node, "v3/kv/range", {"key": text(KEY), "serializable": True})
         return found and [b64decode(pair["value"]).decode() for pair in found.get("kvs", ())] == [VALUE]
 
-    async def strike(self, fault, token, targets):
-        async def nobody():
+    async def inject(self, fault, token, targets):
+        async def no_primaries():
             return ()
 
-        view = View(NAMES, {}, nobody, Random(7), 1.5, running=self.running)
+        view = View(NAMES, {}, no_primaries, Random(7), 1.5, running=self.running)
         outcome = await fault.inject(self.cluster.plane, token, targets, parameters(fault, {}, "a test", failover_s=1.5), view)
         assert outcome.result == "injected", (fault.name, outcome)
         return outcome.evidence
@@ -90,18 +90,18 @@ class Tour:
         mechanisms = await self.cluster.plane.mechanisms()
         await self.ask("n1", "v3/kv/put", {"key": text(KEY), "value": text(VALUE)})
         before, upgrade, membership = await self.versions(), Upgrade(), Membership()
-        await self.strike(upgrade, "1", NAMES)
+        await self.inject(upgrade, "1", NAMES)
         during = await self.versions()
         await self.heal(upgrade, "1")
         measured = {"before": before, "during": during}
         yield self.row(
-            upgrade, mechanisms, measured, {"versions": await self.versions(), "kept": [await self.kept(node) for node in NAMES]}
+            upgrade, mechanisms, measured, {"versions": await self.versions(), "kept": [await self.has_value(node) for node in NAMES]}
         )
         before = await self.members()
-        await self.strike(membership, "2", ["n3"])
+        await self.inject(membership, "2", ["n3"])
         measured = {"before": before, "during": await self.members(), "answers": await self.ask("n3", "version") is not None}
         await self.heal(membership, "2")
-        yield self.row(membership, mechanisms, measured, {"members": await self.members(), "kept": await self.kept("n3")})
+        yield self.row(membership, mechanisms, measured, {"members": await self.members(), "kept": await self.has_value("n3")})
 
 
 async def figures(cls, folder, **reached):

@@ -97,21 +97,21 @@ class Tour:
 
     def __init__(self, cluster, logs):
         self.cluster, self.plane = cluster, cluster.plane
-        self.seen = {name: Seen(logs, name) for name in NAMES}
-        self.n1 = self.seen["n1"]
+        self.logs = {name: Seen(logs, name) for name in NAMES}
+        self.n1 = self.logs["n1"]
         self.tokens = iter(range(1, 100))
 
     async def rows(self):
-        for each in self.seen.values():
+        for each in self.logs.values():
             each.at = 0
-        await until(lambda: all(each.last() > 20 for each in self.seen.values()))
+        await until(lambda: all(each.last() > 20 for each in self.logs.values()))
         self.mechanisms = await self.plane.mechanisms()
-        for step in (self.power(), self.meets(DiskFull()), self.meets(DiskEio()), self.slow()):
+        for step in (self.power(), self.measure_errors(DiskFull()), self.measure_errors(DiskEio()), self.slow()):
             yield await step
         for fault, params in ((BitFlip(), {"count": 5}), (Truncate(), {"bytes": 1000}), (Chunks(), {"chunk_kib": 1})):
             yield await self.damage(fault, params)
 
-    async def strike(self, fault, targets, **params):
+    async def inject(self, fault, targets, **params):
         token = str(next(self.tokens))
         view = View(NAMES, {}, nobody, Random(7), 1.0)
         outcome = await fault.inject(self.plane, token, targets, {**fault.params, **params}, view)
@@ -132,7 +132,7 @@ class Tour:
         await until(lambda: len(self.n1.done()) > 20)
         return {"errors": self.n1.errors(), "sync_ms": self.n1.mean_ms()}
 
-    async def another_agent(self):
+    async def replace_agent(self):
         """Kill the agent and its watchdog and wait for a new one. The nodes' volumes must survive that."""
         before = self.plane.agent_pids
         if self.cluster.name == "ssh":  # these pids belong to the first host, and would mean other processes here
@@ -143,11 +143,11 @@ class Tour:
         await until(lambda: self.plane.agent_pids != before, 30)
 
     async def power(self):
-        await self.another_agent()
+        await self.replace_agent()
         await self.plane.settle_disks()
         start = self.n1.last()
         await until(lambda: self.n1.last() > start + 60)
-        token, evidence = await self.strike(Power(), ["n1", "n2"])
+        token, evidence = await self.inject(Power(), ["n1", "n2"])
         await asyncio.sleep(0.1)  # let its last output reach the log
         acknowledged = self.n1.last()
         assert all(shown["replayed"] for shown in evidence["nodes"].values())
@@ -160,10 +160,10 @@ class Tour:
         figures = {"acknowledged": acknowledged, "synced_kept": synced, "unsynced_kept": unsynced, "apart_ms": round(apart_ms, 2)}
         return self.row(Power(), figures, after)
 
-    async def meets(self, fault):
+    async def measure_errors(self, fault):
         """Inject a fault that the writer sees as an error, and return its row."""
         self.n1.start()
-        token, _ = await self.strike(fault, ["n1"])
+        token, _ = await self.inject(fault, ["n1"])
         await until(lambda: self.n1.errors())
         errors = self.n1.errors()
         await self.heal(fault, token)
@@ -171,7 +171,7 @@ class Tour:
 
     async def slow(self):
         before = (await self.writes_again())["sync_ms"]
-        token, _ = await self.strike(DiskSlow(), ["n1"], kib_per_s=0, ops_per_s=8)
+        token, _ = await self.inject(DiskSlow(), ["n1"], kib_per_s=0, ops_per_s=8)
         self.n1.start()
         await until(lambda: len(self.n1.done()) > 5)
         slow = self.n1.mean_ms()
@@ -182,7 +182,7 @@ class Tour:
     async def damage(self, fault, params):
         path = f"{self.cluster.data(self.cluster.nodes[2])}/table"
         await self.cluster.put("n3", path, TABLE)
-        token, _ = await self.strike(fault, ["n3"], files="table", **params)
+        token, _ = await self.inject(fault, ["n3"], files="table", **params)
         now = await self.cluster.get("n3", path)
         await self.heal(fault, token)
         differ = sum(bin(a ^ b).count("1") for a, b in zip(TABLE, now, strict=False))

@@ -155,12 +155,12 @@ async def answering(lines):
             return bool(await line.ask(within_s=SOON_S))
         return False
 
-    said = await asyncio.gather(*map(one, lines.values()))
-    return "all" if all(said) else " and ".join(name for name, answered in zip(lines, said, strict=True) if answered)
+    reply = await asyncio.gather(*map(one, lines.values()))
+    return "all" if all(reply) else " and ".join(name for name, answered in zip(lines, reply, strict=True) if answered)
 
 
 HEARS = "n2 hears {0} greetings of n1 while it hears {1} of n3"
-ANSWER = Look(answers, "a question to the node: {}", lambda said: said == "no answer", lambda said: said != "no answer")
+ANSWER = Look(answers, "a question to the node: {}", lambda reply: reply == "no answer", lambda reply: reply != "no answer")
 NAME = Look(lambda tour: does(tour, "names"), "a node's question to its name server: {}", "no answer".__eq__, "an answer".__eq__)
 WALL = "its wall clock is {0:+.3f} s off, at a rate of {1:.2f}"
 SHARES = "a busy node gets {0:.1%} of a CPU, another one beside it {1:.0%}"
@@ -191,7 +191,7 @@ LASTING: dict[str, tuple[dict[str, Any], Look]] = {  # "fault[, variant]" -> (pa
     "slow_cpu": ({"percent": 5.0}, Look(cpu, SHARES, lambda n: n[0] < min(0.08, n[1] / 1.5), lambda n: n[0] > max(0.08, n[1] / 2))),
     "memory": (
         {"headroom": 8.0},
-        Look(memory, "a node that takes 64 MB more: {}", lambda said: said != "it gets 64 MB", "it gets 64 MB".__eq__),
+        Look(memory, "a node that takes 64 MB more: {}", lambda reply: reply != "it gets 64 MB", "it gets 64 MB".__eq__),
     ),
     "fds": ({}, Look(lambda tour: does(tour, "open"), "an open gives {}", "EMFILE".__eq__, "a descriptor".__eq__)),
     "scheduling": ({"every": 0.1, "idle": 0.5}, Look(priorities, THREADS, lambda n: n[0] > 2, lambda n: n == (1, "[[0, 0]]"))),
@@ -209,7 +209,7 @@ class Tour:
 
     def __init__(self, cluster):
         self.cluster, self.plane = cluster, ClientPlane(cluster.plane, cluster.spec.emit)
-        self.lines = {node.name: Line(cluster, node) for node in cluster.nodes}
+        self.connections = {node.name: Line(cluster, node) for node in cluster.nodes}
         self.clients = {}  # home -> its lines, once the run's clients can be cut off
         self.tokens = iter(range(1, 100))
         self.running = Running(cluster.spec.target, cluster, self.access)
@@ -218,29 +218,29 @@ class Tour:
         """Yield one row for each fault: {"fault", "cluster", "mechanism", "measured", "after_heal"}."""
         try:
             for name in faults:
-                yield await self.one(name)
+                yield await self.run_fault(name)
                 assert await self.plane.traces() == [], name
         finally:
-            for line in itertools.chain(self.lines.values(), *(lines.values() for lines in self.clients.values())):
+            for line in itertools.chain(self.connections.values(), *(lines.values() for lines in self.clients.values())):
                 line.close()
-            await self.plane.close_side()
+            await self.plane.stop_relay()
 
     async def connect_clients(self):
         """Connect clients through the relay, as a run does if its faults may block them."""
-        await self.plane.open_side()
+        await self.plane.start_relay()
         sites = {home: self.plane.site(self.cluster, home) for home in NAMES}
         self.clients = {home: {node.name: Line(site, node) for node in self.cluster.nodes} for home, site in sites.items()}
 
-    async def one(self, name):
+    async def run_fault(self, name):
         if (self.cluster.name, name) in NOTHING_TO_BREAK:
             return await self.refused(name, LASTING[name][1])
-        return await (self.turns(name) if name in TURNS else self.strike(name, *LASTING[name]))
+        return await (self.run_restart(name) if name in TURNS else self.run_lasting(name, *LASTING[name]))
 
     def access(self, node):
         found = next(each for each in self.cluster.nodes if each.name == node)
         return Access(found, self.cluster, self.cluster.spec.target.opt, 1.0)
 
-    async def sees(self, name, look, holds):
+    async def observe(self, name, look, holds):
         """Measure until the result is as expected, and return it as text. On a busy machine, the first measurement may be too early."""
         end = time.monotonic() + LATER_S
         while not holds(seen := await asyncio.wait_for(look.at(self), 2 * LATER_S)):
@@ -254,38 +254,38 @@ class Tour:
         assert outcome.result == "injected" and outcome.evidence["in_place"], (name, outcome)
         return fault, token, outcome.evidence
 
-    async def strike(self, name, given, look):
+    async def run_lasting(self, name, given, look):
         """Inject a lasting fault into n1, heal it, and return its row."""
-        for line in self.lines.values():
+        for line in self.connections.values():
             await line.until()
         if look.at is reached and not self.clients:
             await self.connect_clients()
         fault, token, evidence = await self.inject(name, ["n1"], given)
-        measured = await self.sees(name, look, look.bites)
+        measured = await self.observe(name, look, look.bites)
         healed = await fault.heal(self.plane, token)
         assert healed.result == "healed" and healed.evidence["exercised"], (name, healed)
-        return self.row(name, evidence, measured, await self.sees(name, look, look.over))
+        return self.row(name, evidence, measured, await self.observe(name, look, look.over))
 
     async def refused(self, name, look):
         """Check that a fault is refused, and that what it would break does not work without it either."""
-        seen = await self.sees(name, look, lambda said: not look.over(said))
+        seen = await self.observe(name, look, lambda reply: not look.over(reply))
         with pytest.raises(Unsupported) as refusal:
             await self.inject(name, ["n1"], {})
         return self.row(name, {"mechanism": "none"}, f"refused: {refusal.value}", f"without any fault, {seen}")
 
-    async def turns(self, name):
+    async def run_restart(self, name):
         """Restart n1, or all nodes in turn, and return the row."""
         nodes = NAMES if name == "rolling" else ["n1"]
-        before = {node: await self.lines[node].until() for node in NAMES}
+        before = {node: await self.connections[node].until() for node in NAMES}
         _, _, evidence = await self.inject(name, nodes, {})
-        for line in self.lines.values():
+        for line in self.connections.values():
             line.close()
-        after = {node: await self.lines[node].until() for node in NAMES}
-        anew = [node for node in NAMES if after[node]["starts"] == before[node]["starts"] + 1]
-        at = [after[node]["since"] for node in anew]
-        assert anew == nodes and at == sorted(at) and at[0] > before["n1"]["mono"], (before, after)
-        later = ", ".join(f"{node} {each - at[0]:.1f} s" for node, each in zip(anew, at, strict=True))
-        measured = f"the services that began anew: {later}" if len(anew) > 1 else "n1's service began anew, no other did"
+        after = {node: await self.connections[node].until() for node in NAMES}
+        restarted = [node for node in NAMES if after[node]["starts"] == before[node]["starts"] + 1]
+        at = [after[node]["since"] for node in restarted]
+        assert restarted == nodes and at == sorted(at) and at[0] > before["n1"]["mono"], (before, after)
+        later = ", ".join(f"{node} {each - at[0]:.1f} s" for node, each in zip(restarted, at, strict=True))
+        measured = f"the services that began anew: {later}" if len(restarted) > 1 else "n1's service began anew, no other did"
         return self.row(name, evidence, measured, "all nodes answer")
 
     def row(self, name, evidence, measured, after):
@@ -295,14 +295,14 @@ class Tour:
 @contextlib.asynccontextmanager
 async def running(cls, folder, target, attach=None, **more):
     """Yield a running cluster of three nodes, and check that no service exits unexpectedly."""
-    may, ended = set(), []
+    may_exit, ended = set(), []
 
     def emit(kind, fields):
         if kind == "may-exit":
-            may.update(fields["nodes"])
+            may_exit.update(fields["nodes"])
         elif kind == "may-exit-no-more":
-            may.difference_update(fields["nodes"])
-        elif kind == "unexpected-exit" and fields["node"] not in may:
+            may_exit.difference_update(fields["nodes"])
+        elif kind == "unexpected-exit" and fields["node"] not in may_exit:
             ended.append(dict(fields))
 
     nodes = [] if attach else [Node(name, index) for index, name in enumerate(NAMES)]

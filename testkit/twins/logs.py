@@ -23,12 +23,12 @@ class Logs(Twin):
         return self.held.setdefault("members", {})
 
     async def send(self, topic, value, ext=None):
-        await self.there()
+        await self.send_request()
         offset = len(self.log(topic))
         if self.broken:
-            await self.a_while()
+            await self.random_delay()
         self.log(topic)[offset] = value
-        await self.back()
+        await self.send_reply()
         return offset
 
     def polled(self):
@@ -39,12 +39,12 @@ class Logs(Twin):
         return {topic: pairs for topic, pairs in found.items() if pairs}
 
     async def poll(self, ext=None):
-        await self.there()
+        await self.send_request()
         if self.group is None:
             found, ext = self.polled(), None
         else:
             found, ext = self.polled_by_group()
-        await self.back()
+        await self.send_reply()
         return Result(found, ext)
 
     def polled_by_group(self):
@@ -57,22 +57,22 @@ class Logs(Twin):
         return found, {"rebalanced": sorted(moved)}
 
     async def assign(self, topics, ext=None):
-        await self.there()
+        await self.send_request()
         self.at, self.group = {topic: self.at.get(topic, 0) for topic in topics}, None
         self.members().pop(self, None)
-        await self.back()
+        await self.send_reply()
 
     async def subscribe(self, topics, ext=None):
-        await self.there()
+        await self.send_request()
         self.topics, self.group = topics, ext["group"]
         self.members()[self] = topics
-        await self.back()
+        await self.send_reply()
 
     async def seek(self, topic, offset, ext=None):
         self.at[topic] = offset
 
     async def log_txn(self, micro_ops, ext=None):
-        await self.there()
+        await self.send_request()
         done, sent = [], []
         for mop in micro_ops:
             if mop[0] == "poll":
@@ -83,8 +83,8 @@ class Logs(Twin):
         for place, topic, value in sent:
             offset = len(self.log(topic))
             if self.broken:
-                await self.a_while()
+                await self.random_delay()
             self.log(topic)[offset] = value
             done[place] = ["send", topic, [offset, value]]
-        await self.back()
+        await self.send_reply()
         return done

@@ -49,21 +49,21 @@ class Twin:
 
     def close(self): ...
 
-    async def a_while(self):
+    async def random_delay(self):
         await asyncio.sleep(self.rng.expovariate(1 / self.step_s))
         if self.node in self.down:
             raise ConnectionRefusedError(self.node)
 
-    async def there(self):
-        await self.a_while()
+    async def send_request(self):
+        await self.random_delay()
         drawn = self.rng.random()
         if drawn < self.refused:
             raise Definite("refused")
         if drawn < self.refused + self.lost:
             raise Indefinite("no answer")
 
-    async def back(self):
-        await self.a_while()
+    async def send_reply(self):
+        await self.random_delay()
         if self.rng.random() < self.lost:
             raise Indefinite("no answer")
 

@@ -8,19 +8,19 @@ class Containers(Twin):
     """When broken, a take chooses the next element first, and removes it later if it is still there."""
 
     async def put(self, name, value):
-        await self.there()
+        await self.send_request()
         self.held.setdefault(name, []).append(value)
-        await self.back()
+        await self.send_reply()
 
     async def take(self, name, which):
-        await self.there()
+        await self.send_request()
         inside = self.held.setdefault(name, [])
         value = which(inside) if inside else None
         if self.broken:
-            await self.a_while()
+            await self.random_delay()
         if value in inside:
             inside.remove(value)
-        await self.back()
+        await self.send_reply()
         return value
 
     async def enqueue(self, name, value, ext=None):
@@ -30,7 +30,7 @@ class Containers(Twin):
         return await self.take(name, lambda inside: inside[0])
 
     async def drain(self, name, ext=None):
-        await self.a_while()
+        await self.random_delay()
         return self.held.pop(name, [])
 
     async def push(self, name, value, ext=None):
@@ -57,7 +57,7 @@ class Losing(Reliable):
 
     async def put(self, name, value):
         if self.broken and self.rng.random() < 0.05:
-            return await self.a_while()
+            return await self.random_delay()
         return await super().put(name, value)
 
 
@@ -69,7 +69,7 @@ class Deliveries(Containers):
         self.delivered = []
 
     async def dequeue(self, name, ext=None):
-        await self.there()
+        await self.send_request()
         inside = self.held.setdefault(name, [])
         if not inside:
             return None
@@ -77,13 +77,13 @@ class Deliveries(Containers):
         if not self.broken:
             self.delivered.append((name, value))
             self.held["delivered"] = self.held.get("delivered", 0) + 1
-        await self.back()
+        await self.send_reply()
         return Result(value, {"delivery": value})
 
     async def ack(self, name, delivery, ext=None):
-        await self.there()
+        await self.send_request()
         self.settle([one for one in self.delivered if one[1] == delivery])
-        await self.back()
+        await self.send_reply()
 
     def close(self):
         for name, value in self.delivered:
@@ -97,5 +97,5 @@ class Deliveries(Containers):
 
     async def drain(self, name, ext=None):
         while self.held.get("delivered"):
-            await self.a_while()
+            await self.random_delay()
         return await super().drain(name)

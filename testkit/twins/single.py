@@ -9,22 +9,22 @@ class Racy(Twin):
     """When broken, a change is computed from a value that was read a while ago."""
 
     async def change(self, key, compute):
-        await self.there()
+        await self.send_request()
         old = self.held.get(key)
         if self.broken:
-            await self.a_while()
+            await self.random_delay()
         if (new := compute(old)) is not None:
             self.held[key] = new
-        await self.back()
+        await self.send_reply()
         return new
 
     async def read(self, key, ext=None):
         return await self.get(key)
 
     async def get(self, key):
-        await self.there()
+        await self.send_request()
         value = self.held.get(key)
-        await self.back()
+        await self.send_reply()
         return value
 
     async def write(self, key, value, ext=None):
@@ -50,19 +50,19 @@ class Buffered(Racy):
         def apply():
             self.held[key] = compute(self.held.get(key))
 
-        await self.there()
+        await self.send_request()
         if self.broken:
             asyncio.get_running_loop().call_later(self.rng.expovariate(40), apply)
         else:
             apply()
-        await self.back()
+        await self.send_reply()
 
 
 class Echoes(Twin):
     """When broken, it sometimes answers with the text of the previous request."""
 
     async def echo(self, text, ext=None):
-        await self.there()
+        await self.send_request()
         before, self.held[self.node] = self.held.get(self.node, text), text
-        await self.back()
+        await self.send_reply()
         return before if self.broken and self.rng.random() < 0.05 else text

@@ -14,12 +14,12 @@ class Open:
         self.seen = dict(twin.held)
 
     async def get(self, key):
-        await self.twin.a_while()
+        await self.twin.random_delay()
         self.read[key] = self.seen.get(key)
         return self.written.get(key, self.seen.get(key))
 
     async def put(self, key, value):
-        await self.twin.a_while()
+        await self.twin.random_delay()
         self.written[key] = value
 
     async def append(self, key, value):
@@ -29,17 +29,17 @@ class Open:
 class Optimistic(Twin):
     """Commits only if no key that it read or wrote has changed. When broken, it skips that validation."""
 
-    def looks_at(self, txn):
+    def keys_to_validate(self, txn):
         return () if self.broken else txn.read.keys() | txn.written.keys()
 
     async def transaction(self, body, ext=None):
-        await self.there()
+        await self.send_request()
         txn = Open(self)
         result = await body(txn)
-        if txn.written and any(txn.seen.get(key) != self.held.get(key) for key in self.looks_at(txn)):
+        if txn.written and any(txn.seen.get(key) != self.held.get(key) for key in self.keys_to_validate(txn)):
             raise Definite("a key has changed")
         self.held.update(txn.written)
-        await self.back()
+        await self.send_reply()
         return result
 
     async def rw_txn(self, micro_ops, ext=None):
@@ -51,7 +51,7 @@ class Optimistic(Twin):
                 if kind != "r":
                     txn.written[key] = value if kind == "w" else [*(held or ()), value]
                 done.append([kind, key, held if kind == "r" else value])
-            await self.a_while()
+            await self.random_delay()
             return done
 
         return await self.transaction(body)
@@ -63,15 +63,15 @@ class Optimistic(Twin):
 class Snapshots(Optimistic):
     """When broken, it validates only the keys that it writes, as snapshot isolation does."""
 
-    def looks_at(self, txn):
-        return txn.written if self.broken else super().looks_at(txn)
+    def keys_to_validate(self, txn):
+        return txn.written if self.broken else super().keys_to_validate(txn)
 
 
 class Replicas(Twin):
     """When broken, each node applies its own writes immediately, and the others receive them later."""
 
     async def rw_txn(self, micro_ops, ext=None):
-        await self.there()
+        await self.send_request()
         copies = self.held.setdefault("copies", {node: {} for node in self.nodes})
         written = {key: value for kind, key, value in micro_ops if kind == "w"}
         for node, copy in copies.items():
@@ -80,5 +80,5 @@ class Replicas(Twin):
             else:
                 copy.update(written)
         done = [[kind, key, copies[self.node].get(key)] for kind, key, _ in micro_ops]
-        await self.back()
+        await self.send_reply()
         return done

@@ -23,26 +23,26 @@ class Watched(Twin):
         return Result(None, {"revision": event["revision"]})
 
     async def put(self, key, value, ext=None):
-        await self.there()
+        await self.send_request()
         done = self.change(key, "put", value)
-        await self.back()
+        await self.send_reply()
         return done
 
     async def delete(self, key, ext=None):
-        await self.there()
+        await self.send_request()
         done = self.change(key, "delete", None)
-        await self.back()
+        await self.send_reply()
         return done
 
     async def watch(self, prefix, from_revision, ext=None):
-        await self.there()
+        await self.send_request()
         events, at = self.held["events"], from_revision
         yield events[at : (at := len(events))]
         if self.broken:
             await asyncio.sleep(0.01)
             at = len(events)
         while True:
-            await self.a_while()
+            await self.random_delay()
             if at < len(events):
                 yield events[at]
                 at += 1
@@ -52,7 +52,7 @@ class Compacting(Watched):
     """Keeps only the last few changes. When broken, a watch skips the oldest of them."""
 
     async def watch(self, prefix, from_revision, ext=None):
-        await self.there()
+        await self.send_request()
         events = self.held["events"]
         oldest = max(0, len(events) // 10 * 10 - 10)
         if from_revision < oldest:
@@ -60,4 +60,4 @@ class Compacting(Watched):
         at = from_revision + (self.broken and from_revision == oldest)
         while True:
             yield events[at : (at := len(events))] or None
-            await self.a_while()
+            await self.random_delay()

@@ -126,8 +126,8 @@ def test_each_has_a_sentence_of_its_own():
     log.call("add", 5, "n1")
     for node, value in zip(NODES, (1, 0, 1)):
         log.call("read", None, node, value)
-    told = judged(Counter(), log, 2)
-    assert losses(told, 30.0) == [
+    at_end = judged(Counter(), log, 2)
+    assert losses(at_end, 30.0) == [
         "every node counts at least 4 too few of 5 that were acknowledged", "nodes count differently: n2 at least 5 too few after 30 s",
     ]  # fmt: skip
     log = Log()

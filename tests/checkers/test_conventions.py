@@ -106,9 +106,9 @@ def test_the_option_that_is_named_helps(tmp_path, case):
     model, options, lines, wanted, *consistency = case
     path = write(tmp_path / "h.jsonl", lines)
     results = judged(path, model, options, *consistency)
-    told = [word for says in results.anomalies[0].rests_on for word in re.findall(r"-o (\S+)", says)]
-    assert results.valid is False and re.fullmatch(wanted, " ".join(told))
-    chosen = key_json(word for option in told for word in shlex.split(option))
+    suggested = [word for says in results.anomalies[0].rests_on for word in re.findall(r"-o (\S+)", says)]
+    assert results.valid is False and re.fullmatch(wanted, " ".join(suggested))
+    chosen = key_json(word for option in suggested for word in shlex.split(option))
     assert judged(path, model, {**options, **chosen}, *consistency).valid is not False
 
 
@@ -147,11 +147,11 @@ def test_what_keys_start_with_changes_no_verdict():
             if isinstance(value, list) and op.type == "ok":
                 value = [["r", k, 0] if f == "r" and v is None else [f, k, v] for f, k, v in value]
             zeros.append(msgspec.structs.replace(op, value=value))
-        for made in (RwRegister, Serial, WeakIsolation):
+        for checker_class in (RwRegister, Serial, WeakIsolation):
             context = CheckContext(expected="serializable")
-            plain, other = made().check(history, context), made(initial=0).check(History(zeros, history.header), context)
-            assert (plain.valid, plain.counts, plain.holds) == (other.valid, other.counts, other.holds), (seed, made.name)
-            kinds.add((made.name, plain.valid))
+            plain, other = checker_class().check(history, context), checker_class(initial=0).check(History(zeros, history.header), context)
+            assert (plain.valid, plain.counts, plain.holds) == (other.valid, other.counts, other.holds), (seed, checker_class.name)
+            kinds.add((checker_class.name, plain.valid))
     assert len(kinds) >= 6
 
 

@@ -390,18 +390,18 @@ def test_the_verifier_refuses_what_is_no_proof():
     anomaly = the_one(check(recorded))
     quotes = anomaly.witness["operations"]
 
-    def says(operations):
+    def verifies(operations):
         return verify_witness(recorded, msgspec.structs.replace(anomaly, witness={**anomaly.witness, "operations": operations}))
 
-    assert says(quotes)
+    assert verifies(quotes)
     for i in range(len(quotes)):
-        assert not says(quotes[:i] + quotes[i + 1 :]) or quotes[i]["a"] == 1  # nothing can be left out
-        assert not says([*quotes[:i], {**quotes[i], "a": 5}, *quotes[i + 1 :]])
-        assert not says([*quotes[:i], {**quotes[i], "ret": 2}, *quotes[i + 1 :]])
-    assert not says([quotes[-1]])  # the write that it saw is missing
-    assert not says([])
-    assert not says([*quotes, {**quotes[0], "call": 999}])
-    assert not says([*quotes, quotes[0]])
+        assert not verifies(quotes[:i] + quotes[i + 1 :]) or quotes[i]["a"] == 1  # nothing can be left out
+        assert not verifies([*quotes[:i], {**quotes[i], "a": 5}, *quotes[i + 1 :]])
+        assert not verifies([*quotes[:i], {**quotes[i], "ret": 2}, *quotes[i + 1 :]])
+    assert not verifies([quotes[-1]])  # the write that it saw is missing
+    assert not verifies([])
+    assert not verifies([*quotes, {**quotes[0], "call": 999}])
+    assert not verifies([*quotes, quotes[0]])
 
 
 def test_nothing_is_valid_by_absence():

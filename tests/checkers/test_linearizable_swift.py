@@ -48,7 +48,7 @@ def dressed(history, rng):
 
 @pytest.mark.parametrize("part", range(10))
 def test_random_histories_get_the_verdict_and_the_witness_of_the_exact_road(part):
-    said = {"columns": 0, "invalid": 0, "info": 0}
+    counts = {"columns": 0, "invalid": 0, "info": 0}
     for i in range(300 * part, 300 * part + 300):
         rng = random.Random(f"swift {i}")
         history = dressed(random_history(rng, "unique"), rng)
@@ -57,19 +57,19 @@ def test_random_histories_get_the_verdict_and_the_witness_of_the_exact_road(part
         if not history.ops or columns is None:
             assert history.ops[0].f not in ("read", "write") or not history.ops
             continue
-        swift = History(history.ops, columns=columns)
+        fast = History(history.ops, columns=columns)
         assert columns.ops(np.arange(len(history.ops))) == history.ops
-        verdict, exact = (LinearizableRegister().check(h, CONTEXT) for h in (swift, history))
+        verdict, plain = (LinearizableRegister().check(h, CONTEXT) for h in (fast, history))
         assert len(sift(columns).bad) == verdict.counts.get("nonlinearizable", 0)
-        assert msgspec.to_builtins(verdict) == msgspec.to_builtins(exact), (i, data)
-        assert Stats().check(swift, CONTEXT) == Stats().check(history, CONTEXT)
+        assert msgspec.to_builtins(verdict) == msgspec.to_builtins(plain), (i, data)
+        assert Stats().check(fast, CONTEXT) == Stats().check(history, CONTEXT)
         for initial, nil in ((None, "value"), (None, "unknown"), (2, "value")):
-            first = [_found_first(h, verdict.anomalies, initial, nil) for h in (swift, history)]
+            first = [_found_first(h, verdict.anomalies, initial, nil) for h in (fast, history)]
             assert first[0] == first[1], (i, initial, nil)
-        said["columns"] += 1
-        said["invalid"] += verdict.valid is False
-        said["info"] += any(op.type == "info" for op in history.ops)
-    assert said["columns"] >= 285 and said["invalid"] >= 0.3 * said["columns"] and said["info"] >= 0.2 * said["columns"]
+        counts["columns"] += 1
+        counts["invalid"] += verdict.valid is False
+        counts["info"] += any(op.type == "info" for op in history.ops)
+    assert counts["columns"] >= 285 and counts["invalid"] >= 0.3 * counts["columns"] and counts["info"] >= 0.2 * counts["columns"]
 
 
 @pytest.mark.parametrize("keys", [1, 40])
@@ -77,14 +77,14 @@ def test_larger_histories(keys):
     for seed in range(3):
         history = valid_history(4000, seed, keys=keys, crashed=40)
         columns = read_columns(lines(history.ops), 0)
-        swift = LinearizableRegister().check(History([], columns=columns), CONTEXT)
-        assert swift.valid is True and not len(sift(columns).bad) and swift.facts == {"keys": keys, "by_zones": keys, "by_search": 0}
+        fast = LinearizableRegister().check(History([], columns=columns), CONTEXT)
+        assert fast.valid is True and not len(sift(columns).bad) and fast.facts == {"keys": keys, "by_zones": keys, "by_search": 0}
         at = [op.index for op in history.ops if op.type == "ok" and op.f == "read" and op.value["value"]][-3]
         stale = msgspec.structs.replace(history.ops[at], value={**history.ops[at].value, "value": None})
         ops = [*history.ops[:at], stale, *history.ops[at + 1 :]]
-        swift = LinearizableRegister().check(History([], columns=read_columns(lines(ops), 0)), CONTEXT)
-        assert (swift.valid, swift.anomalies[0].kind) == (False, "stale-read") and at in swift.anomalies[0].ops
-        assert swift == LinearizableRegister().check(History(ops), CONTEXT)
+        fast = LinearizableRegister().check(History([], columns=read_columns(lines(ops), 0)), CONTEXT)
+        assert (fast.valid, fast.anomalies[0].kind) == (False, "stale-read") and at in fast.anomalies[0].ops
+        assert fast == LinearizableRegister().check(History(ops), CONTEXT)
 
 
 def test_another_initial_value_is_left_to_the_exact_road():

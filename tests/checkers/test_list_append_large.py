@@ -129,14 +129,14 @@ def test_five_percent_of_stale_transactions_are_judged_exactly_and_twice_the_sam
 class TestRecorded:
     """Two of Elle's histories. On the first, Elle itself times out and reports only G2-item-realtime."""
 
-    def test_the_huge_component(self):
+    def test_huge_component_has_one_realtime_anomaly(self):
         verdict = judge(read_history(CORPORA / "jepsen-io+elle" / "huge-scc.edn"))
         assert verdict.valid is False
         assert verdict.counts == {"G-single-item-realtime": 1}  # key 7 read as empty 5,000 ops after an acknowledged append
         assert verdict.not_models == ["strong-snapshot-isolation"]
         assert len(verdict.anomalies[0].witness["edges"]) == 2
 
-    def test_the_example_of_the_paper(self):
+    def test_elle_paper_example_is_g_single(self):
         recorded = read_history(CORPORA / "jepsen-io+elle" / "paper-example.edn")
         verdict = judge(recorded)
         assert verdict.valid is False and verdict.counts == {"G-single-item": 1}

@@ -182,8 +182,8 @@ def test_what_is_not_compiled_yet_is_announced_before_the_check(monkeypatch, cap
     monkeypatch.setattr(checker, "LARGE", 0)
     history = valid_history(60, 2)
     ListAppend.warm(history)
-    said = capsys.readouterr().err
-    assert said.count("\n") == 1 and "prepare --kernels" in said
+    stderr = capsys.readouterr().err
+    assert stderr.count("\n") == 1 and "prepare --kernels" in stderr
     assert history.shared["list-append"] is not None
 
 

@@ -27,18 +27,18 @@ STRICT = "strict-serializable"
 
 def write_skew(rng):
     """Build a random history whose transactions read nothing of what the others append."""
-    keys, ops, open_, processes, started = rng.randint(2, 5), [], {}, list(range(4)), 0
+    keys, ops, undecided_count, processes, started = rng.randint(2, 5), [], {}, list(range(4)), 0
     target = rng.randint(3, 6)
-    while started < target or open_:
+    while started < target or undecided_count:
         c = rng.randrange(4)
-        if c in open_:
-            ops.append(Op(len(ops), 0, processes[c], "ok" if rng.random() < 0.95 else "info", "txn", open_.pop(c)))
+        if c in undecided_count:
+            ops.append(Op(len(ops), 0, processes[c], "ok" if rng.random() < 0.95 else "info", "txn", undecided_count.pop(c)))
             if ops[-1].type == "info":
                 processes[c] = max(processes) + 1
         elif started < target and rng.random() < 0.8:
             chosen = rng.sample(range(keys), rng.randint(1, min(3, keys)))
-            open_[c] = [["r", k, []] if rng.random() < 0.45 else ["append", k, started] for k in chosen]
-            ops.append(Op(len(ops), 0, processes[c], "invoke", "txn", [[f, k, None if f == "r" else v] for f, k, v in open_[c]]))
+            undecided_count[c] = [["r", k, []] if rng.random() < 0.45 else ["append", k, started] for k in chosen]
+            ops.append(Op(len(ops), 0, processes[c], "invoke", "txn", [[f, k, None if f == "r" else v] for f, k, v in undecided_count[c]]))
             started += 1
     return History(ops)
 
@@ -65,16 +65,16 @@ def true_models(history):
 
 
 def _keeps(reasons, kinds):
-    calm = {pair for pair, why in reasons.items() if kinds & set(why)}
+    without_rw = {pair for pair, why in reasons.items() if kinds & set(why)}
     rw = {pair for pair, why in reasons.items() if "rw" in why}
-    steps = calm | {(a, d) for a, b in calm for c, d in rw if b == c}
+    steps = without_rw | {(a, d) for a, b in without_rw for c, d in rw if b == c}
     return all(a != b for a, b in _closed(steps))
 
 
 def _single(reasons, count):
-    calm = _closed({pair for pair, why in reasons.items() if {"ww", "wr"} & set(why)}) | {(i, i) for i in range(count)}
-    looped = any(a != b and (b, a) in calm for a, b in calm)
-    return looped or any("rw" in why and (b, a) in calm for (a, b), why in reasons.items())
+    without_rw = _closed({pair for pair, why in reasons.items() if {"ww", "wr"} & set(why)}) | {(i, i) for i in range(count)}
+    looped = any(a != b and (b, a) in without_rw for a, b in without_rw)
+    return looped or any("rw" in why and (b, a) in without_rw for (a, b), why in reasons.items())
 
 
 def _closed(pairs):
@@ -175,8 +175,8 @@ def test_where_only_a_weaker_model_is_kept_the_stronger_are_open(monkeypatch):
             super().__init__(txns, members, following, order)
             self.hesitates = bool(order)
 
-        def serves(self, ties):
-            return not self.hesitates and super().serves(ties)
+        def can_order(self, ties):
+            return not self.hesitates and super().can_order(ties)
 
     monkeypatch.setattr(unordered, "Events", Hesitant)
     assert judge(read_txns(late()), "snapshot-isolation").valid is True
@@ -191,7 +191,7 @@ def is_used(lines, place):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_what_is_said_to_hold_some_order_keeps_and_what_is_said_to_be_broken_none(seed):
-    asked, said, open_, either = 0, 0, 0, 0
+    asked, holding_count, undecided_count, either = 0, 0, 0, 0
     for i in range(400):
         rng = random.Random(seed * 10**6 + i)
         history = write_skew(rng) if i % 4 else random_history(rng)
@@ -205,12 +205,17 @@ def test_what_is_said_to_hold_some_order_keeps_and_what_is_said_to_be_broken_non
         cycles = [anomaly for anomaly in verdict.anomalies if anomaly.type.startswith("G") or "lines" in anomaly.witness]
         broken = {*SNAPSHOTS, "consistent-view"} & {model for one in cycles for model in one.rules_out}
         assert not broken & true, (seed, i)
-        said += len(held)
-        open_ += 4 - len(held | broken)
+        holding_count += len(held)
+        undecided_count += 4 - len(held | broken)
         for anomaly in verdict.anomalies:
             if "lines" in anomaly.witness:
                 either += 1
                 assert verify_witness(history, anomaly), (seed, i)
                 assert all(is_used(anomaly.witness["lines"], place) for place in range(len(anomaly.witness["lines"]) - 2)), (seed, i)
         assert difference(history, verdict) is None, (seed, i)
-    assert asked > 40 and said > 100 and either > 3 and open_ < said / 10, (asked, said, either, open_)
+    assert asked > 40 and holding_count > 100 and either > 3 and undecided_count < holding_count / 10, (
+        asked,
+        holding_count,
+        either,
+        undecided_count,
+    )

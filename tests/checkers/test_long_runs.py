@@ -92,7 +92,7 @@ def test_sets_are_judged_alike():
         for checker in (Stats(), Coverage(), Exceptions(), NotRecovered(), SetFull("set"), SetFull()):
             verdict = checker.check(long, context)
             assert msgspec.json.encode(verdict) == msgspec.json.encode(checker.check(History(ops), context)), ops
-        if (calls := long.shared["set-full"]) is not None and calls.sound:
+        if (calls := long.shared["set-full"]) is not None and calls.prefiltered:
             assert long.ops.all is None  # nobody decoded them all
             seen.update([verdict.valid, *verdict.counts])
     assert all(seen[each] > 5 for each in (True, "lost-write", "stale-read", "phantom-element", "duplicate-element")), seen

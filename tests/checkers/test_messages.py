@@ -66,8 +66,8 @@ def test_a_limit_for_what_was_not_observed_is_unknown():
 
 
 def test_what_a_node_wrote_is_told_with_how_often():
-    told = {"event": "bad-message", "node": "n1", "kind": "no-message", "says": "n1 wrote 'hello'"}
-    verdict = Messages().check(SPREAD, CheckContext(events=[told, *CARRIED]))
+    bad_message = {"event": "bad-message", "node": "n1", "kind": "no-message", "says": "n1 wrote 'hello'"}
+    verdict = Messages().check(SPREAD, CheckContext(events=[bad_message, *CARRIED]))
     assert verdict.valid is False and verdict.anomalies[0].message == "n1 wrote 'hello' (7 times in all)"
 
 

@@ -95,14 +95,14 @@ def with_nemesis(history, rng):
 def test_names_and_the_nemesis_say_nothing():
     for seed in range(80):
         name, history, model, rng = drawn(seed)
-        said = ask(name, history, model)
+        claims = ask(name, history, model)
         changed = {
             "odd": renamed(history, KEYS.__getitem__, lambda v: ODD[v] if v < len(ODD) else ["odd", v]),
             "strings": renamed(history, "k{}".format, "v{}".format, lambda process: 10**6 - process),
             "nemesis": with_nemesis(history, rng),
         }
         for how, other in changed.items():
-            assert ask(name, other, model) == said, (seed, how)
+            assert ask(name, other, model) == claims, (seed, how)
 
 
 def write_bare(history, path):
@@ -131,12 +131,12 @@ def test_every_format_on_every_road_gives_the_same_verdict(tmp_path, monkeypatch
         name, history, model, rng = drawn(seed)
         if rng.random() < 0.3:
             history = renamed(history, KEYS.__getitem__, lambda v: ODD[v] if v < len(ODD) else ["odd", v])
-        said = ask(name, history, model)
+        claims = ask(name, history, model)
         for file, write in WRITERS.items():
             write(history, Path(tmp_path / file))
             read = read_history(tmp_path / file)
             arrays += read.txns is not None
-            assert ask(name, read, model) == said, (seed, file)
+            assert ask(name, read, model) == claims, (seed, file)
     assert (arrays > 50) is large
 
 
@@ -190,12 +190,12 @@ def test_models_without_real_time_do_not_see_it():
     for seed in range(300, 380):
         name, history, model, rng = drawn(seed)
         shifted = by_other_clocks(history, rng)
-        said, other = ask(name, history, model), ask(name, shifted, model)
-        if "unknown" not in (said.valid, other.valid):
-            assert said.out - TIMED == other.out - TIMED, (seed, said, other)
+        claims, other = ask(name, history, model), ask(name, shifted, model)
+        if "unknown" not in (claims.valid, other.valid):
+            assert claims.out - TIMED == other.out - TIMED, (seed, claims, other)
         sessions = ask(name, History(shifted.ops, {"order": "session"}), model)
         for one in (other, sessions):
-            assert not ((one.holds & said.out) | (said.holds & one.out)) - TIMED, (seed, said, one)
+            assert not ((one.holds & claims.out) | (claims.holds & one.out)) - TIMED, (seed, claims, one)
 
 
 def test_models_that_imply_each_other_are_judged_alike():
@@ -203,9 +203,9 @@ def test_models_that_imply_each_other_are_judged_alike():
     models = [model for model in table().implies if model != "causal"]  # of transactions this name means another one
     for seed in range(400, 412):
         name, history, _, _ = drawn(seed)
-        said = {model: ask(name, history, model) for model in models}
+        claims = {model: ask(name, history, model) for model in models}
         for strong in models:
             for weak in table().implies[strong] - {"causal"}:
-                assert said[strong].valid is not True or said[weak].valid is True, (seed, strong, weak)
-                assert said[weak].valid is not False or said[strong].valid is False, (seed, strong, weak)
-        assert len({one.out for one in said.values()}) == 1, seed
+                assert claims[strong].valid is not True or claims[weak].valid is True, (seed, strong, weak)
+                assert claims[weak].valid is not False or claims[strong].valid is False, (seed, strong, weak)
+        assert len({one.out for one in claims.values()}) == 1, seed

@@ -29,7 +29,7 @@ def as_pairs(history):
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_random_histories_get_the_verdict_of_the_exact_road(kind):
-    said = {"invalid": 0, "swift": 0}
+    counts = {"invalid": 0, "swift": 0}
     count = 1200
     for number in range(count):
         rng = random.Random(f"swift {kind} {number}")
@@ -45,16 +45,16 @@ def test_random_histories_get_the_verdict_of_the_exact_road(kind):
             history = as_pairs(history)
         columns = read_columns(lines(history.ops), 0)
         assert columns is not None
-        exact = checker.check(history, CONTEXT)
-        sifted = checker.sift(columns)
-        swift = checker.check(History(history.ops, columns=columns), CONTEXT)
-        assert msgspec.to_builtins(swift) | {"anomalies": []} == msgspec.to_builtins(exact) | {"anomalies": []}, (number, swift, exact)
-        assert [(found.kind, found.key) for found in swift.anomalies] == [(found.kind, found.key) for found in exact.anomalies]
-        assert all(verify_witness(history, found) for found in swift.anomalies)
-        assert sifted is None or sifted.conflicts <= exact.counts.get("nonlinearizable", 0), number  # none is claimed that is not there
-        said["invalid"] += exact.valid is False
-        said["swift"] += sifted is not None
-    assert said["invalid"] >= 0.3 * count and said["swift"] >= 0.6 * count
+        plain = checker.check(history, CONTEXT)
+        sifted = checker.prefilter(columns)
+        fast = checker.check(History(history.ops, columns=columns), CONTEXT)
+        assert msgspec.to_builtins(fast) | {"anomalies": []} == msgspec.to_builtins(plain) | {"anomalies": []}, (number, fast, plain)
+        assert [(found.kind, found.key) for found in fast.anomalies] == [(found.kind, found.key) for found in plain.anomalies]
+        assert all(verify_witness(history, found) for found in fast.anomalies)
+        assert sifted is None or sifted.conflicts <= plain.counts.get("nonlinearizable", 0), number  # none is claimed that is not there
+        counts["invalid"] += plain.valid is False
+        counts["swift"] += sifted is not None
+    assert counts["invalid"] >= 0.3 * count and counts["swift"] >= 0.6 * count
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -62,14 +62,14 @@ def test_a_larger_history_and_one_planted_conflict(kind):
     simulated = Simulated(kind, 4000, 5, clients=12, looks=0.1)
     ops, at = simulated.history.ops, simulated.quiet
 
-    def judged(ops):
+    def check_both(ops):
         ops = [msgspec.structs.replace(op, index=i) for i, op in enumerate(ops)]
         columns = read_columns(lines(ops), 0)
-        swift = CHECKERS[kind]().check(History([], columns=columns), CONTEXT)
-        return swift, CHECKERS[kind]().check(History(ops), CONTEXT), CHECKERS[kind]().sift(columns)
+        fast = CHECKERS[kind]().check(History([], columns=columns), CONTEXT)
+        return fast, CHECKERS[kind]().check(History(ops), CONTEXT), CHECKERS[kind]().prefilter(columns)
 
-    swift, exact, sifted = judged(ops)
-    assert swift.valid is True and swift == exact and sifted is not None
+    fast, plain, sifted = check_both(ops)
+    assert fast.valid is True and fast == plain and sifted is not None
     add, remove = {
         "queue": ("enqueue", "dequeue"),
         "stack": ("push", "pop"),
@@ -87,14 +87,14 @@ def test_a_larger_history_and_one_planted_conflict(kind):
     )
     for plant in plants:
         inner = [Op(0, 0, 90, type_, f, value) for f, asked, answered in plant for type_, value in (("invoke", asked), ("ok", answered))]
-        swift, exact, sifted = judged([*ops[:at], *inner, *ops[at:]])
-        assert swift.valid is False and swift == exact and sifted.conflicts == 1 and (len(sifted.left) <= 12 or kind == "set-object")
+        fast, plain, sifted = check_both([*ops[:at], *inner, *ops[at:]])
+        assert fast.valid is False and fast == plain and sifted.conflicts == 1 and (len(sifted.left) <= 12 or kind == "set-object")
 
 
 def test_what_is_unusual_is_left_to_the_exact_road():
     def sift(kind, *values, pairs=False, **options):
         made = [Op(i, 0, 0, "invoke" if i % 2 == 0 else "ok", f, value) for i, (f, value) in enumerate(values)]
-        return CHECKERS[kind](**options).sift(read_columns(lines(made), 0))
+        return CHECKERS[kind](**options).prefilter(read_columns(lines(made), 0))
 
     usual = [("enqueue", 1), ("enqueue", 1), ("dequeue", None), ("dequeue", 1)]
     assert sift("queue", *usual) is not None

@@ -64,7 +64,7 @@ def test_what_a_boundless_supply_of_crashed_ops_explains_is_searched_again(monke
 
 
 def test_a_window_keeps_what_changes_all_parts(tmp_path, monkeypatch):
-    monkeypatch.setattr(UsersModel, "part", lambda self, act: self.theirs.part(act))  # none of ours has parts and changes all of them
+    monkeypatch.setattr(UsersModel, "part", lambda self, act: self.wrapped.part(act))  # none of ours has parts and changes all of them
     path = tmp_path / "board.py"
     path.write_text(BOARD)
     marked = "".join(f"0 invoke mark {n}\n0 ok mark {n}\n" for n in range(5))

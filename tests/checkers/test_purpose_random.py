@@ -48,13 +48,13 @@ def test_reads_of_a_counter_that_go_back_are_those_of_the_definition():
         for at in free[10:20]:
             ret = at + rng.randint(1, 60) + 0.5 if rng.random() < 0.9 else NEVER  # between two positions, so that none is taken twice
             adds.append((Act("", 0, None, "ok", at, ret, None, None, None, 0, 0), rng.randint(0, 3)))
-        told = {later.call: (earlier, between) for earlier, later, between in went_back(adds, reads)}
+        reported = {later.call: (earlier, between) for earlier, later, between in went_back(adds, reads)}
         for later in reads:
             sums = {r.call: sum(n for a, n in adds if a.call > r.ret and a.ret < later.call) for r in reads if r.ret < later.call}
             bad = {r.call for r in reads if r.call in sums and later.given < r.given + sums[r.call]}
-            assert (later.call in told) == bool(bad)
+            assert (later.call in reported) == bool(bad)
             if bad:
-                earlier, between = told[later.call]
+                earlier, between = reported[later.call]
                 assert earlier.call in bad and between == sums[earlier.call]
                 found += 1
     assert found > 1000

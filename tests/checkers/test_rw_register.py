@@ -49,19 +49,19 @@ def test_each_anomaly_is_found_by_its_name(type_):
 class TestWhereOthersAreWrong:
     """Cases on which existing checkers give the wrong verdict."""
 
-    def test_a_transaction_that_reads_what_it_writes_later(self):
+    def test_read_of_own_later_write_is_a_future_read(self):
         verdict = judge(history((0, [r(1, 1), w(1, 1)])))
         assert verdict.valid is False and verdict.counts == {"future-read": 1}
 
-    def test_a_value_that_nobody_wrote(self):
+    def test_unwritten_value_is_a_garbage_read(self):
         assert judge(history((0, [r("x", 3)]))).counts == {"garbage-read": 1}
 
-    def test_an_unknown_writer_that_was_observed_committed_whole(self):
+    def test_observed_unknown_writer_is_fully_committed(self):
         for outcome in ("info", "ok", "open"):
             verdict = judge(history((0, [w(1, 1), w(2, 1)], outcome), (1, [r(1, 1), r(2)])))
             assert verdict.counts == {"fractured-read": 1, "G-single-item": 1} and verdict.not_models == FRACTURED
 
-    def test_two_writers_of_two_keys_seen_half_each(self):
+    def test_seeing_half_of_two_writers_is_a_fractured_read(self):
         recorded = ONE_OF_EACH["fractured-read"]
         for assumed in ({}, {"wfr_keys": True}, {"sequential_keys": True}, {"linearizable_keys": True}):
             verdict = judge(recorded, **assumed)
@@ -70,14 +70,14 @@ class TestWhereOthersAreWrong:
         assert judge(recorded, "read-atomic").valid is False
         assert judge(recorded, "read-committed").valid is True
 
-    def test_a_process_that_caused_what_it_had_read_from_another(self):
+    def test_causal_loop_through_a_process_is_g1c(self):
         recorded = serial((1, [r("x", 1), w("y", 1)]), (2, [r("y", 1)]), (2, [w("x", 1)]))
         verdict = judge(recorded)
         assert verdict.counts == {"G1c-process": 1, "G1c-realtime": 1}
         assert verdict.not_models == ["strong-session-read-committed"] and "serializable" in verdict.holds
 
     @pytest.mark.parametrize("consistency", ["read-committed", "read-atomic", "causal", "serializable", "strict-serializable"])
-    def test_own_reads_between_writes_and_reading_a_key_twice(self, consistency):
+    def test_own_reads_and_repeated_reads_are_valid(self, consistency):
         recorded = history((0, [w("x", 4), r("x", 4), w("x", 5)]), (1, [r("x", 5), r("x", 5)]), (1, [r("x", 5), w("y", 1), r("x", 5)]))
         assert judge(recorded, consistency).valid is True
 
@@ -119,7 +119,7 @@ class TestSourcesOfOrder:
         assert judge(stale, "serializable", linearizable_keys=True).valid in (False, "unknown")
 
     @pytest.mark.parametrize("stale", [1, 2])
-    def test_all_that_overlapped_came_before_what_was_written_afterwards(self, stale):
+    def test_overlapping_writes_all_precede_a_later_write(self, stale):
         first = history((0, [w("x", 1)]), (1, [w("x", 2)]))
         recorded = dense([*first.ops, *serial((2, [w("x", 3)]), (3, [r("x", stale)])).ops])
         assert judge(recorded).counts == {"G-single-item-realtime": 1}
@@ -142,17 +142,17 @@ class TestSourcesOfOrder:
         verdict = judge(recorded, linearizable_keys=True)
         assert verdict.counts == {"fractured-read": 1, "G-single-item": 1} and verdict.not_models == FRACTURED
 
-    def test_causality_without_assumptions_does_not_keep_them(self):
+    def test_causal_verdict_is_unknown_if_it_may_contradict_assumptions(self):
         late = overlapped([(0, [w("x", 1)]), (1, [w("x", 2), w("y", 1)]), (2, [r("y", 1), w("z", 1)])], [r("z", 1), r("x", 1)])
         assert judge(late, "causal").valid is True
         verdict = judge(late, "causal", linearizable_keys=True)
         assert verdict.valid == "unknown" and "may contradict what was assumed" in verdict.reason and "causal-cerone" not in verdict.holds
 
-    def test_sequential_keys_of_sessions(self):
+    def test_sequential_keys_applies_to_session_histories(self):
         back = History(serial((0, [w("x", 1)]), (0, [w("x", 2)]), (0, [r("x", 1)])).ops, {"order": "session"})
         assert judge(back, "serializable", sequential_keys=True).counts["cyclic-versions"] == 1
 
-    def test_a_process_s_own_order(self):
+    def test_process_order_orders_versions(self):
         recorded = overlapped([(0, [w("x", 1)]), (0, [w("x", 2)]), (0, [w("y", 1)])], [r("y", 1), r("x", 1)])
         assert judge(recorded).counts == {"G-single-item-process": 1}
         assert judge(recorded, sequential_keys=True).counts == {"G-single-item-process": 1}  # the step from x to y is the process's still
@@ -168,7 +168,7 @@ class TestSourcesOfOrder:
         null = judge(serial((0, [w("x", 1)]), (0, [r("x")])), **{name: True})
         assert null.counts["cyclic-versions"] == 1 and "Nothing comes before null" in null.anomalies[0].message
 
-    def test_reading_before_writing_assumed_makes_ww_edges(self):
+    def test_wfr_keys_adds_ww_edges(self):
         chain = history((0, [r("x", 2), w("x", 1)]), (1, [r("x", 1), w("x", 2)]))
         assert judge(chain).counts == {"G1c": 1}
         assert judge(chain, wfr_keys=True).counts["cyclic-versions"] == 1

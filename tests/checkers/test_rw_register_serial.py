@@ -35,16 +35,18 @@ def with_columns(history):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_an_order_exists_where_it_is_said_to(seed):
-    said = {True: 0, False: 0}
+    outcomes = {True: 0, False: 0}
     for i in range(250):
         rng = random.Random(seed * 10**6 + i)
         history = random_history(rng)
         found = has_serial_order(read_register_txns(history))
         if "strict-serializable" in holding(history):
-            said[found] += 1
+            outcomes[found] += 1
         else:
             assert not found, (seed, i)
-    assert said[True] > 40 and said[False] < 0.25 * said[True]  # nothing read, or unknown writers that report reads: left to the search
+    assert (
+        outcomes[True] > 40 and outcomes[False] < 0.25 * outcomes[True]
+    )  # nothing read, or unknown writers that report reads: left to the search
 
 
 def test_a_value_written_twice_has_no_version_of_its_own():
@@ -100,13 +102,13 @@ def test_columns_give_the_same_steps_as_transactions():
         columns = columns_of(history)
         plain = steps_of(read_register_txns(named))
         assert columns is not None
-        made = steps_from(columns)
+        from_columns = steps_from(columns)
         kinds.add(plain is None)
-        assert (plain is None) == (made is None), i
+        assert (plain is None) == (from_columns is None), i
         if plain is not None:
             for field in Steps._fields:
                 if field != "rank":  # versions of one moment may stand in either order
-                    assert list(getattr(plain, field)) == list(getattr(made, field)), (i, field)
+                    assert list(getattr(plain, field)) == list(getattr(from_columns, field)), (i, field)
     assert kinds == {True, False}
 
 

@@ -62,9 +62,9 @@ def test_both_roads_say_the_same_of_an_order_that_nearly_keeps_real_time():
     history = by_file(late(valid_history(1200, seed=3, clients=6), 0.02, 12, seed=1))
     first = tried(history)
     for model in ("serializable", "snapshot-isolation"):
-        swift = judge_columns(history.txns, model, first.steps, first.ended)
-        assert swift is not None and swift.valid is True
-        assert msgspec.json.encode(swift) == msgspec.json.encode(judge(read_register_txns(history), model))
+        fast = judge_columns(history.txns, model, first.steps, first.ended)
+        assert fast is not None and fast.valid is True
+        assert msgspec.json.encode(fast) == msgspec.json.encode(judge(read_register_txns(history), model))
 
 
 def test_what_a_failed_transaction_wrote_demands_no_order():

@@ -72,11 +72,11 @@ def test_planted_in_a_large_valid_history_it_is_found(texts, broken, type_, by_s
         planted.append(Op(0, 0, 10**6 + op.process, op.type, "txn", op.value))
     middle = len(given.ops) // 2
     ops = [*given.ops[:middle], *planted, *given.ops[middle:]]
-    spoilt = History([Op(i, i, op.process, op.type, op.f, op.value) for i, op in enumerate(ops)], given.header)
-    verdict = check(spoilt, "serializable")
+    with_anomaly = History([Op(i, i, op.process, op.type, op.f, op.value) for i, op in enumerate(ops)], given.header)
+    verdict = check(with_anomaly, "serializable")
     assert verdict.valid is False
     assert list(verdict.counts) == [type_]
-    assert check(spoilt, "snapshot-isolation").valid is ("snapshot-isolation" not in broken)
+    assert check(with_anomaly, "snapshot-isolation").valid is ("snapshot-isolation" not in broken)
 
 
 def test_write_skew_is_told_so_that_a_person_can_follow():

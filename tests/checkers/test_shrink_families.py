@@ -75,8 +75,8 @@ def test_what_remains_of_a_valid_history_is_valid(name, make):
                 if len(remains):
                     asked += 1
                     verdict = checker.check(remains, context)
-                    told = [(op.index, op.process, op.type, op.f, op.value) for op in remains.ops]
-                    assert verdict.valid is not False, (seed, going, [anomaly.message for anomaly in verdict.anomalies], told)
+                    shown = [(op.index, op.process, op.type, op.f, op.value) for op in remains.ops]
+                    assert verdict.valid is not False, (seed, going, [anomaly.message for anomaly in verdict.anomalies], shown)
     assert asked > 30
 
 

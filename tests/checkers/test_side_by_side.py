@@ -81,10 +81,10 @@ def test_sessions_name_the_same_assumptions(initial, tmp_path, monkeypatch):
         question = Question(consistency="read-committed", options={} if initial is None else {"initial": initial})
         by_arrays, plain = both_ways(path, question, monkeypatch)
         assert (by_arrays.valid, by_arrays.counts) == (plain.valid, plain.counts), seed
-        said = [{says for anomaly in results.anomalies for says in anomaly.rests_on} for results in (by_arrays, plain)]
+        hints = [{says for anomaly in results.anomalies for says in anomaly.rests_on} for results in (by_arrays, plain)]
         same_cycles = [anomaly.ops for anomaly in by_arrays.anomalies] == [anomaly.ops for anomaly in plain.anomalies]
-        assert said[0] == said[1] or not same_cycles, seed
-        named |= said[0]
+        assert hints[0] == hints[1] or not same_cycles, seed
+        named |= hints[0]
     assert initial is not None or named == {"assumes that every key starts as null; if it starts as 999: -o initial=999"}
 
 

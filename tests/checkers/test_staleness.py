@@ -171,12 +171,12 @@ def test_the_distribution_is_that_of_the_single_reads():
 
 def test_a_distribution_is_told_in_words_and_drawn():
     recorded = history(TWO_BEHIND + "1 invoke read null\n1 ok read 3\n", step=1_000_000_000)
-    told = staleness_text(check(recorded).facts, in_full=True)
-    assert told[:2] == [
+    report = staleness_text(check(recorded).facts, in_full=True)
+    assert report[:2] == [
         "staleness: 1 of 2 reads behind (50 %); all within 2 versions; all within 3 s",
         "  on n1: 1 of 2 reads behind (50 %); all within 2 versions; all within 3 s",
     ]
-    assert [line.split() for line in told[4:7]] == [["0", "█" * 40, "1"], ["1", "0"], ["2", "█" * 40, "1"]]
+    assert [line.split() for line in report[4:7]] == [["0", "█" * 40, "1"], ["1", "0"], ["2", "█" * 40, "1"]]
     assert staleness_text(check(history("0 invoke write 1\n0 ok write 1\n0 invoke read null\n0 ok read 1")).facts, in_full=True) == [
         "staleness: none of 1 read was certainly behind"
     ]

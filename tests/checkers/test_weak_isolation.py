@@ -73,7 +73,7 @@ def test_row_4_half_of_another_transaction_is_seen():
     ops.append(Op(5, 0, 0, "ok", "txn", [["r", 1, 2], ["r", 2, 1]]))
     history = History(ops)
     judgement = judge(read_register_txns(history), Level.READ_ATOMIC, sessions=False)
-    assert [cycles.type for cycles in judgement.cycles] == ["fractured-read"] and judgement.broken == Level.READ_ATOMIC
+    assert [cycles.type for cycles in judgement.cycles] == ["fractured-read"] and judgement.violated_level == Level.READ_ATOMIC
     verdict = check(history, "read-atomic")
     assert verdict.valid is False and verdict.counts == {"fractured-read": 1}
     assert {"read-atomic", "snapshot-isolation", "serializable", "strict-serializable"} <= set(verdict.anomalies[0].rules_out)
@@ -104,7 +104,7 @@ def test_session_order_makes_read_committed_stronger_than_adyas():
     assert verdict.not_models == ["read-committed"] and verdict.holds == []
     assert not {"serializable", "snapshot-isolation", "consistent-view"} & set(verdict.anomalies[0].rules_out)
     assert "strong-session-serializable" in verdict.anomalies[0].rules_out
-    assert judge(read_register_txns(sessions(*txns)), sessions=False).broken is None
+    assert judge(read_register_txns(sessions(*txns)), sessions=False).violated_level is None
     for model in ("monotonic-atomic-view", "read-uncommitted"):  # they know no sessions
         assert check(sessions(*txns), model).valid is True
     for model in ("consistent-view", "update-atomic", "prefix", "serializable"):
@@ -140,9 +140,9 @@ def test_of_a_long_transaction_only_what_matters_is_quoted():
 
 @pytest.mark.parametrize("name", PLANTS)
 def test_planted_anomalies_are_found_by_name(name):
-    made = valid(900, 5)
-    assert check(as_history(made)).holds == ["causal"]
-    history = as_history(plant(made, name))
+    txns = valid(900, 5)
+    assert check(as_history(txns)).holds == ["causal"]
+    history = as_history(plant(txns, name))
     level = LEVEL.get(name, "read-committed")
     verdict = check(history, level)
     assert verdict.valid is False and verdict.counts == {name: 1}
@@ -154,14 +154,14 @@ def test_planted_anomalies_are_found_by_name(name):
 
 @pytest.mark.parametrize("name", PLANTS)
 def test_planted_anomalies_are_found_by_the_fast_road(name):
-    made = valid(2500, 6, keys=3000)  # more keys than the first table of the kernels holds
-    data = as_plume(plant(made, name))
+    txns = valid(2500, 6, keys=3000)  # more keys than the first table of the kernels holds
+    data = as_plume(plant(txns, name))
     history = read_plume(data, lambda: plume.read_lines(Path("text"), data))
     assert history is not None
     verdict = check(history)
     assert verdict.valid is False and verdict.counts == {name: 1}
     if name == "garbage-read":
-        untouched = read_plume(as_plume(made), lambda: as_history(made))
+        untouched = read_plume(as_plume(txns), lambda: as_history(txns))
         assert check(untouched).holds == ["causal"]
 
 
@@ -198,14 +198,14 @@ def test_nothing_follows_an_unknown_transaction_at_any_level():
     rest = [(0, [["r", "z", None]]), (0, [["r", "x", None]]), (1, [["r", "x", 1]])]
     txns = read_register_txns(sessions((0, [["w", "x", 1]], "info"), *rest))
     for level in Level:
-        assert judge(txns, level).broken is None
+        assert judge(txns, level).violated_level is None
     assert not Order(Reading(txns), True, False).precedes(0, 2)
 
 
 def test_a_read_that_nobody_saw_says_nothing():
     txns = read_register_txns(sessions((0, [["w", "x", 1], ["r", "y", 5]], "info"), (1, [["r", "x", 1]])))
     judgement = judge([txn._replace(outcome="ok") for txn in txns])
-    assert judgement.broken is None and judgement.seen == 1 and judgement.unclear is None
+    assert judgement.violated_level is None and judgement.seen == 1 and judgement.unclear is None
 
 
 def test_several_possible_writers():

@@ -70,4 +70,4 @@ def test_a_weak_level_alone_finds_half_of_a_transaction_of_few_or_many_writes(mo
     for key in range(1, keys):
         for seen, broken in ((2, False), (1, True)):
             history = read_plume("\n".join([*writes, "r(0,2,2,3)", f"r({key},{seen},2,3)"]).encode(), None)
-            assert (fast_path.judge_columns(history.ops.columns, False, level).broken is not None) == broken
+            assert (fast_path.judge_columns(history.ops.columns, False, level).violated_level is not None) == broken

@@ -168,13 +168,13 @@ class Summary:
             self.cases[name_function(nodeid)] = known["cases"]
 
     def pytest_terminal_summary(self, terminalreporter):
-        say = terminalreporter.write_line
+        write_line = terminalreporter.write_line
         self._store_failures()
         for name, failure in self.earlier.items():
             now = "failed again" if name in self.failures else "passed"
-            say(f"retried: {name}: {now}; verdicts of the first try: {', '.join(map(str, failure.verdicts)) or 'none'}")
+            write_line(f"retried: {name}: {now}; verdicts of the first try: {', '.join(map(str, failure.verdicts)) or 'none'}")
         if self.config.option.share is not None:
-            self._print_share(say)
+            self._print_share(write_line)
         if self.config.option.note_slow:
             for late in self.late:
                 self.seconds[name_function(late)].pop(late, None)
@@ -184,10 +184,10 @@ class Summary:
         if hasattr(self.config, "cache"):
             self.config.cache.set(FAILURES, list(self.failures.values()))
 
-    def _print_share(self, say):
+    def _print_share(self, write_line):
         plan = self.config.cache.get(PLAN, {"chosen": {}, "left_out": [], "touched": []})
         left_out = [*plan["left_out"], *self.late]
-        say(f"slow tests chosen: {', '.join(f'{count} {why}' for why, count in plan['chosen'].items()) or 'none'}")
-        say(f"left out: {len(left_out)} slow tests ({len(self.late)} because time ran out); `./dev test --all` runs them")
+        write_line(f"slow tests chosen: {', '.join(f'{count} {why}' for why, count in plan['chosen'].items()) or 'none'}")
+        write_line(f"left out: {len(left_out)} slow tests ({len(self.late)} because time ran out); `./dev test --all` runs them")
         for file, count in sorted(Counter(name.partition("::")[0] for name in left_out).items()):
-            say(f"  {file}: {count}{' (touched by recent commits)' * (file in plan['touched'])}")
+            write_line(f"  {file}: {count}{' (touched by recent commits)' * (file in plan['touched'])}")

@@ -33,11 +33,11 @@ def choose(cases: Sequence[Case], touched: Collection[str], commit: str, budget_
         lane = [case for case in cases if case.cluster is cluster]
         left_s = budget_s - sum(case.seconds for case in lane if case.smoke)
         for why, share, wanted in (("touched", TOUCHED_SHARE, [case for case in lane if case.file in touched]), ("rotation", 1.0, lane)):
-            room_s = share * left_s
+            available_s = share * left_s
             for case in _rotate([case for case in wanted if case.id not in chosen], commit):
-                if case.seconds <= room_s:
+                if case.seconds <= available_s:
                     chosen[case.id] = why
-                    room_s, left_s = room_s - case.seconds, left_s - case.seconds
+                    available_s, left_s = available_s - case.seconds, left_s - case.seconds
     return chosen
 
 
@@ -53,8 +53,8 @@ def read_recent_changes(top: Path = TOP) -> tuple[str, set[str]]:
     def git(*words: str) -> list[str]:
         return subprocess.run(["git", *words], cwd=top, capture_output=True, text=True, check=True).stdout.split()
 
-    commit, made = git("log", "-1", "--format=%H %ct")
-    return commit, set(git("log", f"--since=@{int(made) - RECENT_S}", "--name-only", "--format="))
+    commit, committed_at = git("log", "-1", "--format=%H %ct")
+    return commit, set(git("log", f"--since=@{int(committed_at) - RECENT_S}", "--name-only", "--format="))
 
 
 def find_touched(files: Iterable[str], changed: Collection[str], top: Path = TOP) -> set[str]:

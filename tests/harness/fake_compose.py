@@ -12,7 +12,7 @@ class Project:
         self.found, self.restart, self.asked = list(containers), restart, []
         self.api = SimpleNamespace(containers=lambda all: self.found, inspect_container=self.inspect)
 
-    def asking(self, what):
+    def translate_errors(self, what):
         return contextlib.nullcontext()
 
     def inspect(self, ident):

@@ -67,26 +67,26 @@ class Plain(Target):
 def run(folder, target, store, final_wait=30.0, **planned):
     """Run without faults. Return (the verdict, the event `final-reads`, the ok ops of the final phase, the printed lines)."""
 
-    async def whole():
+    async def drive_run():
         events, options = EventLog(folder / "events.jsonl"), {"ready_timeout": 0.2, "T": None, "store": store}
         plan = Plan("plain", workload="set", rate=200.0, healthy=0.05, time_limit=0.1, final_wait=final_wait, **planned)
-        made, cluster = target(options), SimpleNamespace(nodes=NODES, plane=Plane([0]))
-        view = SimpleNamespace(on_op=lambda op: None, say=said.append)
+        instance, cluster = target(options), SimpleNamespace(nodes=NODES, plane=Plane([0]))
+        view = SimpleNamespace(on_op=lambda op: None, say=printed.append)
         workload = SetWorkload(WorkloadContext([node.name for node in NODES], 6, "", {}, "", 1))
 
         def access(name):
             return Access(next(node for node in NODES if node.name == name), cluster, options, 1.0)
 
-        setup = Setup(plan, made, SetWorkload, {}, type(cluster), workload.context.nodes)
-        driven = Drive(setup, Running(made, cluster, access), workload, events, view, folder, asyncio.Event())
+        setup = Setup(plan, instance, SetWorkload, {}, type(cluster), workload.context.nodes)
+        driven = Drive(setup, Running(instance, cluster, access), workload, events, view, folder, asyncio.Event())
         driven.settle_s = 0.1
-        await driven.run(lambda: recovered(made, cluster, access, events))
+        await driven.run(lambda: recovered(instance, cluster, access, events))
         return events.seen
 
-    said = []
-    events = asyncio.run(whole())
+    printed = []
+    events = asyncio.run(drive_run())
     history, phases = read_history(folder / "history.jsonl"), phases_of(events)
     verdict = SetFull().check(history, CheckContext(nodes=["n1", "n2", "n3"], phases=phases, is_run=True))
-    told = next((event for event in events if event["event"] == "final-reads"), None)
+    final_reads_event = next((event for event in events if event["event"] == "final-reads"), None)
     begun = next(phase.start for phase in phases if phase.name == "final")
-    return verdict, told, [op for op in history.ops if op.time >= begun and op.type == "ok"], said
+    return verdict, final_reads_event, [op for op in history.ops if op.time >= begun and op.type == "ok"], printed

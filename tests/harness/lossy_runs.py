@@ -30,13 +30,13 @@ def run(*faults):
         ]
     ops.sort(key=lambda op: op[0])
     begun = {op[1]: index for index, op in enumerate(ops) if op[2] == "invoke" and op[3] != "heal"}
-    told = [
+    history_ops = [
         Op(i, round(t * S), who, type_, f, {"of": begun[who]} if f == "heal" else value, node=at)
         for i, (t, who, type_, f, value, at) in enumerate(ops)
     ]
-    for op in told:
+    for op in history_ops:
         op.node = NODES[op.process - 910] if op.process in (910, 911, 912) else op.node
-    return History(told)
+    return History(history_ops)
 
 
 def judged(history, *events):

@@ -38,8 +38,8 @@ def until(there, what):
 
 
 def answers(port, address="127.0.0.1"):
-    with contextlib.suppress(OSError), socket.create_connection((address, port), 1) as talk:
-        return talk.recv(4) == b"SSH-"
+    with contextlib.suppress(OSError), socket.create_connection((address, port), 1) as connection:
+        return connection.recv(4) == b"SSH-"
     return False
 
 
@@ -78,7 +78,7 @@ class Lab:
         authorized = self.folder / f"authorized-{port}"
         authorized.write_text("".join(f"{self.public(name)}\n" for name in lets_in))
         config = self.folder / f"sshd-{port}"
-        said = [
+        settings = [
             f"Port {port}",
             f"ListenAddress {address}",
             f"AuthorizedKeysFile {authorized}",
@@ -86,9 +86,9 @@ class Lab:
             "StrictModes no",
             "UsePAM no",
         ]
-        said += ["PermitRootLogin yes", "KbdInteractiveAuthentication no", "PasswordAuthentication no"]
-        said += ["SetEnv SHLVL=9"]  # else bash reads the .bashrc of whoever runs the tests
-        config.write_text("\n".join([*lines, *said, *(f"HostKey {self.key(name)}" for name in host_keys)]) + "\n")
+        settings += ["PermitRootLogin yes", "KbdInteractiveAuthentication no", "PasswordAuthentication no"]
+        settings += ["SetEnv SHLVL=9"]  # else bash reads the .bashrc of whoever runs the tests
+        config.write_text("\n".join([*lines, *settings, *(f"HostKey {self.key(name)}" for name in host_keys)]) + "\n")
         log = self.folder / f"log-{port}"
         process = subprocess.Popen([PROGRAM, "-D", "-f", config, "-E", log], stdin=subprocess.DEVNULL)
         self._processes.append(process)

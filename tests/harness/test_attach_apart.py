@@ -34,7 +34,7 @@ class Doors:
     def shut(self, node):
         self.sockets.pop(node).close()
 
-    async def listens(self, node, port, seen):
+    async def is_listening(self, node, port, seen):
         return await reach("127.0.0.1", self.ports[node]) == "open"
 
     async def apart(self, limit_s=30.0):
@@ -97,7 +97,7 @@ DOWN = container("web", status="Exited (1) 1 second ago", command="web")
 )
 def test_what_the_end_of_a_container_is(ended, code, apart, known, kind):
     node = Node("n1", 0, "x", ended["Names"][0].lstrip("/"))
-    end = judge_end(Project(*THREE, ended), SimpleNamespace(may_have_ended=lambda node: False), node, code, "bye", apart, known)
+    end = judge_end(Project(*THREE, ended), SimpleNamespace(may_have_killed=lambda node: False), node, code, "bye", apart, known)
     assert (end.kind, end.finished) == (kind, kind == "job-finished")
     assert end.says.startswith("n1 ") and (end.finished or end.says.endswith("it said last: bye"))
 
@@ -107,9 +107,9 @@ def test_another_run_that_is_over_by_now_may_have_ended_it(monkeypatch):
     monkeypatch.setattr("splitbrain.harness.clusters.docker.leftovers.held_by_others", lambda engine, run: held)
     web, db = Node("n1", 0, label="shop_web_1"), Node("n2", 1, label="shop_db_1")
     others = Others(None, "run", {"n1": web, "n2": db}.get)
-    others.signalled("n1")
-    others.signalled("n2")
+    others.on_signal("n1")
+    others.on_signal("n2")
     held.clear()  # the other run has removed its record
-    assert others.may_have_ended(web) and not others.may_have_ended(db)
-    others.signalled("n1")  # somebody else, later
-    assert not others.may_have_ended(web)
+    assert others.may_have_killed(web) and not others.may_have_killed(db)
+    others.on_signal("n1")  # somebody else, later
+    assert not others.may_have_killed(web)

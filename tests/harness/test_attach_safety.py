@@ -79,7 +79,7 @@ async def test_processes_of_such_a_node_can_be_stopped_all_the_same():
     ],
 )
 def test_whose_links_a_container_uses(seen, says):
-    nodes = SimpleNamespace(seen={"n1": SimpleNamespace(container="c1")}, _by_name={"n1": SimpleNamespace(label="web-1")})
+    nodes = SimpleNamespace(snapshots={"n1": SimpleNamespace(container="c1")}, _by_name={"n1": SimpleNamespace(label="web-1")})
     why = Nodes.explain_shared_links(nodes, SimpleNamespace(**{"running": True, "addresses": [("net", "10.0.0.1")], **seen}))
     assert (says in why) if says else why == ""
 
@@ -105,7 +105,7 @@ def test_labels_that_are_commands_are_only_compared():
         def __init__(self):
             self.api = api
 
-        def asking(self, what):
+        def translate_errors(self, what):
             return contextlib.nullcontext()
 
     found = find_nodes(Engine(), Attach(label=f"note={EVIL}"))
@@ -126,15 +126,15 @@ def test_a_container_that_its_owner_removes_is_down_and_may_come_again():
         return found
 
     nodes, node = object.__new__(Nodes), Node("n1", 0, label="web-1")
-    nodes._engine, nodes._made, nodes.seen = SimpleNamespace(asking=lambda what: contextlib.nullcontext()), None, {}
-    nodes._looker = SimpleNamespace(look=look)
-    assert nodes.look(node).running
-    gone = nodes.look(node)
+    nodes._engine, nodes._created, nodes.snapshots = SimpleNamespace(translate_errors=lambda what: contextlib.nullcontext()), None, {}
+    nodes._inspector = SimpleNamespace(inspect=look)
+    assert nodes.inspect(node).running
+    gone = nodes.inspect(node)
     assert (gone.running, gone.netns, gone.detail) == (False, "", REMOVED)
-    assert nodes.look(node).running
+    assert nodes.inspect(node).running
     answers[:] = [NotFound("no such container")] * 2
     with pytest.raises(SetupError, match="was removed from outside the run"):
         nodes.start(node)
-    nodes.seen.clear()
+    nodes.snapshots.clear()
     with pytest.raises(NotFound):  # a container that never existed is an error
-        nodes.look(node)
+        nodes.inspect(node)

@@ -56,10 +56,10 @@ def quick(monkeypatch):
 
 @pytest.mark.parametrize(("target", "how"), [(Knows, "in_sync"), (Dumps, "replicas"), (Plain, "reads")])
 def test_what_arrives_in_time_is_not_lost(tmp_path, target, how):
-    verdict, told, reads, _ = run(tmp_path, target, Store(0.4))
+    verdict, wait, reads, _ = run(tmp_path, target, Store(0.4))
     [found] = verdict.at_end
-    assert (told["how"], told["ended"], found.on_no_node, found.on_some_nodes) == (how, "in-sync", 0, 0)
-    assert 0.3 < told["waited_s"] < 3
+    assert (wait["how"], wait["ended"], found.on_no_node, found.on_some_nodes) == (how, "in-sync", 0, 0)
+    assert 0.3 < wait["waited_s"] < 3
     if how == "reads":  # a first read missed them: late, not lost
         assert verdict.counts.keys() == {"stale-read"} and found.late and found.late_reads == len(reads) // 3 - 1
     else:
@@ -68,14 +68,14 @@ def test_what_arrives_in_time_is_not_lost(tmp_path, target, how):
 
 @pytest.mark.parametrize(("target", "ended"), [(Knows, "limit"), (Dumps, "standstill"), (Plain, "standstill")])
 def test_what_never_arrives_is_missing_there_and_told_so(tmp_path, target, ended):
-    verdict, told, _, said = run(tmp_path, target, Store(1e9), final_wait=1.0)
+    verdict, wait, _, printed = run(tmp_path, target, Store(1e9), final_wait=1.0)
     [found] = verdict.at_end
-    assert told["ended"] == ended and 0.5 < told["waited_s"] < 2
+    assert wait["ended"] == ended and 0.5 < wait["waited_s"] < 2
     assert found.on_no_node == 0 < found.on_some_nodes == found.not_on["n3"] == found.acknowledged - 3
     assert verdict.counts == {"lost-write": found.on_some_nodes}
     if target is Knows:
-        assert told["behind"] == {"n3": "its full resync is under way"}
-        assert said == ["final reads wait 1 s at most for n3 (its full resync is under way)"]
+        assert wait["behind"] == {"n3": "its full resync is under way"}
+        assert printed == ["final reads wait 1 s at most for n3 (its full resync is under way)"]
 
 
 @pytest.mark.parametrize("target", [Knows, Dumps, Plain])
@@ -87,20 +87,20 @@ def test_waiting_hides_no_loss(tmp_path, target):
 
 def test_nobody_waits_who_does_not_want_to_or_need_to(tmp_path):
     (tmp_path / "a").mkdir()
-    verdict, told, reads, _ = run(tmp_path / "a", Plain, Store(0.3), final_wait=0)
-    assert told is None and len(reads) == 3 and verdict.counts.keys() == {"lost-write"}
-    _, told, reads, _ = run(tmp_path, Plain, Store(0))
-    assert told is None and len(reads) == 3
+    verdict, wait, reads, _ = run(tmp_path / "a", Plain, Store(0.3), final_wait=0)
+    assert wait is None and len(reads) == 3 and verdict.counts.keys() == {"lost-write"}
+    _, wait, reads, _ = run(tmp_path, Plain, Store(0))
+    assert wait is None and len(reads) == 3
 
 
 def test_the_wait_is_told_in_a_sentence():
-    told = {"how": "in_sync", "waited_s": 12.31, "limit_s": 30.0, "ended": "in-sync", "behind": {"n3": "its full resync is under way"}}
-    assert waited_text(told) == ["final reads waited 12.3 s for replicas that were behind (n3: its full resync is under way)"]
-    assert waited_text({**told, "ended": "limit"}) == [
+    wait = {"how": "in_sync", "waited_s": 12.31, "limit_s": 30.0, "ended": "in-sync", "behind": {"n3": "its full resync is under way"}}
+    assert waited_text(wait) == ["final reads waited 12.3 s for replicas that were behind (n3: its full resync is under way)"]
+    assert waited_text({**wait, "ended": "limit"}) == [
         "final reads after 30 s, the limit (--final-wait); still behind: n3: its full resync is under way"
     ]
-    assert waited_text({**told, "waited_s": 0.2}) == waited_text({}) == []
-    reads = {**told, "how": "reads", "behind": {}}
+    assert waited_text({**wait, "waited_s": 0.2}) == waited_text({}) == []
+    reads = {**wait, "how": "reads", "behind": {}}
     assert waited_text(reads) == ["final reads were repeated for 12.3 s, until all nodes agreed"]
     assert waited_text({**reads, "ended": "limit"})[0].endswith("for 30 s, the limit (--final-wait); nodes still differed")
 

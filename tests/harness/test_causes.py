@@ -54,8 +54,8 @@ def test_a_restart_of_all_has_them_down_for_a_moment_and_a_rolling_one_has_not()
     assert down(run(("rolling", NODES, 2, "over"), ("stop", ["n1", "n2"], 1, 2.25))) == []
     how = {"params": {"how": "all"}}
     assert [down(run(("upgrade", NODES, 1, "over", params))) for params in ({}, how)] == [[], [(1, 1.5, "", True)]]
-    told = Downtime(["n1"], 1.0, 1.5, moment=True).text()
-    assert told == "n1, the only node, was down for a moment between 1.0 s and 1.5 s"
+    text = Downtime(["n1"], 1.0, 1.5, moment=True).text()
+    assert text == "n1, the only node, was down for a moment between 1.0 s and 1.5 s"
 
 
 def test_a_group_of_nodes_that_holds_the_data_counts_by_itself():
@@ -69,12 +69,12 @@ def test_a_group_of_nodes_that_holds_the_data_counts_by_itself():
 
 @pytest.mark.parametrize("seed", range(60))
 def test_downtimes_agree_with_asking_each_node_at_each_moment(seed):
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     rows = []
-    for _ in range(dice.randrange(1, 9)):
-        begin = dice.randrange(20)
-        end = dice.choice([None, *range(begin + 1, begin + 8)])
-        rows.append((dice.choice(["kill", "kill", "power", "partition"]), dice.sample(sorted(NODES), dice.randrange(1, 4)), begin, end))
+    for _ in range(rng.randrange(1, 9)):
+        begin = rng.randrange(20)
+        end = rng.choice([None, *range(begin + 1, begin + 8)])
+        rows.append((rng.choice(["kill", "kill", "power", "partition"]), rng.sample(sorted(NODES), rng.randrange(1, 4)), begin, end))
     ended = [row for row in rows if row[0] != "partition"]
     spans = down(run(*rows))
     for tenth in range(5, 300, 10):  # between the whole seconds at which everything happens
@@ -89,11 +89,11 @@ def test_what_can_have_been_the_cause_comes_first_and_the_rest_is_counted():
         *far, ("pause", ["n1"], 2, 9), ("kill", ["n3"], 3, 9), ("kill", ["n1"], 4, 5), ("kill", NODES, 6, 7), ("kill", NODES, 9.5, 10)
     )
     faults, last = Faults(history, NODES), max(op.index for op in history.ops if op.time < 9 * S)
-    around = faults.around(0, last, {"n1"})
+    around = faults.rank_between(0, last, {"n1"})
     assert [(fault.kind, fault.start // S) for fault in around.matter] == [("kill", 3), ("kill", 6), ("kill", 4), ("pause", 2)]
     assert [fault.kind for fault in around.others] == ["delay"] * 5
     assert [(each.from_s, each.to_s) for each in around.all_down] == [(6, 7)]
-    everywhere = faults.around(0, last)
+    everywhere = faults.rank_between(0, last)
     assert len(everywhere.matter) == 9 and not everywhere.others
 
 

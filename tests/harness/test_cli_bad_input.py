@@ -138,15 +138,15 @@ def answers(place):
 def test_bad_input_is_said_with_the_way_out(answers, line):
     done = answers[line]
     assert done.returncode == 254, (done.stdout, done.stderr)
-    said = done.stderr
+    stderr = done.stderr
     assert (
-        BAD[line] in said
-        and "Traceback" not in said
-        and "Error:" not in said.replace("ModuleNotFoundError:", "").replace("SyntaxError:", "")
+        BAD[line] in stderr
+        and "Traceback" not in stderr
+        and "Error:" not in stderr.replace("ModuleNotFoundError:", "").replace("SyntaxError:", "")
     )
-    sentence, _, way_out = said.partition("\nWay out: ")
-    assert sentence.strip().endswith(".") and "\n" not in sentence.strip(), said
-    assert way_out.strip().endswith("."), said
+    sentence, _, hint = stderr.partition("\nWay out: ")
+    assert sentence.strip().endswith(".") and "\n" not in sentence.strip(), stderr
+    assert hint.strip().endswith("."), stderr
     assert done.stdout == ""
 
 

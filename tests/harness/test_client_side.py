@@ -169,7 +169,7 @@ async def test_a_relay_that_was_killed_is_replaced_and_its_cut_does_not_count(si
     reader, writer = await connected(side, node)
     await side.cut("1", BOTH)
     writer.write(b"x")
-    os.kill((await side._ask("counts"))["pid"], signal.SIGKILL)
+    os.kill((await side._request("counts"))["pid"], signal.SIGKILL)
     with contextlib.suppress(ConnectionResetError):
         assert not await asyncio.wait_for(reader.read(1), 5)
     end = time.monotonic() + 5
@@ -208,7 +208,7 @@ async def test_a_partition_cuts_clients_and_nodes_and_both_are_healed(node):
     assert plane.site(node, "n1") is node  # directly
     with pytest.raises(Unsupported, match="no fault had said so"):
         await plane.cut("1", BOTH)
-    await plane.open_side()
+    await plane.start_relay()
     reader, writer = await asyncio.open_connection(*plane.site(node, "n1").endpoint(N1, 7))
     evidence = await plane.cut("1", [*BOTH, ("n1", "n2")])
     assert between.asked == [("cut", [("n1", "n2")])]
@@ -220,7 +220,7 @@ async def test_a_partition_cuts_clients_and_nodes_and_both_are_healed(node):
     assert await asyncio.wait_for(reader.read(1), 5) == b"x"
     with pytest.raises(Unsupported, match="being healed"):
         await plane.cut("2", BOTH)
-    await plane.close_side()
+    await plane.stop_relay()
 
 
 class Named:
@@ -271,10 +271,10 @@ def in_a_thread_of_its_own(*address):
 
 async def test_clients_that_follow_an_address_given_by_a_server_are_cut_off_too(node):
     plane, there = ClientPlane(Between(), lambda kind, fields: None), "198.51.100.1"
-    await plane.open_side()
+    await plane.start_relay()
 
     async def client(connect, host):
-        plane.runs(Named(node), "n1")
+        plane.bind_client(Named(node), "n1")
         return await (connect(host, 7) if connect is by_asyncio else asyncio.to_thread(connect, host, 7))
 
     def clients():
@@ -289,5 +289,5 @@ async def test_clients_that_follow_an_address_given_by_a_server_are_cut_off_too(
         assert (await plane.undo("1"))["exercised"]
         assert await asyncio.wait_for(waiting, 5) == [b"hi"] * 4
     finally:
-        await plane.close_side()
+        await plane.stop_relay()
     assert "connect" not in vars(socket.socket)

@@ -67,10 +67,10 @@ def test_drawn_is_true_or_false(tmp_path):
 def test_each_move_comes_before_any_comes_twice_also_with_runs_that_have_not_ended(tmp_path):
     plan = Plan("quorum_store", nemesis=["default"], time_limit=8.0)
     searching = Searching(Search(plan, tmp_path, 8), lambda *_: None)
-    moves = [step.traits[0] for number in range(1, 13) for step in searching._next(number).steps]
+    moves = [step.traits[0] for number in range(1, 13) for step in searching._choose_schedule(number).steps]
     every = names_of(plan)
     assert set(moves[: len(every)]) == every and "power of all" in every
-    assert Searching(Search(plan, tmp_path, 8, random=True), lambda *_: None)._next(1).made is None
+    assert Searching(Search(plan, tmp_path, 8, random=True), lambda *_: None)._choose_schedule(1).made is None
 
 
 def test_a_feature_belongs_to_the_faults_of_its_time():
@@ -96,7 +96,7 @@ def test_time_goes_to_the_moves_that_still_bring_something_new():
 
 def test_more_schedules_are_varied_if_that_has_brought_more(tmp_path):
     book = Book(tmp_path / "runs.jsonl")
-    assert book.varying_pays() == 0.5
+    assert book.estimate_mutation_share() == 0.5
     book.add(Tried(1, 0, "composed", [], 1, ["usual"], 1, 1.0, steps=[Step("kill", ["kill of one"], 0, 1, True, [0])]))
     book.add(Tried(2, 1, "kill again", [], 2, ["usual", "a", "b"], 2, 2.0))
-    assert Book(book.path).varying_pays() == 0.75 and Book(book.path).prospects().tries == {"kill of one": 1}
+    assert Book(book.path).estimate_mutation_share() == 0.75 and Book(book.path).score_traits().tries == {"kill of one": 1}

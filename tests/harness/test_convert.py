@@ -153,8 +153,8 @@ def test_a_wrong_use_says_the_way_out(tmp_path, capsys, arguments, says):
     source = tmp_path / "in.jsonl"
     source.write_text('{"type":"invoke","f":"read","value":null,"process":0}\n')
     assert main([part.format_map({"in": source, "dir": tmp_path}) for part in arguments]) == 254
-    told = capsys.readouterr().err
-    assert says in told and "Way out" in told
+    stderr = capsys.readouterr().err
+    assert says in stderr and "Way out" in stderr
 
 
 def test_nothing_is_left_half_written(tmp_path):

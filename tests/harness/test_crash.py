@@ -57,9 +57,9 @@ def run_dying(tmp_path, dies, *words, **env):
 @pytest.mark.cluster
 @pytest.mark.slow
 def test_a_violation_that_was_recorded_before_a_segmentation_fault_is_reported(tmp_path):
-    done, said, folder = run_dying(tmp_path, SEGV, "--nemesis", "partition", LIES="1")
-    assert done.returncode == 1 and "INVALID" in said, done.stderr
-    assert "killed by SIGSEGV" in said and "crash.txt" in done.stderr
+    done, output, folder = run_dying(tmp_path, SEGV, "--nemesis", "partition", LIES="1")
+    assert done.returncode == 1 and "INVALID" in output, done.stderr
+    assert "killed by SIGSEGV" in output and "crash.txt" in done.stderr
     assert "in dying_read" in (folder / "crash.txt").read_text()
     assert not (folder / "work").exists()
     again = splitbrain("check", folder, "--json")
@@ -69,8 +69,8 @@ def test_a_violation_that_was_recorded_before_a_segmentation_fault_is_reported(t
 @pytest.mark.cluster
 @pytest.mark.slow
 def test_exit_code_0_of_a_library_is_no_valid_run_and_leaves_no_node_behind_relays(tmp_path):
-    done, said, folder = run_dying(tmp_path, EXIT, "--nemesis", "pause", SPLITBRAIN_LOCAL="relay")
-    assert done.returncode == 2 and "UNKNOWN" in said and "exited with code 0" in said, done.stderr
+    done, output, folder = run_dying(tmp_path, EXIT, "--nemesis", "pause", SPLITBRAIN_LOCAL="relay")
+    assert done.returncode == 2 and "UNKNOWN" in output and "exited with code 0" in output, done.stderr
     assert gone(lambda: processes_of(f"STORE={folder.parent}"), 20)
 
 
@@ -79,8 +79,8 @@ def test_exit_code_0_of_a_library_is_no_valid_run_and_leaves_no_node_behind_rela
 def test_an_internal_error_late_in_a_run_keeps_its_verdict(tmp_path):
     broken = "from splitbrain.harness.run.drive import Drive\nDrive._final = None\n"
     (tmp_path / "sitecustomize.py").write_text(broken)
-    done, said, folder = run_dying(tmp_path, "pass", "--time-limit", "1", LIES="1", PYTHONPATH=str(tmp_path))
-    assert done.returncode == 1 and "INVALID" in said and "Splitbrain itself failed: TypeError" in said, done.stderr
+    done, output, folder = run_dying(tmp_path, "pass", "--time-limit", "1", LIES="1", PYTHONPATH=str(tmp_path))
+    assert done.returncode == 1 and "INVALID" in output and "Splitbrain itself failed: TypeError" in output, done.stderr
     assert "drive.py" in (folder / "crash.txt").read_text()
 
 
@@ -99,8 +99,8 @@ def test_an_abort_leaves_no_container_and_no_fault_and_does_not_touch_a_kept_clu
         assert len(nodes) == 3
         for place, where in (("made", ["--cluster", "docker"]), ("attached", ["--containers", ",".join(node.name for node in nodes)])):
             (tmp_path / place).mkdir()
-            done, said, folder = run_dying(tmp_path / place, ABORT, "--nemesis", "kill", *where)
-            assert done.returncode == 2 and "UNKNOWN" in said and "killed by SIGABRT" in said, done.stdout + done.stderr
+            done, output, folder = run_dying(tmp_path / place, ABORT, "--nemesis", "kill", *where)
+            assert done.returncode == 2 and "UNKNOWN" in output and "killed by SIGABRT" in output, done.stdout + done.stderr
             assert left_of(client, folder.name.rpartition("-")[2]) == [], done.stderr
             assert [client.containers.get(node.id).status for node in nodes] == ["running"] * 3
     finally:

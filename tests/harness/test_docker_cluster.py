@@ -203,9 +203,9 @@ async def test_a_forwarder_can_publish_its_ports(cluster):
     engine = Engine()
     forwarder = Forwarder(engine, cluster.run_id, 0)
     try:
-        container = cluster._all.seen["n1"].container
+        container = cluster._containers.snapshots["n1"].container
         await asyncio.to_thread(forwarder.open, [("n1", container, PORT)], True)
-        assert await reach(*forwarder.listens["n1", PORT], stays_s=0.2) == "open"
+        assert await reach(*forwarder.addresses["n1", PORT], stays_s=0.2) == "open"
     finally:
         forwarder.close()
         engine.close()
@@ -440,7 +440,7 @@ async def test_prepare_is_quick_and_silent_when_nothing_is_missing():
     assert said == [] and time.monotonic() - start < 0.5
     engine = Engine()
     make_ready(engine, None, True, said.append)
-    assert engine.image(helper_tag()) and [each.good for each in DockerCluster.diagnose()] == [True] * 3
+    assert engine.image_id(helper_tag()) and [each.good for each in DockerCluster.diagnose()] == [True] * 3
     engine.close()
 
 

@@ -209,7 +209,7 @@ def test_a_context_with_tls_is_spoken_to_in_tls_with_its_certificates(monkeypatc
     monkeypatch.setenv("HTTP_PROXY", "http://127.0.0.1:9")
     context(home / ".docker", "prod", url, current=True, ca=authority[0], cert=client[0], key=client[1])
     engine = Engine()
-    assert engine.api.version()["Version"] == "mock" and str(engine.at) == f"{url} (Docker's context prod)"
+    assert engine.api.version()["Version"] == "mock" and str(engine.endpoint) == f"{url} (Docker's context prod)"
     engine.close()
     context(home / ".docker", "nobody", url, ca=authority[0])
     monkeypatch.setenv("DOCKER_CONTEXT", "nobody")

@@ -39,7 +39,7 @@ class Engine:
         self._containers, self._state, self._volumes = containers, state or {}, volumes or {}
         self._declared, self._project = declared, project
 
-    def asking(self, what):
+    def translate_errors(self, what):
         return contextlib.nullcontext()
 
     def info(self):
@@ -207,7 +207,7 @@ async def test_files_that_several_nodes_have_count_for_each_of_them():
 
 def test_the_last_word_by_hand_names_what_stays_damaged(capsys):
     told_by_hand = FaultResult("bit_flip", {"n1": "web-1"}, healed=True, damaged={"n1": ["/logs/a", "/logs/\x1b[2Jb"]})
-    FaultView(text_only=True).ended(told_by_hand)
+    FaultView(text_only=True).show_result(told_by_hand)
     assert capsys.readouterr().out == "healed, but damaged files stay damaged: web-1: /logs/a, /logs/\\x1b[2Jb\n"
 
 

@@ -49,7 +49,7 @@ def test_a_base_without_a_shell_is_refused():
 
 @pytest.mark.parametrize(("base", "suite"), [("debian:trixie-slim", "trixie"), ("docker.io/library/debian:bookworm-slim", "bookworm")])
 def test_a_debian_that_cannot_be_pulled_is_built_from_its_own_packages(monkeypatch, base, suite):
-    engine, built = SimpleNamespace(asking=lambda _: nullcontext(), image=lambda _: None), []
+    engine, built = SimpleNamespace(translate_errors=lambda _: nullcontext(), image_id=lambda _: None), []
     monkeypatch.setattr(docker_images, "_pull", lambda *_: "no route")
     monkeypatch.setattr(docker_images.shutil, "which", lambda _: "/usr/bin/mmdebstrap")
     monkeypatch.setattr(docker_images, "_bootstrap", lambda engine, *what: built.append(what))

@@ -19,7 +19,7 @@ class _Engine:
     def __init__(self, ids):
         self.api, self._ids = self, ids
 
-    def image(self, tag):
+    def image_id(self, tag):
         return ""
 
     def images(self, name):
@@ -74,7 +74,7 @@ def test_an_engine_that_fails_while_it_is_asked_leaves_no_clean_bill(monkeypatch
     said = []
 
     class Engine:
-        def asking(self, doing):
+        def translate_errors(self, doing):
             return contextlib.nullcontext()
 
         def close(self):

@@ -27,7 +27,7 @@ class Noting:
         self.made, self.removed = [], []
         self.there = {"sb-r1-disks": {ROLE: docker_volumes.ROLE_DISKS}, "sb-r1-n1-data": {ROLE: "volume"}}
 
-    def image(self, tag):
+    def image_id(self, tag):
         return "id" if tag in self.images_here else ""
 
     def images(self, name):

@@ -80,7 +80,7 @@ class Nodes:
 def drive(folder, heals, stop_when=None, up=True, **options):
     """Run until `stop_when(run)` interrupts it. Return (fault backend, ops, events, the start time of the final phase)."""
 
-    async def whole():
+    async def drive_run():
         plane, stop, events = Plane(heals), asyncio.Event(), EventLog(folder / "events.jsonl")
         plan = Plan("little", workload="reads", rate=100.0, healthy=0.05, time_limit=0.2, concurrency="2", nodes=1)
         target = Little({"ready_timeout": 0.2, "T": None, **options})
@@ -104,7 +104,7 @@ def drive(folder, heals, stop_when=None, up=True, **options):
         final = next(event["time"] for event in events.seen if event.get("phase") == "final")
         return plane, read_history(folder / "history.jsonl").ops, events.seen, (events.origin_ns + final) / 1e9
 
-    return asyncio.run(whole())
+    return asyncio.run(drive_run())
 
 
 @pytest.mark.parametrize("stop_when", [None, lambda run: run.healer.healed_s], ids=["to its end", "interrupted while it settles"])
@@ -139,7 +139,7 @@ def test_nodes_that_may_take_long_to_be_ready_are_waited_for(tmp_path, monkeypat
 
 
 async def test_another_primary_is_a_change_and_an_old_one_that_steps_down_is_not(monkeypatch):
-    answers, told, seen = [["n1"], ["n1", "n2"], [], ["n2"], ["n2"], ["n1"]], [], []
+    answers, notified, seen = [["n1"], ["n1", "n2"], [], ["n2"], ["n2"], ["n1"]], [], []
 
     class Elects(Little):
         async def primaries(self, site):
@@ -155,6 +155,6 @@ async def test_another_primary_is_a_change_and_an_old_one_that_steps_down_is_not
     driver = SimpleNamespace(facts=lambda: {("primary-changed", "")})
     drive = SimpleNamespace(target=Elects({}), driver=driver, events=events, _ask_primaries=ask)
     with pytest.raises(asyncio.CancelledError):
-        await Drive._watch_primaries(drive, SimpleNamespace(tell=lambda fact: told.append(len(answers))))
+        await Drive._watch_primaries(drive, SimpleNamespace(notify=lambda fact: notified.append(len(answers))))
     assert seen == [["n1"], ["n1", "n2"], ["n2"], ["n1"]]
-    assert told == [4, 0]  # n2 beside n1, then n1 again; not when only n2 is left
+    assert notified == [4, 0]  # n2 beside n1, then n1 again; not when only n2 is left

@@ -41,7 +41,7 @@ def test_a_services_exit_is_seen_without_pidfd_open(tmp_path, monkeypatch, in_ke
 
     async def watch():
         process = service_process.ServiceProcess(["/bin/sh", "-c", "exit 7"], {}, str(tmp_path), "", tmp_path / "log", codes.append)
-        await process.gone.wait()
+        await process.exited.wait()
         process.close()
 
     asyncio.run(watch())

@@ -37,21 +37,21 @@ def written(path, ops):
 
 def test_a_stale_read_is_told_drawn_and_listed(tmp_path, capsys):
     assert main(["explain", written(tmp_path / "h.jsonl", TOOLD)]) == 1
-    told = capsys.readouterr().out
-    assert "nonlinearizable (stale-read), key a" in told
-    bars = [line for line in told.splitlines() if "├" in line]
+    output = capsys.readouterr().out
+    assert "nonlinearizable (stale-read), key a" in output
+    bars = [line for line in output.splitlines() if "├" in line]
     assert [line.split("  ")[1] for line in bars] == ["process 0", "process 1", "process 2"]
     starts = [line.index("├") for line in bars]
     assert starts == sorted(set(starts)) and all(line.endswith("┤") for line in bars)
-    assert "#15          15.0000 s  process 2          ok     read a: 1" in told
-    assert "It rules out: linearizable, strict-serializable" in told
+    assert "#15          15.0000 s  process 2          ok     read a: 1" in output
+    assert "It rules out: linearizable, strict-serializable" in output
 
 
 def test_a_cycle_is_told_edge_by_edge(tmp_path, capsys):
     assert main(["explain", written(tmp_path / "h.jsonl", SKEW)]) == 1
-    told = capsys.readouterr().out
-    assert "G2-item" in told and told.count("─rw→") == 2
-    assert "so T1 comes before itself." in told and "Strongest that still hold:" in told
+    output = capsys.readouterr().out
+    assert "G2-item" in output and output.count("─rw→") == 2
+    assert "so T1 comes before itself." in output and "Strongest that still hold:" in output
 
 
 def test_its_picture_is_written_where_it_is_wanted(tmp_path, capsys):
@@ -68,9 +68,9 @@ def test_its_picture_is_written_where_it_is_wanted(tmp_path, capsys):
 
 def test_a_lock_held_twice_says_why_nothing_can_come_next(tmp_path, capsys):
     assert main(["explain", written(tmp_path / "h.jsonl", LOCK), "--as", "mutex"]) == 1
-    told = capsys.readouterr().out
-    assert "What was possible before these operations:" in told
-    assert "Which of them could act next, before #3 returns:" in told or "Which of them could act next, before #2 returns:" in told
+    output = capsys.readouterr().out
+    assert "What was possible before these operations:" in output
+    assert "Which of them could act next, before #3 returns:" in output or "Which of them could act next, before #2 returns:" in output
 
 
 @pytest.mark.parametrize(("ops", "left", "type_"), [(TOOLD, 6, "nonlinearizable"), (SKEW, 4, "G2-item"), (LOCK, 4, "nonlinearizable")])
@@ -78,9 +78,9 @@ def test_minimize_writes_what_still_shows_it(tmp_path, capsys, ops, left, type_)
     model = ["--as", "mutex"] if ops is LOCK else []
     out = tmp_path / "small.jsonl"
     assert main(["explain", written(tmp_path / "h.jsonl", ops), "--minimize", "--out", str(out), *model]) == 1
-    told = capsys.readouterr().out
+    output = capsys.readouterr().out
     before, after = (sum('"invoke"' in line for line in path.read_text().splitlines()) for path in (tmp_path / "h.jsonl", out))
-    assert f"{out}: {after} of {before} operations, still {type_}" in told and before < len(ops)
+    assert f"{out}: {after} of {before} operations, still {type_}" in output and before < len(ops)
     assert len(out.read_text().splitlines()) == left + 1  # and the header
     assert main(["check", str(out), *model]) == 1
 
@@ -103,22 +103,22 @@ def test_a_valid_history_needs_no_explanation(tmp_path, capsys):
 )
 def test_a_wrong_use_says_the_way_out(tmp_path, capsys, arguments, says):
     assert main(["explain", written(tmp_path / "h.jsonl", TOOLD), *arguments]) == 254
-    told = capsys.readouterr().err
-    assert says in told and "Way out" in told
+    output = capsys.readouterr().err
+    assert says in output and "Way out" in output
 
 
 def test_what_was_asked_and_what_was_answered_and_ends_that_the_witness_does_not_quote(tmp_path, capsys):
     asked = [(0, "invoke", "add", 1), (0, "ok", "add", True), (1, "invoke", "contains", 1), (1, "ok", "contains", False)]
     assert main(["explain", written(tmp_path / "set.jsonl", asked)]) == 1
-    told = capsys.readouterr().out
-    assert "add 1 → true" in told and "contains 1 → false" in told
+    output = capsys.readouterr().out
+    assert "add 1 → true" in output and "contains 1 → false" in output
     history = History([Op(i, i, p, t, f, v) for i, (p, t, f, v) in enumerate([*TOOLD[10:16], (1, "invoke", "read", None)])])
-    told = explain(Anomaly("odd", "a sentence", [0, 2, 6]), history)  # of #2 the end is in the history, of #6 it is not
-    assert [line.split("├")[0].strip() for line in told.splitlines() if "├" in line and "…" not in line] == [
+    output = explain(Anomaly("odd", "a sentence", [0, 2, 6]), history)  # of #2 the end is in the history, of #6 it is not
+    assert [line.split("├")[0].strip() for line in output.splitlines() if "├" in line and "…" not in line] == [
         "process 0  write a: 1",
         "process 1  write a: 2",
     ]
-    assert sum(line.endswith("…") and "├" in line for line in told.splitlines()) == 1 and "#3 " in told
+    assert sum(line.endswith("…") and "├" in line for line in output.splitlines()) == 1 and "#3 " in output
 
 
 def test_what_remains_says_what_it_is_of_where_its_ops_no_longer_do(tmp_path, capsys):
@@ -155,8 +155,8 @@ def test_a_read_that_asks_with_a_key_and_is_answered_a_list_has_no_key(tmp_path,
 def test_a_run_is_minimized_like_a_file(tmp_path, capsys):
     folder = stored(tmp_path / "20260101T000000-x-abcdef", 2000)
     assert main(["explain", str(folder), "--minimize", "--out", str(tmp_path / "small.jsonl")]) == 1
-    said = capsys.readouterr().out
-    assert "still nonlinearizable" in said and "── 1 of 1" in said
+    output = capsys.readouterr().out
+    assert "still nonlinearizable" in output and "── 1 of 1" in output
     assert main(["check", str(tmp_path / "small.jsonl")]) == 1
 
 

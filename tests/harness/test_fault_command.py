@@ -84,7 +84,7 @@ class Plane:
 def without_a_cluster(kind, plane):
     one = ManualFault(Plan("by-hand", cluster="docker"), {"fault": kind}, [], 60.0, FaultView(text_only=True))
     one.result.nodes = {"n1": "web-1"}
-    return one, one._break(SimpleNamespace(nodes=[Node("n1", 0)], plane=plane))
+    return one, one._inject_and_heal(SimpleNamespace(nodes=[Node("n1", 0)], plane=plane))
 
 
 async def test_why_a_kind_cannot_be_made_is_shown(capsys):
@@ -216,7 +216,7 @@ async def test_two_at_once_on_one_engine_do_not_disturb_each_other(theirs, clien
 async def test_what_another_run_kills_is_no_finding_of_this_one(theirs):
     a, b = theirs["a"], theirs["b"]
     first, second, seen = hand([a, b], "clock", 60.0), hand([b], "restart"), []
-    first._emit = lambda kind, fields: seen.append((kind, fields.get("node")))
+    first._handle_event = lambda kind, fields: seen.append((kind, fields.get("node")))
     running = asyncio.ensure_future(first.run())
     assert await until(lambda: first.result.in_place, 30)
     assert (await second.run()).in_place

@@ -79,9 +79,9 @@ def test_no_command_imports_what_a_foreign_plan_names(user, verb, how):
     for name in ("store/theirs/hook.py", "store/hook.py", "lib/planted_hook.py"):
         user.file(name, WORKLOAD)
     sys.path.append(str(user.project / "lib"))
-    code, said = user(verb, run)
+    code, output = user(verb, run)
     assert (code, user.executed(), user.started) == (254, None, [])
-    assert "hook" in said and "--allow-code" in said
+    assert "hook" in output and "--allow-code" in output
 
 
 def test_serve_list_convert_and_diff_import_nothing(user):
@@ -100,13 +100,13 @@ def test_a_run_that_needs_code_shows_its_stored_verdict_until_the_code_is_allowe
     (run / "hook.py").write_text(WORKLOAD)
     write_verdict(run)
     for verb in ("check", "explain", "show"):
-        code, said = user(verb, run)
-        assert code == 1 and "the stored witness" in said and str(run / "hook.py") in said and "--allow-code" in said
+        code, output = user(verb, run)
+        assert code == 1 and "the stored witness" in output and str(run / "hook.py") in output and "--allow-code" in output
     assert user("open", run)[0] == 0 and "the stored witness" in (run / "report.html").read_text()
     assert user("check", run, "--consistency", "sequential")[0] == 254  # the stored verdict does not answer that
     assert user.executed() is None
-    code, said = user("check", run, "--allow-code")
-    assert (code, user.executed()) == (1, str(run / "hook.py")) and "the stored witness" not in said
+    code, output = user("check", run, "--allow-code")
+    assert (code, user.executed()) == (1, str(run / "hook.py")) and "the stored witness" not in output
 
 
 def test_a_run_folder_with_the_name_of_a_python_file_is_shown_as_a_run(user):
@@ -120,8 +120,8 @@ def test_stored_checkers_are_data_too(user, spec):
     run = write_run(user.project / "theirs", 'target = "gone.py"\nworkload = "register"\n')
     (run / "rule.py").write_text(MARK)
     (run / "checks.json").write_text(f'{{"target": [{spec}]}}')
-    code, said = user("check", run)
-    assert (code, user.executed()) == (254, None) and str(run / "rule.py") in said
+    code, output = user("check", run)
+    assert (code, user.executed()) == (254, None) and str(run / "rule.py") in output
 
 
 def test_an_option_of_a_foreign_plan_cannot_name_code_through_the_users_workload(user):
@@ -209,10 +209,10 @@ def test_an_artifact_is_judged_by_its_targets_checkers_without_the_target_and_re
     user.monkeypatch.setenv("XDG_STATE_HOME", str(user.root / "another"))
     run = laptop / "store" / run.name
     assert str(user.project) not in (run / "plan.toml").read_text() + (run / "checks.json").read_text()
-    code, said = user("explain", run)
-    assert (code, user.executed()) == (1, None) and "page 7 is corrupt" in said
-    code, said = user("run", run)
-    assert (code, user.executed()) == (254, None) and f"execute {laptop}/db/shelf.py\n" in said
+    code, output = user("explain", run)
+    assert (code, user.executed()) == (1, None) and "page 7 is corrupt" in output
+    code, output = user("run", run)
+    assert (code, user.executed()) == (254, None) and f"execute {laptop}/db/shelf.py\n" in output
     assert user("run", run, "--allow-code")[0] == 0 and user.started[0].target == f"{laptop}/db/shelf.py"
 
 
@@ -220,8 +220,8 @@ def test_an_artifact_of_an_earlier_release_needs_its_target_only_if_that_added_c
     user.file("db/shelf.py", TARGET)
     run = write_run(user.project / "artifact", 'target = "/ci/job/db/shelf.py"\nworkload = "register"\n')
     write_verdict(run)
-    code, said = user("explain", run)
-    assert (code, user.executed()) == (1, None) and "stored" not in said
+    code, output = user("explain", run)
+    assert (code, user.executed()) == (1, None) and "stored" not in output
     assert user("run", run, "--allow-code")[0] == 0 and user.started[0].target == f"{user.project}/db/shelf.py"
     user.executed()
     write_verdict(run, ["linearizable-register", "log-file-pattern"])
@@ -231,8 +231,8 @@ def test_an_artifact_of_an_earlier_release_needs_its_target_only_if_that_added_c
 def test_a_run_whose_targets_checkers_are_unknown_is_never_valid(user):
     run = write_run(user.project / "theirs", 'target = "shelf.py"\nworkload = "register"\n', stale=False)
     (run / "shelf.py").write_text(TARGET)
-    code, said = user("show", run, "--json")
-    assert (code, user.executed()) == (2, None) and "--allow-code" in said and not (run / "results.json").exists()
+    code, output = user("show", run, "--json")
+    assert (code, user.executed()) == (2, None) and "--allow-code" in output and not (run / "results.json").exists()
     assert "--allow-code" not in user("show", run, "--json", "--allow-code")[1]
 
 
@@ -251,8 +251,8 @@ def test_a_run_whose_targets_checkers_are_unknown_is_never_valid(user):
 def test_a_replay_lists_programs_hosts_and_containers_first(user, plan, listed):
     run = write_run(user.project / "theirs", plan)
     for words in (["run", run], ["run", run / "plan.toml"], ["shrink", run], ["search", run / "plan.toml"]):
-        code, said = user(*words)
-        assert code == 254 and listed in said and "--allow-code" in said
+        code, output = user(*words)
+        assert code == 254 and listed in output and "--allow-code" in output
     assert not user.started
 
 
@@ -261,9 +261,9 @@ def test_a_replay_lists_code_and_commands_together_and_stores_its_run_here(user)
     (run / "shelf.py").write_text(TARGET)
     (run / "schedule.toml").write_text('[[line]]\nat = 1\nfault = "command"\nwhere = "beside"\nrun = "touch x\\n::error::y"\n')
     for flags in ([], ["--allow-code"], ["--allow-commands"]):
-        code, said = user("run", run, *flags)
-        assert (code, user.executed()) == (254, None) and "--allow-code --allow-commands" in said
-        assert f"execute {run}/shelf.py\n  run on this machine: touch x\\n::error::y\n" in said
+        code, output = user("run", run, *flags)
+        assert (code, user.executed()) == (254, None) and "--allow-code --allow-commands" in output
+        assert f"execute {run}/shelf.py\n  run on this machine: touch x\\n::error::y\n" in output
     assert user("run", run, "--allow-code", "--allow-commands")[0] == 0 and user.started[0].store == "store"
 
 

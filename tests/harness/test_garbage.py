@@ -25,7 +25,7 @@ def test_files_that_are_no_histories_or_not_quite(tmp_path, monkeypatch):
     ends, found = Counter(), []
     for name, data in itertools.islice(sys.modules["garbage"].garbage(99, proof.CORPORA), 150):
         (tmp_path / "file").write_bytes(data)
-        if told := proof.wrong(tmp_path / "file", ends):
-            found.append(f"{name}: {told}")
+        if problem := proof.wrong(tmp_path / "file", ends):
+            found.append(f"{name}: {problem}")
     assert not found
     assert ends["refused"] > 20 and ends["invalid"] + ends["valid"] + ends["unknown"] > 15

@@ -87,8 +87,8 @@ def test_final_phases_follow_a_time_limit_that_ends_inside_a_fault():
     load = gen.clients(gen.repeat(a("r")))
     run = gen.phases(gen.time_limit(100e-9, gen.any_of(faults, load)), gen.nemesis(a("h")), gen.clients(gen.each_thread(a("f"))))
     found = [(op.time, op.type, op.f) for op in simulate(run)]
-    struck = "".join(f for _, type_, f in found if type_ == "invoke" and f in "kshf")
-    assert struck == "kskhff"  # starts at 0, 80; stop at 40; the heal comes after, and the final reads after the heal
+    sequence = "".join(f for _, type_, f in found if type_ == "invoke" and f in "kshf")
+    assert sequence == "kskhff"  # starts at 0, 80; stop at 40; the heal comes after, and the final reads after the heal
     ends = {f: max(i for i, (_, _, g) in enumerate(found) if g == f) for f in "rkh"}
     begins = {f: min(i for i, (_, _, g) in enumerate(found) if g == f) for f in "hf"}
     assert ends["r"] < begins["h"] and ends["k"] < begins["h"] and ends["h"] < begins["f"]

@@ -42,8 +42,8 @@ def test_after_a_bug_in_in_sync_the_final_reads_wait_in_another_way(tmp_path):
         def in_sync(self, access):
             return None + 1
 
-    _, told, _, _ = run(tmp_path, Wrong, Store(0.3), final_wait=3.0)
-    assert told["how"] == "reads"
+    _, wait, _, _ = run(tmp_path, Wrong, Store(0.3), final_wait=3.0)
+    assert wait["how"] == "reads"
     (failed,) = [event for event in read_events(tmp_path / "events.jsonl") if event["event"] == "hook-failed"]
     assert "in_sync failed" in failed["says"] and "TypeError" in failed["says"]
 

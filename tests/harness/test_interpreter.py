@@ -296,10 +296,10 @@ def test_runs_follow_each_other_over_the_same_processes(tmp_path):
 
 
 def test_sleep_and_log_are_executed_and_not_recorded(tmp_path):
-    said = []
-    run = Run(tmp_path, {0: Scripted(ended)}, say=said.append)
+    printed = []
+    run = Run(tmp_path, {0: Scripted(ended)}, say=printed.append)
     run.go([x("a"), gen.log("half-way"), gen.sleep(0.05), x("b")])
-    assert said == ["half-way"]
+    assert printed == ["half-way"]
     assert run.short() == [(0, "invoke", "a"), (0, "ok", "a"), (0, "invoke", "b"), (0, "ok", "b")]
     assert run.ops()[2].time - run.ops()[1].time >= 0.05e9
 

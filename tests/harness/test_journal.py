@@ -47,11 +47,11 @@ asyncio.run(interpreter.run(lambda: {"f": "write", "value": "x" * 300}, 60))
 def test_kill_9_in_the_middle_of_a_run_loses_nothing_that_was_recorded(tmp_path):
     path = tmp_path / "history.jsonl"
     child = subprocess.Popen([sys.executable, "-P", "-c", textwrap.dedent(CHILD), str(path)], stdout=subprocess.PIPE, text=True)
-    told = [child.stdout.readline() for _ in range(600)]
+    printed = [child.stdout.readline() for _ in range(600)]
     child.send_signal(signal.SIGKILL)
     rest = child.stdout.read().splitlines()
     assert child.wait(10) == -signal.SIGKILL
-    whole = [int(line.strip().lstrip("r")) for line in told + rest[:-1] if line.strip()]
+    whole = [int(line.strip().lstrip("r")) for line in printed + rest[:-1] if line.strip()]
     history = read_history(path)
     assert history.header == {"splitbrain": 1, "run": "r"}
     assert len(whole) > 500 and len(history) > max(whole)  # every op that was dispatched is there, and all recorded before it

@@ -9,18 +9,18 @@ from splitbrain.harness.compiled.kernels import Kernel
 
 
 def test_threads_that_need_a_kernel_at_once_wait_for_one_of_them(monkeypatch):
-    made, real = [], Kernel._made
+    loads, real = [], Kernel._load_or_compile
 
     def slowly(kernel, signature):
-        made.append(signature)
+        loads.append(signature)
         time.sleep(0.05)
         real(kernel, signature)
 
-    monkeypatch.setattr(Kernel, "_made", slowly)
+    monkeypatch.setattr(Kernel, "_load_or_compile", slowly)
     from splitbrain.harness.history.scan import integer_at
 
     kernel = Kernel(integer_at.function, integer_at.options) if isinstance(integer_at, Kernel) else integer_at
     with ThreadPoolExecutor(8) as threads:
         found = list(threads.map(lambda number: kernel(np.frombuffer(b"%d " % number, np.uint8), 0), range(1000, 1016)))
     assert found == [(4, number) for number in range(1000, 1016)]
-    assert len(made) == isinstance(kernel, Kernel)
+    assert len(loads) == isinstance(kernel, Kernel)

@@ -86,7 +86,7 @@ async def test_a_slow_forwarder_does_not_make_a_closed_port_look_open(start):
     containers = {"n1": start(SERVE), "n2": start("echo idle; exec sleep 300")}
     engine, run_id = Engine(), secrets.token_hex(3)
     endpoints = Endpoints(engine, run_id, 0)
-    seen = {node: Inspector(engine).look(each.name)._replace(addresses=()) for node, each in containers.items()}  # as on Docker Desktop
+    seen = {node: Inspector(engine).inspect(each.name)._replace(addresses=()) for node, each in containers.items()}  # as on Docker Desktop
     try:
         await endpoints.choose(seen, [4100])
         (forwarder,) = engine.api.containers(filters={"label": [f"{RUN}={run_id}"]})

@@ -37,7 +37,7 @@ def both_ways(side, rest):
 async def test_those_that_can_be_cut_are_and_the_other_is_named():
     found = await linked(both_ways(["n2"], ["n3", "n9"]), places_of())
     assert found.pairs == [("n2", "n3"), ("n3", "n2")] and set(found.places) == {"n2", "n3"}
-    assert found.told({"in_place": True}) == {"in_place": True, "left_whole": {"n9": ON_HOST}}
+    assert found.annotate({"in_place": True}) == {"in_place": True, "left_whole": {"n9": ON_HOST}}
 
 
 async def test_where_none_can_be_cut_it_is_refused_with_the_reason():
@@ -67,12 +67,12 @@ async def test_neighbours_are_cut_together_and_not_from_each_other():
 
 async def test_a_neighbour_that_is_no_node_is_named():
     found = await linked([("n1", "n2")], places_of())
-    assert found.told({})["along"] == {"n1": ["proxy"]}
+    assert found.annotate({})["along"] == {"n1": ["proxy"]}
 
 
 async def test_what_strikes_a_whole_network_strikes_all_in_it():
     found = await linked_nodes(["n2", "n9"], places_of(n2=["n3"], n3=["n2"]))
-    assert set(found.places) == {"n2", "n3"} and found.told({}) == {"left_whole": {"n9": ON_HOST}, "along": {"n2": ["n3"]}}
+    assert set(found.places) == {"n2", "n3"} and found.annotate({}) == {"left_whole": {"n9": ON_HOST}, "along": {"n2": ["n3"]}}
     with pytest.raises(Unsupported, match=ON_HOST):
         await linked_nodes(["n9"], places_of())
 
@@ -92,7 +92,7 @@ def test_who_lives_together():
 
 
 def test_who_ends_with_whom():
-    host = SimpleNamespace(fall_with=near().fall_with)
+    host = SimpleNamespace(fall_with=near().dependents)
     whys = {"n2": "it shares the network of web", "n3": "it shares the process namespace of proxy"}
     assert fall_with(host, ["n1"]) == whys
     assert fall_with(host, ["n1", "n2"]) == {"n3": whys["n3"]} and fall_with(host, ["n3"]) == {}

@@ -23,7 +23,7 @@ def in_fault_phase(store):
 def test_sigterm_ends_a_matrix_as_ctrl_c_does(tmp_path):
     """Without forwarding, the runs would continue for half a minute with nobody to record their results."""
     (row,) = rows_of(find("targets", "quorum_store").matrix, "tunable quorums")
-    kept = Figure(row.pattern, "off", 1, "local", 1, True, False, mark=row.mark("off"))
+    kept = Figure(row.pattern, "off", 1, "local", 1, True, False, mark=row.fingerprint("off"))
     keep(tmp_path / "matrix-quorum_store.jsonl", kept)
     matrix = begin("matrix", "quorum_store", "--pattern", row.pattern, "--sides", "off,on", "--seeds", 3, "--jobs", 2, "--store", tmp_path)
     assert gone(lambda: len(in_fault_phase(tmp_path)) < 2, 60)

@@ -90,5 +90,5 @@ def test_what_has_no_time_is_left_out_and_little_is_read(tmp_path):
     assert not list(ServiceLines(tmp_path, [start, {"event": "phase", "time": 86400 * S}]).between(0, 9 * S))
     assert not list(ServiceLines(tmp_path, []).between(0, 9 * S))
     lines = ServiceLines(tmp_path, [start])
-    lines._left = dict.fromkeys(lines._left, 20)
+    lines._budgets = dict.fromkeys(lines._budgets, 20)
     assert len(list(lines.between(0, 9 * S))) < 3 < MOST_BYTES

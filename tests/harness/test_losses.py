@@ -22,29 +22,29 @@ TICKS = History([Op(index, index * S, 0, "ok", "x", None, node="n1") for index i
 
 @pytest.mark.parametrize("seed", range(40))
 def test_losses_are_explained_by_as_few_moments_as_possible(seed):
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     found = []
-    for _ in range(dice.randrange(1, 8)):
-        there = dice.randrange(10)
-        found.append(Gap(there, there, dice.randrange(there + 1, 12)))
-    told = moments(found, TICKS)
-    assert sum(loss.count for loss in told) == len(found)
-    assert all(loss.between_s[0] < loss.between_s[1] for loss in told)
+    for _ in range(rng.randrange(1, 8)):
+        there = rng.randrange(10)
+        found.append(Gap(there, there, rng.randrange(there + 1, 12)))
+    losses = moments(found, TICKS)
+    assert sum(loss.count for loss in losses) == len(found)
+    assert all(loss.between_s[0] < loss.between_s[1] for loss in losses)
     between = [tick + 0.5 for tick in range(12)]
     fewest = next(
         size
         for size in range(1, len(found) + 1)
         if any(all(any(gap.there < at < gap.missing for at in chosen) for gap in found) for chosen in combinations(between, size))
     )
-    assert len(told) == fewest
+    assert len(losses) == fewest
 
 
 @pytest.mark.parametrize("seed", range(40))
 def test_the_gap_of_an_item_is_from_its_last_read_to_the_first_that_misses_it(seed):
-    dice, reads, at = random.Random(seed), [], 2
-    for _ in range(dice.randrange(9)):
-        reads.append(Shown(at, at + dice.randrange(1, 3), dice.sample("ab", dice.randrange(3))))
-        at += dice.randrange(1, 4)
+    rng, reads, at = random.Random(seed), [], 2
+    for _ in range(rng.randrange(9)):
+        reads.append(Shown(at, at + rng.randrange(1, 3), rng.sample("ab", rng.randrange(3))))
+        at += rng.randrange(1, 4)
     found = gaps({"a": (0, 1)}, reads)
     having = [read for read in reads if "a" in read.items]
     until = max([1, *(read.ret for read in having)])
@@ -155,14 +155,14 @@ def test_what_nodes_held_tells_when_it_disappeared_if_no_read_does():
     history = History([Op(i, round(t * S), p, type_, f, v, node=nodes.get(p, "n1")) for i, (t, p, type_, f, v) in enumerate(lines)])
     context = CheckContext("linearizable", nodes=NODES, phases=[Phase("final", 39 * S, 50 * S)], is_run=True)
     results = compose("store/x", {"set-full": SetFull().check(history, context)}, "linearizable", [])
-    results.coverage, told = {"faults": {}}, [{"event": "nodes", "time": 0, "nodes": NODES}]
-    name_causes(history, told, NODES, results)
+    results.coverage, events = {"faults": {}}, [{"event": "nodes", "time": 0, "nodes": NODES}]
+    name_causes(history, events, NODES, results)
     (loss,) = results.at_end[0].lost
     assert not loss.seen and loss.happened.faults == ["restart of n1 (8.0 to 8.5 s)", "restart of n1 (16.0 to 16.5 s)"]
     shrank = [("n1", (15.8, 16.9), 79, 0), ("n2", (16.7, 17.0), 79, 2), ("n1", (7.9, 8.4), 20, 0), ("n3", (41.0, 42.0), 99, 0)]
     names = ("node", "between_s", "before", "after")
     results.convergence = {"shrank": [dict(zip(names, one)) for one in shrank]}
-    name_causes(history, told, NODES, results)
+    name_causes(history, events, NODES, results)
     assert loss.happened.faults == ["restart of n1 (8.0 to 8.5 s)", "restart of n1 (16.0 to 16.5 s)"]
     assert (
         "  shrank        n1 from 20 to 0 entries between 7.9 s and 8.4 s; n1 from 79 to 0 entries between 15.8 s and 17.0 s, n2"

@@ -135,11 +135,11 @@ def begin(*words):
 def test_a_series_on_workers_gives_the_same_table(tmp_path):
     (tmp_path / "findings").mkdir()
     (tmp_path / "findings" / "quorum_store.toml").write_text(FINDING)
-    told = tmp_path / "scheduler.json"
-    processes = [begin("scheduler", "--host", "127.0.0.1", "--port", 0, "--no-dashboard", "--scheduler-file", told)]
+    scheduler_file = tmp_path / "scheduler.json"
+    processes = [begin("scheduler", "--host", "127.0.0.1", "--port", 0, "--no-dashboard", "--scheduler-file", scheduler_file)]
     try:
-        assert gone(lambda: not (told.exists() and told.read_text().endswith("}")), 60), "no scheduler"
-        address = json.loads(told.read_text())["address"]
+        assert gone(lambda: not (scheduler_file.exists() and scheduler_file.read_text().endswith("}")), 60), "no scheduler"
+        address = json.loads(scheduler_file.read_text())["address"]
         processes.append(begin("worker", address, "--host", "127.0.0.1", "--nthreads", 1, "--no-nanny", "--no-dashboard"))
         done = splitbrain("track", "--findings", tmp_path / "findings", "--scheduler", address, "--store", tmp_path / "store")
     finally:
@@ -155,16 +155,16 @@ def test_a_series_on_workers_gives_the_same_table(tmp_path):
 
 @pytest.mark.slow
 def test_the_end_of_all_workers_and_of_the_scheduler_is_told(tmp_path, capsys):
-    told = tmp_path / "scheduler.json"
-    processes = [begin("scheduler", "--host", "127.0.0.1", "--port", 0, "--no-dashboard", "--scheduler-file", told)]
+    scheduler_file = tmp_path / "scheduler.json"
+    processes = [begin("scheduler", "--host", "127.0.0.1", "--port", 0, "--no-dashboard", "--scheduler-file", scheduler_file)]
     try:
-        assert gone(lambda: not (told.exists() and told.read_text().endswith("}")), 60), "no scheduler"
-        address = json.loads(told.read_text())["address"]
+        assert gone(lambda: not (scheduler_file.exists() and scheduler_file.read_text().endswith("}")), 60), "no scheduler"
+        address = json.loads(scheduler_file.read_text())["address"]
         processes.append(begin("worker", address, "--host", "127.0.0.1", "--nthreads", 1, "--no-nanny", "--no-dashboard"))
-        said = []
+        output = []
 
         def end_the_scheduler():
-            gone(lambda: not (said.append(capsys.readouterr().err) or "no worker is left" in "".join(said)), 60)
+            gone(lambda: not (output.append(capsys.readouterr().err) or "no worker is left" in "".join(output)), 60)
             processes[0].kill()
 
         with on_scheduler(address):
@@ -172,7 +172,7 @@ def test_the_end_of_all_workers_and_of_the_scheduler_is_told(tmp_path, capsys):
             threading.Thread(target=end_the_scheduler).start()
             with pytest.raises(SetupError, match="a run did not come back from the cluster"):
                 batch.run_line(["nosuch"], 30)
-        assert "".join(said).count("no worker is left") == 1
+        assert "".join(output).count("no worker is left") == 1
     finally:
         for process in processes:
             process.kill()

@@ -169,10 +169,10 @@ def test_a_whole_run_stores_and_prints_no_secret(tmp_path):
     (tmp_path / "leaky.py").write_text(LEAKY)
     options = ["-o", "token=env:VAULT", "-o", "url=mq://app:Willow%2F64@mq/v", "--junit", "j.xml", "--details"]
     short_run = ["--nodes", "1", "--healthy", "0", "--time-limit", "1", "--final-wait", "0", "--rate", "20"]
-    code, said = command(tmp_path, "run", "leaky.py", *options, *short_run, VAULT="Spruce/75 x")
+    code, output = command(tmp_path, "run", "leaky.py", *options, *short_run, VAULT="Spruce/75 x")
     stored = {str(path.relative_to(tmp_path)): path.read_text() for path in tmp_path.rglob("*") if path.is_file() and path.suffix != ".pyc"}
-    assert code == 2, said
-    assert [name for name, text in {**stored, "output": said}.items() if "Spruce" in text or "Willow" in text] == []
+    assert code == 2, output
+    assert [name for name, text in {**stored, "output": output}.items() if "Spruce" in text or "Willow" in text] == []
     for name in ("history.jsonl", "harness.log", "logs/n1/service.log", "plan.toml"):
         assert "***" in (tmp_path / "store" / "latest" / name).read_text()
 

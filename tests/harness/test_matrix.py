@@ -31,7 +31,7 @@ def figure(side, valid, promised, pattern="p", **more):
 def test_every_side_of_every_row_is_a_plan_that_its_target_takes(target, row, tmp_path):
     assert row.why.endswith(".") and row.source and row.expect
     assert bool(row.near) == bool(row.near_is)
-    plans = [row.side(side, 1, str(tmp_path), "local") for side in row.sides]
+    plans = [row.build_plan(side, 1, str(tmp_path), "local") for side in row.sides]
     for plan in plans:
         made = make_target(plan)
         workload = workload_class(plan, made)
@@ -58,7 +58,7 @@ def test_every_pattern_has_its_page_and_every_page_its_pattern():
 
 
 def came_out(side, valid, *names):
-    return ROW.promised(side, {"valid": valid, "counts": dict.fromkeys(names, 1)})
+    return ROW.is_expected(side, {"valid": valid, "counts": dict.fromkeys(names, 1)})
 
 
 def test_what_a_side_promises():
@@ -71,8 +71,8 @@ def test_what_a_side_promises():
 
 def test_the_broken_side_is_the_cure_with_one_line_changed(tmp_path):
     row = next(row for target, row in ROWS if (target, row.pattern) == ("quorum_store", "hinted handoff"))
-    plan = row.side("broken", 1, str(tmp_path), "local")
-    assert plan.target_options == row.side("on", 1, str(tmp_path), "local").target_options
+    plan = row.build_plan("broken", 1, str(tmp_path), "local")
+    assert plan.target_options == row.build_plan("on", 1, str(tmp_path), "local").target_options
     theirs, ours = make_target(plan).recipe().files, find("targets", "quorum_store")(make_target(plan).opt).recipe().files
     assert theirs.keys() == ours.keys()
     lines = [pair for name in ours for pair in zip(theirs[name].read_text().split("\n"), ours[name].read_text().split("\n"), strict=True)]
@@ -88,7 +88,7 @@ def test_a_line_to_break_stands_there_once():
         changed("b = 1", "b = 1", "b = 1", "x.py")
     gone = Row("p", "because", "a paper", {"target": "quorum_store"}, ["lost-write"], broken=Broken("magic.py", "a", "b"))
     with pytest.raises(UsageError, match=r"quorum_store ships no file 'magic\.py'"):
-        gone.side("broken", 1, "store", "local")
+        gone.build_plan("broken", 1, "store", "local")
 
 
 CUT = Strike("partition", "n1→n2", 2.0, 3.0, True, True)
@@ -118,9 +118,9 @@ def test_replicas_that_stay_apart_count_where_a_row_is_about_them():
     equal = {"still": 0, "heals": [{"at_s": s, "apart": s > 1, "equal_after_s": s / 10} for s in (1.0, 4.0, 6.0)]}
     row = msgspec.structs.replace(ROW, divergence=True)
     kept = {"valid": True, "counts": {}, "convergence": apart}
-    assert row.promised("off", kept) and row.promised("near", kept) and not row.promised("on", kept)
-    assert not ROW.promised("off", kept) and ROW.promised("on", kept)
-    assert row.promised("on", {**kept, "convergence": equal}) and not row.promised("off", {**kept, "convergence": equal})
+    assert row.is_expected("off", kept) and row.is_expected("near", kept) and not row.is_expected("on", kept)
+    assert not ROW.is_expected("off", kept) and ROW.is_expected("on", kept)
+    assert row.is_expected("on", {**kept, "convergence": equal}) and not row.is_expected("off", {**kept, "convergence": equal})
     off, on = figure("off", True, True), figure("on", True, True)
     _from_convergence(off, apart)
     _from_convergence(on, equal)
@@ -149,8 +149,8 @@ def test_figures_are_stored_line_by_line_and_told(tmp_path):
     path = tmp_path / "deep" / "matrix.jsonl"
     assert stored(path, [ROW]) == []
     first = figure("off", False, True, anomalies={"lost-write": 3}, first_s=1.25, witness="element 7 is missing", p50_ms=1.0, p99_ms=4.0)
-    first.mark = ROW.mark("off")
-    for each in (first, figure("on", True, True, p50_ms=2.0, p99_ms=8.0, mark=ROW.mark("on"))):
+    first.fingerprint = ROW.fingerprint("off")
+    for each in (first, figure("on", True, True, p50_ms=2.0, p99_ms=8.0, mark=ROW.fingerprint("on"))):
         keep(path, each)
     found = stored(path, [ROW])
     assert found[0] == first
@@ -181,7 +181,7 @@ def test_what_is_shown_of_a_pattern_is_from_one_cluster():
 
 def test_the_terminal_shows_the_witness_as_it_was_told(capsys, tmp_path):
     row = next(row for target, row in ROWS if target == "quorum_store")
-    seen = figure("off", False, True, row.pattern, witness="read #7 shows [b] and misses [/b]", mark=row.mark("off"))
+    seen = figure("off", False, True, row.pattern, witness="read #7 shows [b] and misses [/b]", mark=row.fingerprint("off"))
     keep(tmp_path / "matrix-quorum_store.jsonl", seen)
     main(["matrix", "quorum_store", "--pattern", row.pattern, "--seeds", "0", "--store", str(tmp_path)])
     assert "seed 1: read #7 shows [b] and misses [/b]" in " ".join(capsys.readouterr().out.split())
@@ -208,8 +208,8 @@ def test_a_schedule_lies_beside_its_rows_and_counts_by_what_it_says(tmp_path):
         row = 'pattern = "p"\nwhy = "w."\nsource = "s"\nexpect = ["lost-write"]\n'
         (tmp_path / place / "1.toml").write_text(f'{row}[plan]\ntarget = "quorum_store"\nschedule = "schedules/cut.toml"\n')
         (row,) = rows_of(tmp_path / place)
-        assert row.side("off", 1, "store", "local").schedule == str(tmp_path / place / "schedules" / "cut.toml")
-        marks.append(row.mark("off"))
+        assert row.build_plan("off", 1, "store", "local").schedule == str(tmp_path / place / "schedules" / "cut.toml")
+        marks.append(row.fingerprint("off"))
     assert marks[0] == marks[1] != marks[2]
 
 

@@ -94,9 +94,9 @@ def test_every_command_refuses_and_the_beginning_fits(tmp_path, monkeypatch, cap
     monkeypatch.chdir(tmp_path)
     more = [str(tmp_path / "out")] if command[0] == "convert" else []
     assert main([*command, str(path), *more]) == 254
-    told = capsys.readouterr().err
-    assert "needs about" in told and "95 MB are free: the control group's limit is 95 MB. It was not read." in told
-    subprocess.run(told.split("only its beginning: ")[1].strip().removesuffix("."), shell=True, check=True, cwd=tmp_path)
+    stderr = capsys.readouterr().err
+    assert "needs about" in stderr and "95 MB are free: the control group's limit is 95 MB. It was not read." in stderr
+    subprocess.run(stderr.split("only its beginning: ")[1].strip().removesuffix("."), shell=True, check=True, cwd=tmp_path)
     part = tmp_path / "part.jsonl"
     assert memory.MB < part.stat().st_size < path.stat().st_size
     assert main(["check", str(part)]) == 0

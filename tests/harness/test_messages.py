@@ -120,8 +120,8 @@ def test_the_seed_decides_each_messages_fate(distribution, most):
         drawn = []
         for n in range(400):
             if n % 7 == 0:
-                links.draw(("n1", "n2"), 0, 0.0, counted=False)  # a probe
-            drawn.append(links.draw(("n1", "n2"), 100, 0.0))
+                links.sample_delivery(("n1", "n2"), 0, 0.0, counted=False)  # a probe
+            drawn.append(links.sample_delivery(("n1", "n2"), 100, 0.0))
         return drawn
 
     assert fates(1) == fates(1) != fates(2)
@@ -131,12 +131,12 @@ def test_the_seed_decides_each_messages_fate(distribution, most):
 
 def test_bad_links_are_slower_and_cut_ones_count_what_they_drop():
     links = MessageLinks(Quality())
-    assert links.draw(("n1", "n2"), 100, 5.0) == (5.0, False)
+    assert links.sample_delivery(("n1", "n2"), 100, 5.0) == (5.0, False)
     links.bad = {("n1", "n2"): {"delay_ms": 100.0, "rate_kbit": 8.0}}
-    assert [round(links.draw(("n1", "n2"), 1000, 0.0)[0], 3) for _ in range(2)] == [1.1, 2.1]
-    assert links.worsened["n1", "n2"] == 2000 and links.draw(("n2", "n1"), 1000, 0.0)[0] == 0.0
+    assert [round(links.sample_delivery(("n1", "n2"), 1000, 0.0)[0], 3) for _ in range(2)] == [1.1, 2.1]
+    assert links.worsened["n1", "n2"] == 2000 and links.sample_delivery(("n2", "n1"), 1000, 0.0)[0] == 0.0
     links.bad = {("n1", "n2"): {"loss": 0.5}}
-    assert 60 <= sum(links.draw(("n1", "n2"), 1, 0.0)[1] for _ in range(200)) <= 140
+    assert 60 <= sum(links.sample_delivery(("n1", "n2"), 1, 0.0)[1] for _ in range(200)) <= 140
     links.set_cut([("n1", "n2")])
     assert not links.arrives(("n1", "n2")) and links.arrives(("n2", "n1")) and links.dropped == {("n1", "n2"): 1}
 

@@ -25,9 +25,9 @@ def test_nodes_are_called_as_their_owner_calls_them(text, shown):
 
 
 def test_data_by_name():
-    told = {"n1": {"why": "n2 is away", "values": [7, "n1"]}}
-    assert renamed(told, NAMES) == {"shop_redis_1": {"why": "shop_redis_2 is away", "values": [7, "shop_redis_1"]}}
-    assert renamed(told, NAMES, texts=False) == {"shop_redis_1": {"why": "n2 is away", "values": [7, "n1"]}}
+    data = {"n1": {"why": "n2 is away", "values": [7, "n1"]}}
+    assert renamed(data, NAMES) == {"shop_redis_1": {"why": "shop_redis_2 is away", "values": [7, "shop_redis_1"]}}
+    assert renamed(data, NAMES, texts=False) == {"shop_redis_1": {"why": "n2 is away", "values": [7, "n1"]}}
 
 
 def test_names_come_from_the_runs_events():

@@ -205,7 +205,7 @@ def test_labels_cover_neither_each_other_nor_a_point():
     assert all(
         box.bottom - box.top >= 12 and box.right - box.left >= 6 * len(point.label) for box, point in zip(boxes, points, strict=True)
     )
-    assert not [pair for pair in combinations(boxes, 2) if pair[0].meets(pair[1])]
+    assert not [pair for pair in combinations(boxes, 2) if pair[0].overlaps(pair[1])]
     assert not [(box, x, y) for box in boxes for x, y in places if box.left < x < box.right and box.top < y < box.bottom]
     assert all(box.left >= 0 and box.right <= scatter.WIDTH and box.top >= 0 and box.bottom <= scatter.HEIGHT for box in boxes)
 

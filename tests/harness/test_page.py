@@ -124,4 +124,4 @@ def test_operations_that_would_touch_each_other_are_one_bar_from_afar():
     from splitbrain.harness.report.page.plots import Bars
 
     bars = Bars(*map(np.array, ([1, 0, 0, 0, 1], [0.0, 5.0, 0.0, 1.1, 2.0], [9.0, 6.0, 1.0, 2.0, 3.0])))  # row, begin, end
-    assert [each.tolist() for each in bars.joined(0.5)] == [[0, 0, 1], [0.0, 5.0, 0.0], [2.0, 6.0, 9.0]]
+    assert [each.tolist() for each in bars.merge_adjacent(0.5)] == [[0, 0, 1], [0.0, 5.0, 0.0], [2.0, 6.0, 9.0]]

@@ -39,7 +39,7 @@ def meaning(plan):
 @pytest.fixture(scope="module")
 def sides():
     return [
-        (side, meaning(row.side(side, 1, "store", "local")))
+        (side, meaning(row.build_plan(side, 1, "store", "local")))
         for row in rows_of(TOP / "targets/quorum_store/matrix")
         for side in ("off", "on")
     ]

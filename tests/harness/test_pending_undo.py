@@ -16,7 +16,7 @@ async def test_a_cancelled_undo_is_retried():
             raise asyncio.CancelledError
         return {"in_place": True}
 
-    pending.owe("fault-1", undo)
+    pending.register("fault-1", undo)
     with pytest.raises(asyncio.CancelledError):
         await pending.run_undo("fault-1")
     assert await pending.run_undo("fault-1") == [{"in_place": True}]

@@ -76,8 +76,10 @@ def test_logs_of_all_years(tmp_path, layout):
 
 
 def test_a_structured_log(tmp_path):
-    told = [("jepsen.core", "Run"), *(("jepsen.util", line) for line in PRINTED.splitlines()[:-1])]
-    events = [{"@timestamp": f"2026-01-01T00:00:00.{n:03}Z", "message": text, "logger_name": name} for n, (name, text) in enumerate(told)]
+    messages = [("jepsen.core", "Run"), *(("jepsen.util", line) for line in PRINTED.splitlines()[:-1])]
+    events = [
+        {"@timestamp": f"2026-01-01T00:00:00.{n:03}Z", "message": text, "logger_name": name} for n, (name, text) in enumerate(messages)
+    ]
     history = read_history(stored(tmp_path, "\n".join(map(json.dumps, events)) + "\n"))
     assert printed(history) == SAID and history.ops[3].time - history.ops[0].time == 3 * 10**6
 

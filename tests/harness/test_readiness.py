@@ -18,7 +18,7 @@ from testkit import virtual_time
 )
 def test_a_question_that_a_node_never_answers_does_not_hide_its_return(back_s, slowdown, timeout_s, lost, monkeypatch):
     monkeypatch.setenv("SPLITBRAIN_SLOWDOWN", str(slowdown))
-    node, told = Node("n1", 0, "node"), []
+    node, reported = Node("n1", 0, "node"), []
     monkeypatch.setattr(readiness, "apart", lambda cluster: {})
 
     async def heal():
@@ -29,8 +29,8 @@ def test_a_question_that_a_node_never_answers_does_not_hide_its_return(back_s, s
                 await asyncio.Event().wait()  # this probe never returns
 
         target = SimpleNamespace(opt={"ready_timeout": timeout_s}, ready=ready)
-        events = SimpleNamespace(emit=lambda kind, fields: told.append(fields["node"]))
+        events = SimpleNamespace(emit=lambda kind, fields: reported.append(fields["node"]))
         await readiness.recovered(target, SimpleNamespace(nodes=[node]), lambda name: SimpleNamespace(node=node), events)
 
     virtual_time.run(heal)
-    assert told == lost
+    assert reported == lost

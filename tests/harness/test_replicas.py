@@ -83,10 +83,10 @@ def test_a_difference_is_told_by_side():
     assert difference_text(one) == "k: 1 on n1; 2 on n2; null on n3"
     (one,) = differences({"n1": {"s": [1, 2, 3]}, "n2": {"s": [1]}}, Held({}), NODES)
     assert one == Difference("s", lacks={"n2": [2, 3]}, behind={"n1": 0, "n2": 2})
-    assert difference_text(one.cut(1)) == "s: n2 lacks 2 (2)"
+    assert difference_text(one.truncate(1)) == "s: n2 lacks 2 (2)"
     assert [_side(one, node) for node in ("n1", "n2", "n3")] == ["lacks nothing", "lacks 2 (2, 3)", "-"]  # n3 need not hold it
-    assert one.among({("s", "3"), ("s", "4"), ("t", "2")}) == Difference("s", lacks={"n2": [3]}, behind={"n1": 0, "n2": 1})
-    assert one.among({("s", "4")}) is None  # what was just on its way in another look
+    assert one.restrict_to({("s", "3"), ("s", "4"), ("t", "2")}) == Difference("s", lacks={"n2": [3]}, behind={"n1": 0, "n2": 1})
+    assert one.restrict_to({("s", "4")}) is None  # what was just on its way in another look
 
 
 async def test_who_does_not_answer_is_told_and_not_waited_for():
@@ -137,7 +137,7 @@ class Run:
     async def look(self, at_s, **held):
         self.s = at_s
         self.target.held.update(held)
-        await self.looks._look()
+        await self.looks._compare()
 
 
 async def test_the_time_to_converge_counts_from_the_heal_and_only_for_what_it_left_apart():
@@ -164,13 +164,13 @@ async def test_a_heal_counts_once_nothing_is_broken_and_a_fault_ends_it():
     run.nemesis(INVOKE, "pause", process="nemesis:1")
     run.nemesis(FAIL, "pause", process="nemesis:1")  # it never was in place
     run.nemesis(OK, "heal", {"of": 99})
-    assert not run.looks.told.heals
+    assert not run.looks.result.heals
     run.nemesis(OK, "heal", {"of": first})
     await run.look(1.0)
     run.fault(heal=False)
     run.nemesis(INVOKE, "heal", {"of": "all"}, "nemesis")
     run.nemesis(OK, "heal", {"of": "all"}, "nemesis")
-    assert [heal.equal_after_s for heal in run.looks.told.heals] == [None, None]
+    assert [heal.equal_after_s for heal in run.looks.result.heals] == [None, None]
     told = await run.looks.conclude()
     assert (told["still"], told["still_keys"], told["examples"]) == (1, 1, [{"key": "a", "values": {"n1": 0, "n2": 1, "n3": 2}}])
     assert "replicas still differ at the end, in 1 of 1 keys" in convergence_text(told)[0]
@@ -193,14 +193,14 @@ async def test_only_looks_at_all_nodes_say_that_replicas_came_together():
     await run.look(1.2)  # it held something else when it was last heard
     run.target.wrong.clear()
     await run.look(1.5, n3={"a": 2})
-    assert run.looks.told.heals[0].equal_after_s == 1.5 and run.looks.told.silent == {}
+    assert run.looks.result.heals[0].equal_after_s == 1.5 and run.looks.result.silent == {}
 
 
 async def test_a_fault_that_was_refused_ends_no_count():
     run = Run({"n1": {"a": 1}, "n2": {"a": 1}, "n3": {"a": 0}})
     run.nemesis(INVOKE, "clock")
     run.nemesis(FAIL, "clock")
-    assert run.looks.told.heals == []
+    assert run.looks.result.heals == []
     run.fault()
     await run.look(0.5)
     run.nemesis(INVOKE, "clock")
@@ -208,7 +208,7 @@ async def test_a_fault_that_was_refused_ends_no_count():
     run.nemesis(FAIL, "clock")
     await run.look(0.9)
     await run.look(1.0, n3={"a": 1})
-    (heal,) = run.looks.told.heals
+    (heal,) = run.looks.result.heals
     assert (heal.apart, heal.equal_after_s) == (1, 1.0)
 
 
@@ -219,7 +219,7 @@ def test_a_key_with_control_characters_stays_text():
 def test_it_is_noted_when_a_node_came_to_hold_less():
     told = ConvergenceResult()
     for at, sizes in enumerate(({"n1": 5, "n2": 5}, {"n1": 9, "n2": 9}, {"n2": 0}, {"n1": 2, "n2": 3}, {"n1": 1})):
-        told.weigh(at, at + 0.25, {node: {"set": list(range(size)), "key": "value"} for node, size in sizes.items()})
+        told.record_sizes(at, at + 0.25, {node: {"set": list(range(size)), "key": "value"} for node, size in sizes.items()})
     assert [(one.node, one.between_s, one.before, one.after) for one in told.shrank] == [
         ("n2", (1, 2.25), 10, 1),
         ("n1", (1, 3.25), 10, 3),
@@ -227,7 +227,7 @@ def test_it_is_noted_when_a_node_came_to_hold_less():
     ]
     assert told.held["n2"] == [(0, 6), (1, 10), (2, 1), (3, 4)]
     for at in range(2_000):
-        told.see(at, at)
+        told.record_differences(at, at)
     assert 100 < len(told.course) <= 400 and (told.course[0], told.course[-1], told.worst) == ((0, 0), (1999, 1999), 1999)
 
 
@@ -251,7 +251,7 @@ def test_much_data_is_compared_only_if_final_reads_wait_for_it(monkeypatch):
         assert run.looks.looks == until
         assert any("n1 was left out: it held more than" in line for line in convergence_text(told))
         run.looks.waited_for = True
-        run.looks.awake.set()
+        run.looks.healed_event.set()
         await asyncio.sleep(0.05)
         looking.cancel()
         return until

@@ -200,11 +200,11 @@ def test_a_search_goes_on_from_what_is_stored_and_prefers_what_is_rare(tmp_path)
     add_row(path, tried(9, ["usual", "odd", "odder"], 2))
     path.write_bytes(path.read_bytes() + b'{"number": 10, "par')  # killed meanwhile
     book = Book(path)
-    assert len(book.runs) == 9 and book.new(["odd", "never"]) == ["never"]
+    assert len(book.runs) == 9 and book.find_new(["odd", "never"]) == ["never"]
     rng = Random(1)
-    chosen = [book.choose(rng).number for _ in range(200)]
+    chosen = [book.choose_parent(rng).number for _ in range(200)]
     assert set(chosen) == {1, 9} and chosen.count(9) > 150
-    assert 0.1 < book.unseen < 0.3
+    assert 0.1 < book.novelty_rate < 0.3
 
 
 @pytest.mark.slow

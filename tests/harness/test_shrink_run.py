@@ -48,8 +48,8 @@ def test_few_tries_tell_luck_from_cause(usual):
 
 
 def test_a_rate_says_how_sure_it_is():
-    assert str(Rate(5, 5)) == "5 of 5 runs" and 0.6 < Rate(5, 5).least < 0.7
-    assert Rate(0, 5).least == 0 and Rate(50, 50).least > 0.9 and Rate(0, 0).least == 0
+    assert str(Rate(5, 5)) == "5 of 5 runs" and 0.6 < Rate(5, 5).lower_bound < 0.7
+    assert Rate(0, 5).lower_bound == 0 and Rate(50, 50).lower_bound > 0.9 and Rate(0, 0).lower_bound == 0
 
 
 def test_a_recorded_fault_is_told_as_a_person_would():
@@ -66,7 +66,7 @@ def test_each_variant_is_smaller():
     assert next(shorter(case)).what == "partition of n1 at 1.9 s for 1.2 s instead of 2.4 s"
     assert [variant.case.plan.time_limit for variant in earlier(case)] == [11.6, 30.0]
     assert [variant.case.plan.nodes for variant in fewer_nodes(case, 1)] == [3] and not list(fewer_nodes(case, 5))
-    (alone, _) = fewer_nodes(case.but([{**KILL, "target": ["n1", "n2", "n3", "n4", "n5"]}]), 1)
+    (alone, _) = fewer_nodes(case.with_changes([{**KILL, "target": ["n1", "n2", "n3", "n4", "n5"]}]), 1)
     assert (alone.what, alone.case.lines[0]["target"]) == ("1 node instead of 5", ["n1"])
     assert [(v.case.plan.concurrency, v.case.plan.rate) for v in less_load(case, 5)] == [("5", 200.0), ("2n", 100.0)]
 
@@ -75,11 +75,11 @@ def test_each_variant_is_smaller():
 def test_steps_that_passed_by_luck_are_taken_back(tmp_path, until, faults, rate):
     said, lucky = [], True
     shrinking = Shrinking("lost-write", tmp_path, 1, math.inf, said.append)
-    shrinking.try_it = lambda case, times, before: [Try(lucky or bool(case.lines), 1.0)] * times
-    small = shrinking.smallest(Small(Plan("x", time_limit=11.0), [KILL]), 3)
+    shrinking.run_attempts = lambda case, times, before: [Try(lucky or bool(case.lines), 1.0)] * times
+    small = shrinking.minimize(Small(Plan("x", time_limit=11.0), [KILL]), 3)
     assert small.lines == [] and len(shrinking.steps) > 2
     lucky, shrinking.until = False, until
-    small, shown = shrinking.confirmed(small)
+    small, shown = shrinking.confirm(small)
     assert (list(small.lines), shown.rate) == (faults, rate)
     assert said[-1].startswith("taken back (now 0 of 5): ")
 

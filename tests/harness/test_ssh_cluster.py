@@ -58,47 +58,47 @@ def home_with(hosts, tmp_path, known="", key=True):
 
 def test_an_unknown_host_is_refused_until_it_is_accepted(hosts, tmp_path):
     home, known = home_with(hosts, tmp_path), (hosts.home / ".ssh" / "known_hosts").read_text()
-    said, code = said_by(hosts, "--ssh-hosts", "n1", HOME=home)
-    assert code == 2 and "is not in" in said and "ssh-keyscan -p 22" in said and "--ssh-accept-new" in said, said
-    assert "SHA256:" in said and (tmp_path / ".ssh" / "known_hosts").read_text() == ""
-    said, code = said_by(hosts, "--ssh-hosts", "n1", "--ssh-accept-new", HOME=home)
-    assert code == 0, said
+    output, code = said_by(hosts, "--ssh-hosts", "n1", HOME=home)
+    assert code == 2 and "is not in" in output and "ssh-keyscan -p 22" in output and "--ssh-accept-new" in output, output
+    assert "SHA256:" in output and (tmp_path / ".ssh" / "known_hosts").read_text() == ""
+    output, code = said_by(hosts, "--ssh-hosts", "n1", "--ssh-accept-new", HOME=home)
+    assert code == 0, output
     assert (tmp_path / ".ssh" / "known_hosts").read_text() == known.splitlines(keepends=True)[0]
 
 
 def test_a_changed_host_key_is_refused_even_if_new_ones_are_accepted(hosts, tmp_path):
     lines = (hosts.home / ".ssh" / "known_hosts").read_text().splitlines()
     swapped = f"{lines[0].split()[0]} {' '.join(lines[1].split()[1:])}\n"
-    said, code = said_by(hosts, "--ssh-hosts", "n1", "--ssh-accept-new", HOME=home_with(hosts, tmp_path, swapped))
-    assert code == 2 and "but known_hosts has" in said and "ssh-keygen -f" in said, said
+    output, code = said_by(hosts, "--ssh-hosts", "n1", "--ssh-accept-new", HOME=home_with(hosts, tmp_path, swapped))
+    assert code == 2 and "but known_hosts has" in output and "ssh-keygen -f" in output, output
 
 
 def test_who_is_let_in_by_nothing_gets_a_sentence(hosts, tmp_path):
     home = home_with(hosts, tmp_path, (hosts.home / ".ssh" / "known_hosts").read_text(), key=False)
-    said, code = said_by(hosts, "--ssh-hosts", "n2", HOME=home)
-    assert code == 2 and "op cannot log in to" in said and "--ssh-password env:NAME" in said, said
+    output, code = said_by(hosts, "--ssh-hosts", "n2", HOME=home)
+    assert code == 2 and "op cannot log in to" in output and "--ssh-password env:NAME" in output, output
     key = Ed25519PrivateKey.generate()
     (tmp_path / "other").write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()))
-    said, code = said_by(hosts, "--ssh-hosts", "n2", "--ssh-key", tmp_path / "other", HOME=home)
-    assert code == 2 and f"any of these keys: {tmp_path / 'other'} check" in said, said
-    said, code = said_by(hosts, "--ssh-hosts", "n2", "--ssh-key", tmp_path / "none", HOME=home)
-    assert code == 2 and "none is not a file" in said, said
+    output, code = said_by(hosts, "--ssh-hosts", "n2", "--ssh-key", tmp_path / "other", HOME=home)
+    assert code == 2 and f"any of these keys: {tmp_path / 'other'} check" in output, output
+    output, code = said_by(hosts, "--ssh-hosts", "n2", "--ssh-key", tmp_path / "none", HOME=home)
+    assert code == 2 and "none is not a file" in output, output
 
 
 def test_sudo_that_asks_is_a_sentence_and_a_password_lets_in(hosts, tmp_path):
-    said, code = said_by(hosts, "--ssh-hosts", "plain@n2")
-    assert code == 2 and "plain is not root" in said and "sudo asks for a password there" in said and "NOPASSWD" in said, said
+    output, code = said_by(hosts, "--ssh-hosts", "plain@n2")
+    assert code == 2 and "plain is not root" in output and "sudo asks for a password there" in output and "NOPASSWD" in output, output
     home = home_with(hosts, tmp_path, (hosts.home / ".ssh" / "known_hosts").read_text(), key=False)
-    said, code = said_by(hosts, "--ssh-hosts", "plain@n2", "--ssh-password", "env:SB_PW", HOME=home, SB_PW="not the one")
-    assert "sudo asks for a password there" in said, said  # let in: it got as far as sudo
-    assert "not the one" not in said
+    output, code = said_by(hosts, "--ssh-hosts", "plain@n2", "--ssh-password", "env:SB_PW", HOME=home, SB_PW="not the one")
+    assert "sudo asks for a password there" in output, output  # let in: it got as far as sudo
+    assert "not the one" not in output
 
 
 def test_doctor_shows_each_hosts_faults_and_leaves_nothing(hosts):
-    said, code = said_by(hosts, "--ssh-hosts", ALL)
-    assert code == 0 and "3 can be used" in said and "n2: links nft set at the receiver" in said, said
-    assert "n1: shape:loss userspace netem" in said and "n3: reset RST to both ends" in said, said
-    assert "op, root by sudo" in said and "its clock is its host's" in said
+    output, code = said_by(hosts, "--ssh-hosts", ALL)
+    assert code == 0 and "3 can be used" in output and "n2: links nft set at the receiver" in output, output
+    assert "n1: shape:loss userspace netem" in output and "n3: reset RST to both ends" in output, output
+    assert "op, root by sudo" in output and "its clock is its host's" in output
     assert hosts.left() == []
 
 
@@ -114,9 +114,9 @@ def test_a_run_is_valid_with_every_fault_in_place_and_exercised_and_leaves_nothi
     results = json.loads((folder / "results.json").read_text())
     assert results["valid"] is True
     ops = [json.loads(line) for line in (folder / "history.jsonl").read_text().splitlines()[1:]]
-    struck = [op for op in ops if str(op["process"]).startswith("nemesis") and op["type"] == "ok" and op["f"] != "heal"]
-    assert {op["f"] for op in struck} == set(kinds.split(","))
-    assert all(op["value"]["evidence"]["in_place"] for op in struck)
+    injected = [op for op in ops if str(op["process"]).startswith("nemesis") and op["type"] == "ok" and op["f"] != "heal"]
+    assert {op["f"] for op in injected} == set(kinds.split(","))
+    assert all(op["value"]["evidence"]["in_place"] for op in injected)
     assert all((folder / "logs" / node / "service.log").read_text() for node in ALL.split(","))
     assert "n1" in (folder / "plan.toml").read_text()  # `heal` finds the hosts there
     assert hosts.left() == []
@@ -222,8 +222,8 @@ async def answers(cluster, node, seconds=10):
     deadline = time.monotonic() + seconds
     while True:
         try:
-            if said := await ask(cluster, node):
-                return said
+            if output := await ask(cluster, node):
+                return output
         except (OSError, TimeoutError):
             pass
         assert time.monotonic() < deadline, f"{node.name} does not answer"

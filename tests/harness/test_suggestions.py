@@ -48,7 +48,7 @@ def suggested(folder, planned, finding, *more):
     plan = planned(["run", *finding.words("risky"), *more])
     folder.mkdir()
     write_plan(plan, folder / "plan.toml")
-    coverage = {"faults": {kind: {"exercised": 1} for kind in {*Asked(finding.risky).faults(), *plan.nemesis}}}
+    coverage = {"faults": {kind: {"exercised": 1} for kind in {*Asked(finding.risky).list_fault_kinds(), *plan.nemesis}}}
     results = Results(1, str(folder), False, counts=dict.fromkeys(finding.finds, 1), coverage=coverage)
     results.known = known_of(plan, results)
     assert results.known.name == finding.name

@@ -12,34 +12,34 @@ from splitbrain.harness.op import Op
 from splitbrain.harness.run.suspicion import KEYS, VALUES, Suspicion
 
 
-def random_history(dice, grows):
+def random_history(rng, grows):
     """Return a history of two sets (if `grows`) or two registers, in which reads sometimes return an older state."""
     ops, open_, states, number = [], {}, {"a": [()], "b": [()]}, 0
-    for _ in range(dice.randrange(4, 60)):
-        process = dice.randrange(3)
+    for _ in range(rng.randrange(4, 60)):
+        process = rng.randrange(3)
         if process in open_:
             f, key, value = open_.pop(process)
-            outcome = dice.choice(["ok", "ok", "ok", "fail", "info"])
+            outcome = rng.choice(["ok", "ok", "ok", "fail", "info"])
             if f != "read" and outcome != "fail":
                 states[key].append((*states[key][-1], value))
             if f == "read":
-                seen = states[key][-1 if dice.random() < 0.8 else dice.randrange(len(states[key]))]
+                seen = states[key][-1 if rng.random() < 0.8 else rng.randrange(len(states[key]))]
                 value = list(seen) if grows else seen[-1] if seen else None
             ops.append((process, outcome, f, {"key": key, "value": value if outcome == "ok" or f != "read" else None}))
             continue
-        f, number = dice.choice(["read", "add" if grows else "write"]), number + 1
-        open_[process] = (f, key := dice.choice("ab"), number)
+        f, number = rng.choice(["read", "add" if grows else "write"]), number + 1
+        open_[process] = (f, key := rng.choice("ab"), number)
         ops.append((process, "invoke", f, {"key": key, "value": None if f == "read" else number}))
     return [Op(index, index, *op) for index, op in enumerate(ops)]
 
 
 @pytest.mark.parametrize(("grows", "checker"), [(False, LinearizableRegister), (True, SetFull)])
 def test_whatever_is_suspected_is_found_by_the_checker(grows, checker):
-    dice, found = random.Random(3), 0
+    rng, found = random.Random(3), 0
     for _ in range(600):
-        ops, suspicion = random_history(dice, grows), Suspicion()
+        ops, suspicion = random_history(rng, grows), Suspicion()
         for op in ops:
-            suspicion.see(op)
+            suspicion.observe(op)
         if suspicion.first:
             found += 1
             assert checker().check(History(ops), CheckContext("linearizable")).valid is False, (suspicion.first, ops)
@@ -57,7 +57,7 @@ def test_other_operations_on_a_key_end_its_watch():
         ("ok", "read", None),
     ]
     for index, (type_, f, value) in enumerate(rows):
-        suspicion.see(Op(index, index, 0, type_, f, value))
+        suspicion.observe(Op(index, index, 0, type_, f, value))
     assert not suspicion.first
 
 
@@ -65,7 +65,7 @@ def test_an_operation_may_have_a_key_and_no_value():
     suspicion, index = Suspicion(), 0
     for f, asked, given in (("delete", {}, {}), ("write", {"value": 1}, {"value": 1}), ("read", {}, {"value": None})):
         for kind, value in (("invoke", asked), ("ok", given)):
-            suspicion.see(Op(index, index, 0, kind, f, {"key": "a", **value}))
+            suspicion.observe(Op(index, index, 0, kind, f, {"key": "a", **value}))
             index += 1
     assert "returned None" in suspicion.first
 
@@ -76,7 +76,7 @@ def test_long_runs_keep_only_the_latest_keys_and_values():
     def done(f, key, value):
         nonlocal index
         for kind in ("invoke", "ok"):
-            suspicion.see(Op(index, index, 0, kind, f, {"key": key, "value": None if (f, kind) == ("read", "invoke") else value}))
+            suspicion.observe(Op(index, index, 0, kind, f, {"key": key, "value": None if (f, kind) == ("read", "invoke") else value}))
             index += 1
 
     for number in range(3 * VALUES):

@@ -16,22 +16,22 @@ def small_pieces(monkeypatch):
 
 
 def test_sessions_in_order_or_not_with_aborts_and_with_any_end():
-    dice = random.Random(1)
+    rng = random.Random(1)
     for _ in range(600):
-        txns = [(dice.randrange(3), dice.choice([-1, number, number, number, 0])) for number in range(dice.randrange(1, 8))]
-        txns.sort(key=dice.choice([lambda txn: txn[0], lambda txn: 0]))
-        lines = [f"{dice.choice('rw')}({dice.randrange(3)},{dice.randrange(3)},{session},{txn})" for session, txn in txns for _ in range(2)]
-        data = ("\n".join(lines) + dice.choice(["", "\n"])).encode()
+        txns = [(rng.randrange(3), rng.choice([-1, number, number, number, 0])) for number in range(rng.randrange(1, 8))]
+        txns.sort(key=rng.choice([lambda txn: txn[0], lambda txn: 0]))
+        lines = [f"{rng.choice('rw')}({rng.randrange(3)},{rng.randrange(3)},{session},{txn})" for session, txn in txns for _ in range(2)]
+        data = ("\n".join(lines) + rng.choice(["", "\n"])).encode()
         large, plain = plume.read_large(Path(), data), plume.read_lines(Path(), data)
         assert (large.ops[:], large.header) == (plain.ops, plain.header), data
 
 
 @pytest.mark.parametrize(("name", "methods"), [("queue", ["enq", "deq", "peek"]), ("set", ["insert", "contains_true", "contains_false"])])
 def test_objects_with_equal_times(name, methods):
-    dice = random.Random(2)
+    rng = random.Random(2)
     for _ in range(200):
-        starts = [dice.randrange(6) for _ in range(dice.randrange(1, 9))]
-        lines = [f"{dice.choice(methods)} {dice.randrange(4)} {start} {start + dice.randrange(3)}\n" for start in starts]
+        starts = [rng.randrange(6) for _ in range(rng.randrange(1, 9))]
+        lines = [f"{rng.choice(methods)} {rng.randrange(4)} {start} {start + rng.randrange(3)}\n" for start in starts]
         data = f"# {name}\n{''.join(lines)}".encode()
         assert text_objects.read_large(Path(), data).ops[:] == text_objects.read(Path(), data).ops, data
 

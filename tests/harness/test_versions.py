@@ -45,11 +45,11 @@ def test_each_version_has_a_folder_of_its_own_and_python_is_the_hosts(db):
 def test_only_what_was_prepared_is_offered(db):
     kits = Kits("/run", print)
     kits.of(db)
-    assert not kits.prepared(db.at("3")) and kits.prepared(db.at("2"))
-    version, membership = offers(db, False, "another program", kits.prepared)
+    assert not kits.is_prepared(db.at("3")) and kits.is_prepared(db.at("2"))
+    version, membership = offers(db, False, "another program", kits.is_prepared)
     assert version.works and "does not say how its members join" in membership.why
     db.versions = ("1", "3")
-    assert offers(db, False, "another program", kits.prepared)[0].why == "version 3 is not prepared"
+    assert offers(db, False, "another program", kits.is_prepared)[0].why == "version 3 is not prepared"
 
 
 async def test_a_local_node_starts_with_the_files_of_its_own_version(db, tmp_path):

@@ -277,9 +277,9 @@ def test_a_command_that_fails_by_a_mistake_is_answered_and_ends_nothing():
 
 def test_a_look_that_fails_is_told_with_the_figures_of_what_it_concerned(monkeypatch):
     held = effects.Effects(Ledger())
-    monkeypatch.setattr(type(held.dns), "tokens", property(lambda dns: ["1"]))
-    monkeypatch.setattr(held.dns, "each_second", lambda: [].pop())
-    held.each_second()
+    monkeypatch.setattr(type(held.dns), "fault_ids", property(lambda dns: ["1"]))
+    monkeypatch.setattr(held.dns, "tick", lambda: [].pop())
+    held.tick()
     monkeypatch.setattr(held.dns, "undo", lambda token: {"exercised": True, "in_place": True})
     assert "pop from empty list" in held.undo("1")["why"] and "why" not in held.undo("1")
     monkeypatch.setattr(held.dns, "undo", lambda token: {}[token])

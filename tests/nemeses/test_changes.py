@@ -73,10 +73,10 @@ class World:
         self.down, self.closing_after = {}, 99
 
     def view(self):
-        async def nobody():
+        async def no_primaries():
             return []
 
-        return View(NODES, {}, nobody, Random(1), 1.0, running=Running(self.target, self, self.access))
+        return View(NODES, {}, no_primaries, Random(1), 1.0, running=Running(self.target, self, self.access))
 
     def access(self, node):
         from splitbrain.harness.target import Access
@@ -107,10 +107,10 @@ class World:
 
     def _end(self, how, token, nodes):
         self.log.append(f"{how} {' '.join(nodes)}")
-        shown = {node: {"pids": [1], "was_up": node in self.up, "in_place": True, "graceful": True} for node in nodes}
+        reports = {node: {"pids": [1], "was_up": node in self.up, "in_place": True, "graceful": True} for node in nodes}
         self.up -= set(nodes)
         self.down.setdefault(token, []).extend(nodes)
-        return {"in_place": True, "nodes": shown}
+        return {"in_place": True, "nodes": reports}
 
     async def start(self, nodes):
         self.up |= set(nodes)
@@ -118,7 +118,7 @@ class World:
         return {"in_place": True, "nodes": {node: {} for node in nodes}}
 
     def owe(self, token, undo, leaving=()):
-        self.owed.owe(token, undo, leaving)
+        self.owed.register(token, undo, leaving)
 
     async def undo(self, token):
         parts = await self.owed.run_undo(token)

@@ -16,8 +16,8 @@ LOST = ["--schedule", "lost-answers", "--concurrency", 12, "--healthy", 1, "--ti
 def test_a_lost_answer_shows_on_a_single_node_that_retries_repeat_what_was_done(tmp_path):
     """No link between nodes, and no node, has to break for that."""
     runs = {how: begin("run", *EVENTS, "-o", f"retries={how}", *LOST, "--store", tmp_path / how) for how in ("blind", "keyed")}
-    told = {how: run.communicate(timeout=60) for how, run in runs.items()}
-    assert {how: run.returncode for how, run in runs.items()} == {"blind": 1, "keyed": 0}, told
-    found = {how: json.loads(out) for how, (out, _) in told.items()}
+    outputs = {how: run.communicate(timeout=60) for how, run in runs.items()}
+    assert {how: run.returncode for how, run in runs.items()} == {"blind": 1, "keyed": 0}, outputs
+    found = {how: json.loads(out) for how, (out, _) in outputs.items()}
     assert found["blind"]["counts"]["duplicate-element"] and not found["keyed"]["counts"]
     assert all(each["coverage"]["faults"]["clients"]["exercised"] for each in found.values())

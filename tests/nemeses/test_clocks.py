@@ -151,7 +151,7 @@ def test_what_a_process_would_see_is_observed_by_running_its_code():
         vdso.apply(pid, params, 5)
         assert vdso.read_params(pid) == params and vdso.patched_by(pid) == 5
         before, shown, after = observe({pid: vdso.read_whole(pid)})[pid]
-        assert params.shown(before) <= shown <= params.shown(after)
+        assert params.skewed_time(before) <= shown <= params.skewed_time(after)
         assert vdso.remove(pid) and not vdso.remove(pid)
         before, shown, after = observe({pid: vdso.read_whole(pid)})[pid]
         assert before <= shown <= after
@@ -173,7 +173,7 @@ def test_a_process_that_ends_while_its_clock_is_changed_is_gone_and_no_other_mis
         os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)  # it has exited but has not been reaped
         if listed_once_more:
             os.waitpid(pid, 0)
-            monkeypatch.setattr(Stopped, "_listed", lambda self: [pid])
+            monkeypatch.setattr(Stopped, "_list_threads", lambda self: [pid])
         with pytest.raises(ProcessLookupError, match=f"process {pid} is gone"):
             memory.write(0, b"12345678")
         if not listed_once_more:
@@ -186,8 +186,8 @@ def test_changes_add_up_without_a_jump():
         changes = [Change(rng.randrange(10**9), rng.randrange(-(10**10), 10**10), rng.randrange(-(2**31), 2**32), 0, 0) for _ in range(3)]
         now = 10**9 + rng.randrange(10**10)
         later = now + rng.randrange(10**11)
-        apart = sum(Params(c.since, c.rate, c.offset).shown(later) - later for c in changes)
-        assert abs(combine(changes, now).shown(later) - later - apart) <= 6  # each part is rounded down once
+        apart = sum(Params(c.since, c.rate, c.offset).skewed_time(later) - later for c in changes)
+        assert abs(combine(changes, now).skewed_time(later) - later - apart) <= 6  # each part is rounded down once
 
 
 def assembled(name, tmp_path):
@@ -229,7 +229,7 @@ def test_the_stubs_compute_their_formula(name):
             rng.randrange(-(10**10), 10**10),
         )
         machine.load(params, bank=number % 2)
-        shown = params.shown(true)
+        shown = params.skewed_time(true)
         for clock_id in (0, 5, 11):
             assert machine.clock_gettime(clock_id, true) == divmod(shown, S), (params, true)
         for clock_id in (1, 4, 7, 40):

@@ -71,8 +71,8 @@ async def ran(cluster, plane=None, target="n2", **params):
     target_ = Db({"password": "hunter2", "user": "op"})
     view = View(["n1", "n2"], {}, None, Random(0), 1.0, running=SimpleNamespace(target=target_), cluster=cluster)
     given = parameters(FAULTS["command"], {"run": "promote", **params}, "a test", failover_s=1.0)
-    asked = Op(4, 10**9, "nemesis:0", "invoke", "command", {"line": 0, "target": target, "params": given, "name": "go"})
-    return asked, await NemesisWorker(plane or Plane(), FAULTS, view, {}).invoke(asked)
+    invocation = Op(4, 10**9, "nemesis:0", "invoke", "command", {"line": 0, "target": target, "params": given, "name": "go"})
+    return invocation, await NemesisWorker(plane or Plane(), FAULTS, view, {}).invoke(invocation)
 
 
 async def test_a_command_gets_addresses_and_leaves_its_output_without_passwords():
@@ -96,15 +96,15 @@ async def test_a_command_gets_addresses_and_leaves_its_output_without_passwords(
 async def test_beside_the_nodes_addresses_are_those_of_clients():
     run = "echo $SPLITBRAIN_NAME $SPLITBRAIN_ADDRESS:$SPLITBRAIN_PORT"
     _, done = await ran(Cluster(), target="all", where="beside", run=run)
-    said = {node: end["out"] for node, end in done.value["evidence"]["nodes"].items()}
-    assert said == {"n1": "shop-db-1 127.0.0.1:30000\n", "n2": "shop-db-2 127.0.0.1:30001\n"}
+    outputs = {node: end["out"] for node, end in done.value["evidence"]["nodes"].items()}
+    assert outputs == {"n1": "shop-db-1 127.0.0.1:30000\n", "n2": "shop-db-2 127.0.0.1:30001\n"}
 
 
 async def test_a_command_that_fails_is_not_in_place_but_is_replayed():
-    asked, done = await ran(Cluster(Completed(1, "", "no\x1b[2J\nhunter2 is wrong\n")))
+    invocation, done = await ran(Cluster(Completed(1, "", "no\x1b[2J\nhunter2 is wrong\n")))
     assert (done.type, done.error) == ("fail", "exit code 1 in n2; it said last: *** is wrong")
-    asked.index, done.index = 4, 5
-    (line,) = tomllib.loads(recorded([asked, done], 0, FAULTS))["line"]
+    invocation.index, done.index = 4, 5
+    (line,) = tomllib.loads(recorded([invocation, done], 0, FAULTS))["line"]
     assert line == {"at": "1s", "fault": "command", "target": ["n2"], "run": "promote"}
 
 

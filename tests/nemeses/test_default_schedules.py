@@ -49,7 +49,7 @@ def test_the_default_mix_cuts_off_the_clients_of_a_single_node():
     lines = [line for seed in SEEDS for line in draw("etcd", 1, seed, "default").lines]
     kinds = {line.fault for line in lines}
     assert {"clients", "kill", "pause"} <= kinds and not kinds & {"partition", "delay", "loss", "flap", "reset", "rate", "dns"}
-    assert all(line.turn(0).target != "minority" for line in lines)
+    assert all(line.injection(0).target != "minority" for line in lines)
 
 
 def test_the_faults_of_a_single_node_take_turns_and_all_have_a_target():

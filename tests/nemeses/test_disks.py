@@ -29,202 +29,202 @@ from testkit.nemeses.disk_lab import AGENT, DiskLab, lab, needs_disks, until
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_disks, pytest.mark.asyncio]
 
 
-def view(made, seed=1):
-    async def nobody():
+def view(disk_lab, seed=1):
+    async def no_primaries():
         return ()
 
-    return View([node.name for node in made.nodes], {}, nobody, Random(seed), 1.0)
+    return View([node.name for node in disk_lab.nodes], {}, no_primaries, Random(seed), 1.0)
 
 
-async def strike(made, fault, targets, token="1", **params):
+async def strike(disk_lab, fault, targets, token="1", **params):
     """Inject a fault with its defaults and these parameters."""
-    return await fault.inject(made.plane, token, targets, {**fault.params, **params}, view(made))
+    return await fault.inject(disk_lab.plane, token, targets, {**fault.params, **params}, view(disk_lab))
 
 
 async def test_power_loss_keeps_what_was_synced_and_loses_the_rest(tmp_path):
-    async with lab(tmp_path) as made:
-        saved = {node: writer.done() for node, writer in made.writers.items()}
-        await made.plane.settle_disks()
-        await until(lambda: all(writer.done() > saved[node] + 100 for node, writer in made.writers.items()), 10)
-        outcome = await strike(made, Power(), ["n1", "n2"])
+    async with lab(tmp_path) as disk_lab:
+        saved = {node: writer.done() for node, writer in disk_lab.writers.items()}
+        await disk_lab.plane.settle_disks()
+        await until(lambda: all(writer.done() > saved[node] + 100 for node, writer in disk_lab.writers.items()), 10)
+        outcome = await strike(disk_lab, Power(), ["n1", "n2"])
         assert outcome.result == "injected", outcome.why
-        done = {node: writer.done() for node, writer in made.writers.items()}
-        assert not any(writer.errors() for writer in made.writers.values())  # no node saw an error before it was killed
-        for shown in outcome.evidence["nodes"].values():
-            assert shown["returned"] == 0 and shown["replayed"] and shown["lost"]["bytes_lost"] > 0
-        assert (await made.plane.traces()) == ["n1 is killed", "n2 is killed"]
-        healed = await Power().heal(made.plane, "1")
+        done = {node: writer.done() for node, writer in disk_lab.writers.items()}
+        assert not any(writer.errors() for writer in disk_lab.writers.values())  # no node saw an error before it was killed
+        for report in outcome.evidence["nodes"].values():
+            assert report["returned"] == 0 and report["replayed"] and report["lost"]["bytes_lost"] > 0
+        assert (await disk_lab.plane.traces()) == ["n1 is killed", "n2 is killed"]
+        healed = await Power().heal(disk_lab.plane, "1")
         assert healed.result == "healed" and healed.evidence["exercised"]
-        for node, writer in made.writers.items():
+        for node, writer in disk_lab.writers.items():
             (kept,) = [words for words in writer.said() if words[0] == "kept"]
             synced, lazy = int(kept[1]), int(kept[2])
             assert done[node] <= synced <= done[node] + 1
             assert saved[node] <= lazy < done[node] - 50
-        assert (await made.plane.traces()) == []
+        assert (await disk_lab.plane.traces()) == []
 
 
 @pytest.mark.parametrize(("journal", "kept"), [("written", True), ("lost", False)])
 async def test_a_rename_that_nobody_synced_is_kept_with_the_journal_alone(tmp_path, journal, kept):
-    async with lab(tmp_path, 1) as made:
-        os.kill((await made.status("n1")).pids[0], signal.SIGSTOP)  # its syncs would write the journal
-        old, new = made.path("n1", "old"), made.path("n1", "new")
+    async with lab(tmp_path, 1) as disk_lab:
+        os.kill((await disk_lab.status("n1")).pids[0], signal.SIGSTOP)  # its syncs would write the journal
+        old, new = disk_lab.path("n1", "old"), disk_lab.path("n1", "new")
         old.write_text("whole")
-        await made.plane.settle_disks()
+        await disk_lab.plane.settle_disks()
         old.rename(new)
-        await strike(made, Power(), ["n1"], journal=journal)
-        await Power().heal(made.plane, "1")
+        await strike(disk_lab, Power(), ["n1"], journal=journal)
+        await Power().heal(disk_lab.plane, "1")
         assert new.exists() is kept and old.exists() is not kept
 
 
 async def test_a_node_that_is_down_is_left_out_of_a_power_cut(tmp_path):
-    async with lab(tmp_path) as made:
-        await made.plane.kill("k", ["n1"])
-        outcome = await strike(made, Power(), ["n1"])
+    async with lab(tmp_path) as disk_lab:
+        await disk_lab.plane.kill("k", ["n1"])
+        outcome = await strike(disk_lab, Power(), ["n1"])
         assert outcome.result == "skipped" and "down already" in outcome.why
-        outcome = await strike(made, Power(), ["n1", "n2"], "2")
+        outcome = await strike(disk_lab, Power(), ["n1", "n2"], "2")
         assert outcome.result == "injected" and outcome.evidence["left_out"] == ["n1"]
-        assert (await made.plane.heal())["healed"]
-        assert all(writer.process.poll() is None for writer in made.writers.values())
+        assert (await disk_lab.plane.heal())["healed"]
+        assert all(writer.process.poll() is None for writer in disk_lab.writers.values())
 
 
 async def test_when_a_node_dies_under_a_power_cut_the_others_may_end_with_their_disks(tmp_path, monkeypatch):
-    async with lab(tmp_path) as made:
-        inject, said = made.plane.inject, []
+    async with lab(tmp_path) as disk_lab:
+        inject, emitted = disk_lab.plane.inject, []
 
         async def after_a_death(*args):
-            made.writers["n1"].process.kill()
-            made.writers["n1"].process.wait()
+            disk_lab.writers["n1"].process.kill()
+            disk_lab.writers["n1"].process.wait()
             return await inject(*args)
 
-        monkeypatch.setattr(made.plane, "inject", after_a_death)
-        monkeypatch.setattr(made.plane, "emit", lambda event, fields: said.append((event, fields["nodes"])))
-        outcome = await strike(made, Power(), ["n1", "n2"])
+        monkeypatch.setattr(disk_lab.plane, "inject", after_a_death)
+        monkeypatch.setattr(disk_lab.plane, "emit", lambda event, fields: emitted.append((event, fields["nodes"])))
+        outcome = await strike(disk_lab, Power(), ["n1", "n2"])
         assert outcome.result == "failed" and "n1 has no process to stop" in outcome.why
-        assert said == [("may-exit", ["n1", "n2"]), ("may-exit-no-more", ["n1", "n2"])]  # what failed is undone at once
+        assert emitted == [("may-exit", ["n1", "n2"]), ("may-exit-no-more", ["n1", "n2"])]  # what failed is undone at once
         monkeypatch.undo()
-        assert (await made.plane.heal())["healed"]
+        assert (await disk_lab.plane.heal())["healed"]
 
 
 async def test_a_full_disk_is_met_by_the_node_and_is_free_again(tmp_path):
-    async with lab(tmp_path) as made:
-        outcome = await strike(made, DiskFull(), ["n1"])
+    async with lab(tmp_path) as disk_lab:
+        outcome = await strike(disk_lab, DiskFull(), ["n1"])
         assert outcome.result == "injected", outcome.why
         assert outcome.evidence["nodes"]["n1"]["free_bytes"] <= 8192
-        await until(lambda: made.writers["n1"].errors() == {"ENOSPC"}, 10)
-        assert not made.writers["n2"].errors()
-        done = made.writers["n1"].done()
-        healed = await DiskFull().heal(made.plane, "1")
+        await until(lambda: disk_lab.writers["n1"].errors() == {"ENOSPC"}, 10)
+        assert not disk_lab.writers["n2"].errors()
+        done = disk_lab.writers["n1"].done()
+        healed = await DiskFull().heal(disk_lab.plane, "1")
         assert healed.result == "healed" and healed.evidence["exercised"], healed.evidence
-        await until(lambda: made.writers["n1"].done() > done + 10, 5)
-        assert (await made.plane.traces()) == []
+        await until(lambda: disk_lab.writers["n1"].done() > done + 10, 5)
+        assert (await disk_lab.plane.traces()) == []
 
 
 async def test_room_that_nobody_took_is_not_exercised(tmp_path):
-    async with lab(tmp_path, 1) as made:
-        await strike(made, DiskFull(), ["n1"], left_bytes=1 << 26)
-        healed = await DiskFull().heal(made.plane, "1")
+    async with lab(tmp_path, 1) as disk_lab:
+        await strike(disk_lab, DiskFull(), ["n1"], left_bytes=1 << 26)
+        healed = await DiskFull().heal(disk_lab.plane, "1")
         assert not healed.evidence["exercised"]
 
 
 async def test_a_dead_disk_is_an_error_until_it_is_mounted_anew(tmp_path):
-    async with lab(tmp_path) as made:
-        outcome = await strike(made, DiskEio(), ["n1"])
+    async with lab(tmp_path) as disk_lab:
+        outcome = await strike(disk_lab, DiskEio(), ["n1"])
         assert outcome.result == "injected", outcome.why
-        await until(lambda: made.writers["n1"].errors() & {"EIO"}, 5)
-        assert not made.writers["n2"].errors()
-        assert (await made.plane.traces()) == ["the disk of n1 is dead"]
-        healed = await DiskEio().heal(made.plane, "1")
+        await until(lambda: disk_lab.writers["n1"].errors() & {"EIO"}, 5)
+        assert not disk_lab.writers["n2"].errors()
+        assert (await disk_lab.plane.traces()) == ["the disk of n1 is dead"]
+        healed = await DiskEio().heal(disk_lab.plane, "1")
         assert healed.result == "healed" and healed.evidence["exercised"]
-        await until(lambda: made.writers["n1"].done() > 10, 5)
-        assert not made.writers["n1"].errors()
-        kinds = [kind for kind, _ in made.events]
+        await until(lambda: disk_lab.writers["n1"].done() > 10, 5)
+        assert not disk_lab.writers["n1"].errors()
+        kinds = [kind for kind, _ in disk_lab.events]
         assert kinds.count("may-exit") == kinds.count("may-exit-no-more") == 1
 
 
 async def test_a_disk_that_somebody_holds_stays_dead_and_its_node_down_until_it_is_let_go(tmp_path, monkeypatch):
     monkeypatch.setattr("splitbrain.harness.planes.disks.BUSY_S", 0.1)
-    async with lab(tmp_path) as made:
-        argv = made.inside(["unshare", "--mount", "--propagation", "private", "sleep", "600"])  # with a copy of every mount
+    async with lab(tmp_path) as disk_lab:
+        argv = disk_lab.inside(["unshare", "--mount", "--propagation", "private", "sleep", "600"])  # with a copy of every mount
         copy = await asyncio.create_subprocess_exec(*argv)
         await until(lambda: Path(f"/proc/{copy.pid}/cmdline").read_bytes().startswith(b"sleep"), 5)
         try:
-            outcome = await strike(made, Power(), ["n1"])
+            outcome = await strike(disk_lab, Power(), ["n1"])
             assert outcome.result == "failed" and f"process {copy.pid} (sleep 600) still uses" in outcome.why, outcome.why
-            healed = await made.plane.heal()
+            healed = await disk_lab.plane.heal()
         finally:
             copy.kill()
             await copy.wait()
         assert "the disk of n1 is dead" in healed["ours"] and not healed["healed"]
-        assert len(made.ended) == 0 and made.writers["n1"].process.poll() is not None  # not restarted, since it would fail at once
-        assert (await made.plane.heal())["healed"]
-        await until(lambda: made.writers["n1"].done() > 10, 5)
+        assert len(disk_lab.ended) == 0 and disk_lab.writers["n1"].process.poll() is not None  # not restarted, since it would fail at once
+        assert (await disk_lab.plane.heal())["healed"]
+        await until(lambda: disk_lab.writers["n1"].done() > 10, 5)
 
 
 async def test_a_slow_disk_is_measured_by_the_node_itself(tmp_path):
-    async with lab(tmp_path) as made:
-        outcome = await strike(made, DiskSlow(), ["n1"], kib_per_s=0, ops_per_s=8)
+    async with lab(tmp_path) as disk_lab:
+        outcome = await strike(disk_lab, DiskSlow(), ["n1"], kib_per_s=0, ops_per_s=8)
         if outcome.result != "injected" and "cgroup" in outcome.why:
             pytest.skip(outcome.why)
         assert outcome.result == "injected", outcome.why
-        shown = outcome.evidence["nodes"]["n1"]
-        assert shown["write_ms"] > 4 * shown["before_ms"]
-        done, other = made.writers["n1"].done(), made.writers["n2"].done()
-        await until(lambda: made.writers["n1"].done() > done + 4, 10)
-        slow = made.writers["n1"].took_ms(done)
-        assert made.writers["n2"].done() - other > 3 * len(slow)
-        healed = await DiskSlow().heal(made.plane, "1")
+        report = outcome.evidence["nodes"]["n1"]
+        assert report["write_ms"] > 4 * report["before_ms"]
+        done, other = disk_lab.writers["n1"].done(), disk_lab.writers["n2"].done()
+        await until(lambda: disk_lab.writers["n1"].done() > done + 4, 10)
+        slow = disk_lab.writers["n1"].took_ms(done)
+        assert disk_lab.writers["n2"].done() - other > 3 * len(slow)
+        healed = await DiskSlow().heal(disk_lab.plane, "1")
         assert healed.result == "healed" and healed.evidence["exercised"]
-        done = made.writers["n1"].done()
-        await until(lambda: made.writers["n1"].done() > done + 20, 5)
-        assert sum(made.writers["n1"].took_ms(done + 1)) / 19 < sum(slow) / len(slow) / 3
+        done = disk_lab.writers["n1"].done()
+        await until(lambda: disk_lab.writers["n1"].done() > done + 20, 5)
+        assert sum(disk_lab.writers["n1"].took_ms(done + 1)) / 19 < sum(slow) / len(slow) / 3
 
 
 async def test_a_flipped_bit_is_read_back_and_replays_exactly(tmp_path):
-    async with lab(tmp_path, 3, ["n3"]) as made:
-        await made.kill(["n3"])
-        before = made.path("n3", "synced").read_bytes()
-        outcome = await strike(made, BitFlip(), ["n3"], files="synced", count=3)
+    async with lab(tmp_path, 3, ["n3"]) as disk_lab:
+        await disk_lab.kill(["n3"])
+        before = disk_lab.path("n3", "synced").read_bytes()
+        outcome = await strike(disk_lab, BitFlip(), ["n3"], files="synced", count=3)
         assert outcome.result == "injected", outcome.why
-        after = made.path("n3", "synced").read_bytes()
+        after = disk_lab.path("n3", "synced").read_bytes()
         acts = outcome.evidence["replay"]["exact"]["n3"]
         differ = {(offset, bit) for offset, (a, b) in enumerate(zip(before, after)) for bit in range(8) if (a ^ b) >> bit & 1}
         assert differ == {(act[2], act[3]) for act in acts} and len(differ) == 3
-        await strike(made, BitFlip(), ["n3"], "2", exact={"n3": acts})
-        assert made.path("n3", "synced").read_bytes() == before
+        await strike(disk_lab, BitFlip(), ["n3"], "2", exact={"n3": acts})
+        assert disk_lab.path("n3", "synced").read_bytes() == before
 
 
 async def test_damage_strikes_a_service_that_is_down_and_spares_a_majority(tmp_path):
-    async with lab(tmp_path, 3, ["n2", "n3"]) as made:
-        outcome = await strike(made, BitFlip(), ["n3"])
+    async with lab(tmp_path, 3, ["n2", "n3"]) as disk_lab:
+        outcome = await strike(disk_lab, BitFlip(), ["n3"])
         assert outcome.result == "injected", outcome.why
-        assert "n3 is killed" in await made.plane.traces()
-        healed = await BitFlip().heal(made.plane, "1")
+        assert "n3 is killed" in await disk_lab.plane.traces()
+        healed = await BitFlip().heal(disk_lab.plane, "1")
         assert healed.result == "healed" and healed.evidence["exercised"]
         with pytest.raises(Unsupported, match="minority"):
-            await strike(made, Truncate(), ["n2"], "2")
-        assert (await strike(made, Truncate(), ["n2"], "2", majority_too=True)).result == "injected"
-        assert (await Truncate().heal(made.plane, "2")).result == "healed"
+            await strike(disk_lab, Truncate(), ["n2"], "2")
+        assert (await strike(disk_lab, Truncate(), ["n2"], "2", majority_too=True)).result == "injected"
+        assert (await Truncate().heal(disk_lab.plane, "2")).result == "healed"
 
 
 async def test_a_cut_file_is_shorter_and_chunks_are_where_they_do_not_belong(tmp_path):
-    async with lab(tmp_path, 3, ["n3"]) as made:
-        await until(lambda: made.writers["n3"].done() > 120, 10)
-        await made.kill(["n3"])
-        size = made.path("n3", "lazy").stat().st_size
-        outcome = await strike(made, Truncate(), ["n3"], files="lazy", bytes=500)
+    async with lab(tmp_path, 3, ["n3"]) as disk_lab:
+        await until(lambda: disk_lab.writers["n3"].done() > 120, 10)
+        await disk_lab.kill(["n3"])
+        size = disk_lab.path("n3", "lazy").stat().st_size
+        outcome = await strike(disk_lab, Truncate(), ["n3"], files="lazy", bytes=500)
         (act,) = outcome.evidence["replay"]["exact"]["n3"]
-        assert made.path("n3", "lazy").stat().st_size == size - act[2] and 1 <= act[2] <= 500
-        outcome = await strike(made, Chunks(), ["n3"], "2", files="synced", chunk_kib=1)
+        assert disk_lab.path("n3", "lazy").stat().st_size == size - act[2] and 1 <= act[2] <= 500
+        outcome = await strike(disk_lab, Chunks(), ["n3"], "2", files="synced", chunk_kib=1)
         ((_, path, source, target, length),) = outcome.evidence["replay"]["exact"]["n3"]
-        now = made.path("n3", path).read_bytes()
+        now = disk_lab.path("n3", path).read_bytes()
         assert length == 1024 and now[source : source + length] == now[target : target + length]
 
 
 async def test_a_lost_write_is_what_stood_there_before(tmp_path):
-    async with lab(tmp_path, 3, ["n3"]) as made:
-        place = made.path("n3", "state")
+    async with lab(tmp_path, 3, ["n3"]) as disk_lab:
+        place = disk_lab.path("n3", "state")
         place.write_bytes(b"a" * 8192)
-        outcome_of = strike(made, Chunks(), ["n3"], files="state", how="restore", age=0.5, service="alive", chunk_kib=4)
+        outcome_of = strike(disk_lab, Chunks(), ["n3"], files="state", how="restore", age=0.5, service="alive", chunk_kib=4)
         task = asyncio.ensure_future(outcome_of)
         await asyncio.sleep(0.25)
         place.write_bytes(b"b" * 8192)
@@ -237,82 +237,82 @@ async def test_a_lost_write_is_what_stood_there_before(tmp_path):
 
 
 async def test_in_the_helix_layout_no_chunk_is_damaged_twice(tmp_path):
-    async with lab(tmp_path, 3) as made:
-        await made.kill(["n1", "n2", "n3"])
+    async with lab(tmp_path, 3) as disk_lab:
+        await disk_lab.kill(["n1", "n2", "n3"])
         for node in ("n1", "n2", "n3"):
-            made.path(node, "table").write_bytes(bytes(64 * 1024))
-        outcome = await strike(made, BitFlip(), ["n1", "n2", "n3"], files="table", layout="helix", chunk_kib=1, count=60)
+            disk_lab.path(node, "table").write_bytes(bytes(64 * 1024))
+        outcome = await strike(disk_lab, BitFlip(), ["n1", "n2", "n3"], files="table", layout="helix", chunk_kib=1, count=60)
         assert outcome.result == "injected", outcome.why
         chunks = [{act[2] // 1024 for act in acts} for acts in outcome.evidence["replay"]["exact"].values()]
         assert all(chunks) and sum(map(len, chunks)) == len(set.union(*chunks))
         with pytest.raises(Unsupported):
-            await strike(made, BitFlip(), ["n1"], "2")
+            await strike(disk_lab, BitFlip(), ["n1"], "2")
 
 
 async def test_no_file_that_fits_is_said(tmp_path):
-    async with lab(tmp_path, 3, ["n3"]) as made:
-        outcome = await strike(made, BitFlip(), ["n3"], files="*.wal")
+    async with lab(tmp_path, 3, ["n3"]) as disk_lab:
+        outcome = await strike(disk_lab, BitFlip(), ["n3"], files="*.wal")
         assert outcome.result == "failed" and "no file fits *.wal" in outcome.why
-        assert made.writers["n3"].process.poll() is None
+        assert disk_lab.writers["n3"].process.poll() is None
 
 
 async def test_the_agents_death_gives_room_back_and_a_dead_disk_is_still_revived(tmp_path):
-    async with lab(tmp_path) as made:
-        await strike(made, DiskFull(), ["n1"])
-        await strike(made, DiskEio(), ["n2"], "2")
-        await until(lambda: made.writers["n1"].errors() == {"ENOSPC"}, 10)
-        os.kill(made.plane.agent_pids[0], signal.SIGKILL)
-        done = made.writers["n1"].done()
-        await until(lambda: made.writers["n1"].done() > done + 10, 10)
-        assert "the disk of n2 is dead" in await made.plane.traces()
-        healed = await made.plane.heal()
+    async with lab(tmp_path) as disk_lab:
+        await strike(disk_lab, DiskFull(), ["n1"])
+        await strike(disk_lab, DiskEio(), ["n2"], "2")
+        await until(lambda: disk_lab.writers["n1"].errors() == {"ENOSPC"}, 10)
+        os.kill(disk_lab.plane.agent_pids[0], signal.SIGKILL)
+        done = disk_lab.writers["n1"].done()
+        await until(lambda: disk_lab.writers["n1"].done() > done + 10, 10)
+        assert "the disk of n2 is dead" in await disk_lab.plane.traces()
+        healed = await disk_lab.plane.heal()
         assert healed["healed"], healed
-        await until(lambda: made.writers["n2"].done() > 10, 5)
+        await until(lambda: disk_lab.writers["n2"].done() > 10, 5)
 
 
 async def test_power_and_full_meet_on_one_disk(tmp_path):
-    async with lab(tmp_path, 1) as made:
-        await strike(made, DiskFull(), ["n1"])
-        outcome = await strike(made, Power(), ["n1"], "2")
+    async with lab(tmp_path, 1) as disk_lab:
+        await strike(disk_lab, DiskFull(), ["n1"])
+        outcome = await strike(disk_lab, Power(), ["n1"], "2")
         assert outcome.result == "injected", outcome.why
-        await Power().heal(made.plane, "2")
-        await until(lambda: made.writers["n1"].errors() == {"ENOSPC"}, 10)  # it is full again
-        await DiskFull().heal(made.plane, "1")
-        await until(lambda: made.writers["n1"].done() > 10, 5)
+        await Power().heal(disk_lab.plane, "2")
+        await until(lambda: disk_lab.writers["n1"].errors() == {"ENOSPC"}, 10)  # it is full again
+        await DiskFull().heal(disk_lab.plane, "1")
+        await until(lambda: disk_lab.writers["n1"].done() > 10, 5)
 
 
 async def test_a_disk_of_others_is_left_alone(tmp_path):
     place = {"root": "", "data": str(tmp_path), "disk": str(tmp_path), "device": "/dev/loop0", "pids": []}
-    shown = shut_down("nobody", {"n1": place}, "lost", seen=False)
-    assert not shown["n1"]["in_place"] and "left alone" in shown["n1"]["why"]
+    report = shut_down("nobody", {"n1": place}, "lost", seen=False)
+    assert not report["n1"]["in_place"] and "left alone" in report["n1"]["why"]
     (tmp_path / "still").write_text("writable")
 
 
 async def test_volumes_are_dropped_by_name_and_nobody_elses(tmp_path):
-    made = DiskLab(tmp_path / "a", 1)
+    disk_lab = DiskLab(tmp_path / "a", 1)
     try:
         assert volumes.drop("another") == ([], [])
-        assert made.left() and all(loops.belongs_to(made.run_id, device) for device in made.devices.values())
-        for fd in made.held:
+        assert disk_lab.left() and all(loops.belongs_to(disk_lab.run_id, device) for device in disk_lab.devices.values())
+        for fd in disk_lab.held:
             os.close(fd)
-        made.held = []
-        argv = made.inside([sys.executable, "-I", str(AGENT), "volume", "drop", made.run_id])
+        disk_lab.held = []
+        argv = disk_lab.inside([sys.executable, "-I", str(AGENT), "volume", "drop", disk_lab.run_id])
         done = await asyncio.to_thread(subprocess.run, argv, capture_output=True, check=True)
         assert len(json.loads(done.stdout)["removed"]) == 1
     finally:
-        made.close()
+        disk_lab.close()
 
 
 async def test_without_the_right_to_loop_devices_nothing_is_left_and_the_way_out_is_said(tmp_path):
     plan = {"run": "poor", "nodes": {"n1": {"image": f"{tmp_path}/x.img", "mount": ""}}, "autoclear": True}
-    told, tell = os.pipe()
+    read_end, write_end = os.pipe()
     child = os.fork()
     if child == 0:
         os.setgid(65534)
         os.setuid(65534)
-        os.write(tell, json.dumps(volumes.make(plan)).encode())
+        os.write(write_end, json.dumps(volumes.make(plan)).encode())
         os._exit(0)
-    answer = json.loads(os.read(told, 65536))
+    answer = json.loads(os.read(read_end, 65536))
     await asyncio.to_thread(os.waitpid, child, 0)
     assert not answer["works"] and "loop" in answer["why"] and "root" in answer["mend"], answer
     assert list(tmp_path.iterdir()) == []

@@ -61,13 +61,13 @@ def test_a_local_run_holds_no_disk_of_anothers(tmp_path):
     plan = {"run": run, "nodes": {"n1": {"image": str(tmp_path / loops.image_name(run, "n1")), "mount": str(mount)}}, "autoclear": False}
     (device,) = volumes.make(plan)["devices"].values()
     try:
-        bubble = subprocess.Popen([sys.executable, "-c", HOLDS], cwd=TOP, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        assert bubble.stdout.readline() == "made\n"
+        sandbox = subprocess.Popen([sys.executable, "-c", HOLDS], cwd=TOP, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        assert sandbox.stdout.readline() == "made\n"
         assert volumes.in_use(device) and (mount / "data").is_dir()  # outside nothing was unmounted
         volumes.unmount(str(mount))
         assert gone(lambda: volumes.in_use(device), 3)
-        bubble.communicate("\n")
-        assert bubble.returncode == 0
+        sandbox.communicate("\n")
+        assert sandbox.returncode == 0
     finally:
         volumes.drop(run)
 

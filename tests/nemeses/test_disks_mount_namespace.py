@@ -49,7 +49,7 @@ def test_what_is_mounted_inside_is_seen_by_nobody_else_and_copies_of_others_are_
         argv, env={**os.environ, "PYTHONPATH": str(TOP)}, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60
     )
     assert done.returncode == 0, done.stderr
-    said = json.loads(done.stdout)
-    assert len(said["inside"]) == 1 and said["in_use"] and said["outside"] == []
-    assert len(said["copied"]) == 1 and said["still"] == [] and len(said["theirs"]) == 1
-    assert said["left"] == "" and len(said["dropped"][0]) == 1 and said["dropped"][1] == []
+    result = json.loads(done.stdout)
+    assert len(result["inside"]) == 1 and result["in_use"] and result["outside"] == []
+    assert len(result["copied"]) == 1 and result["still"] == [] and len(result["theirs"]) == 1
+    assert result["left"] == "" and len(result["dropped"][0]) == 1 and result["dropped"][1] == []

@@ -58,8 +58,8 @@ class Lab:
 
     def place(self, pid, *folders, others=None, **given):
         """Return the place that the fault backend would send to the agent for an attached node."""
-        told = [{"path": path, "what": "a volume", "names": [], "why": "", **given} for path in folders]
-        return {"root": f"/proc/{pid}/root", "pids": [pid], "whose": {"folders": told, "others": others or {}}}
+        folder_infos = [{"path": path, "what": "a volume", "names": [], "why": "", **given} for path in folders]
+        return {"root": f"/proc/{pid}/root", "pids": [pid], "whose": {"folders": folder_infos, "others": others or {}}}
 
     def close(self):
         for process in self.processes:
@@ -103,8 +103,8 @@ def test_a_folder_that_another_one_has_too_is_found_on_the_disk_whatever_it_is_c
     (lab.host / "link").symlink_to("v")
     pid, other = lab.container({"/data": "v"}), lab.container({"/logs": theirs})
     place = lab.place(pid, "/data", others={"web": [other, []]})
-    says = refused(place)
-    assert "/data is a volume, shared with web. " in says and "-p 'files=/data/**'" in says
+    message = refused(place)
+    assert "/data is a volume, shared with web. " in message and "-p 'files=/data/**'" in message
     assert files(place, "/data/**") == (["/data/wal/1.log"], ["web"])  # the hint works as printed, and the other user is reported
 
 
@@ -117,8 +117,8 @@ def test_one_that_looks_after_the_whole_host_shares_nothing_in_particular(lab):
 @pytest.mark.parametrize("name", ["main.py", "app/index.ts", ".git/HEAD", "Makefile", "2024/beach.jpg", "notes.md", ".bashrc"])
 def test_what_a_person_made_is_not_taken_for_data(lab, name):
     lab.file("v/1.log"), lab.file(f"v/{name}")
-    says = refused(lab.place(lab.container({"/data": "v"}), "/data"))
-    assert "looks like a person's own work" in says and name.split("/")[0] in says
+    message = refused(lab.place(lab.container({"/data": "v"}), "/data"))
+    assert "looks like a person's own work" in message and name.split("/")[0] in message
 
 
 def test_names_of_files_stay_text_in_a_refusal(lab):
@@ -158,8 +158,8 @@ def test_a_process_that_sees_no_mounts_hides_no_user_of_a_folder(lab, monkeypatc
 def test_many_acts_are_synced_together_and_end_before_the_agents_leases(lab, monkeypatch):
     lab.file("v/1.log", "x" * 100_000)
     damageable, _ = damageable_files({"root": "", "data": str(lab.host / "v")}, "*", True)
-    asked = {"kind": "flip", "count": 2000, "start": 0, "end": 0, "layout": "any", "chunk": 4096}
-    acts, syncs, sync = damage.choose(damageable, asked, "seed", 0), [], os.fsync
+    request = {"kind": "flip", "count": 2000, "start": 0, "end": 0, "layout": "any", "chunk": 4096}
+    acts, syncs, sync = damage.choose(damageable, request, "seed", 0), [], os.fsync
     monkeypatch.setattr(os, "fsync", lambda fd: syncs.append(sync(fd)))
     assert sum(each["changed"] for each in damage.damage(damageable, acts, {})) == len(acts) > 1900 and len(syncs) == 1
     late = damage.damage(damageable, acts[:2], {}, until=0)
@@ -196,7 +196,7 @@ def test_one_with_too_many_files_is_given_up_before_the_agent_loses_its_leases(l
         lab.file(f"v/{number}/a.log")
     damageable, _ = damageable_files(lab.place(lab.container({"/data": "v"}), "/data"), "*", True)
     assert len(damageable.files()) == 50
-    damageable.until = 0
+    damageable.deadline = 0
     with pytest.raises(OSError, match="name one of its folders"):
         damageable.files()
     damageable.close()
@@ -263,8 +263,8 @@ def test_without_a_volume_the_way_out_names_where_it_writes(lab):
         (root / name).parent.mkdir(parents=True)
         while not (root / name).exists() or (root / name).stat().st_ctime <= (root / ".dockerenv").stat().st_ctime:
             (root / name).write_text("x" * 64)  # a file system's clock ticks each few milliseconds
-    says = refused(lab.place(pid))
-    assert "it writes into the container only" in says and "-p 'files=/srv/store/*'" in says
+    message = refused(lab.place(pid))
+    assert "it writes into the container only" in message and "-p 'files=/srv/store/*'" in message
     assert files(lab.place(pid), "/srv/store/*") == (["/srv/store/table"], [])
 
 

@@ -38,10 +38,10 @@ async def test_four_kinds_overlap_are_exercised_healed_recorded_and_replayed(lab
     plan = {"interval_s": 3.0, "seed": 5, "failover_s": 0.5, "time_limit_s": 6.0, "nodes": ["n1", "n2", "n3"]}
     driver = ScheduleDriver(nemesis=KINDS, schedule="", **plan)
 
-    async def nobody():
+    async def no_primaries():
         return []
 
-    view = View(plan["nodes"], {}, nobody, Random(5), 0.5)
+    view = View(plan["nodes"], {}, no_primaries, Random(5), 0.5)
     workers = {**driver.workers(plane, view), "nemesis": NemesisWorker(plane, driver.faults, view, {})}
     origin, ops = time.monotonic_ns(), []
     journal = Journal(tmp_path / "history.jsonl", {"splitbrain": 1})

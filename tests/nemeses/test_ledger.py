@@ -9,8 +9,8 @@ def test_an_unexpected_error_does_not_stop_the_undo_of_older_changes(monkeypatch
     monkeypatch.setitem(UNDO, "works", lambda key, data: undone.append(key))
     monkeypatch.setitem(UNDO, "raises", lambda key, data: int("not a number"))
     ledger = Ledger()
-    ledger.changing("works", "older", None)
-    ledger.changing("raises", "newer", None)
+    ledger.record_change("works", "older", None)
+    ledger.record_change("raises", "newer", None)
     (failure,) = ledger.undo()
     assert "newer" in failure and "ValueError" in failure
     assert undone == ["older"]

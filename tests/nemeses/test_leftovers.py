@@ -40,8 +40,8 @@ def descriptors(pid):
 def test_a_dead_runs_claims_are_ended_on_whichever_record_they_stand(service, place):
     before, where = descriptors(service), where_of(identify(service))
     claims = Claims()
-    claims.begin(RUN, 60.0, place)
-    assert claims.take("fds", {where: 5})[where].value == 5 == descriptors(service)
+    claims.configure(RUN, 60.0, place)
+    assert claims.acquire("fds", {where: 5})[where].value == 5 == descriptors(service)
     assert leftovers.heal(RUN, []) == ([f"fds of process {service}"], [])
     assert descriptors(service) == before and leftovers.heal(RUN, []) == ([], [])
 
@@ -128,25 +128,25 @@ def test_a_restore_that_was_interrupted_and_then_fails_leaves_the_value_to_the_n
     kind = Stubborn()
     monkeypatch.setitem(KINDS, kind.name, kind)
     ours, theirs = Claims(), Claims()
-    ours.begin("ours", 60.0, str(tmp_path / "record"))
-    theirs.begin("theirs", 60.0, str(tmp_path / "record"))
-    assert ours.take(kind.name, {"x": 0})["x"].value == 0 == kind.value
-    with ours.record.changing() as content:
+    ours.configure("ours", 60.0, str(tmp_path / "record"))
+    theirs.configure("theirs", 60.0, str(tmp_path / "record"))
+    assert ours.acquire(kind.name, {"x": 0})["x"].value == 0 == kind.value
+    with ours.record.transaction() as content:
         content["things"]["stubborn x"]["by"].clear()  # killed before it could write the original
     kind.writable = False
-    assert ours.end() == ([], ["stubborn of x: [Errno 1] not now"])
+    assert ours.release_all() == ([], ["stubborn of x: [Errno 1] not now"])
     kind.writable = True
-    assert theirs.take(kind.name, {"x": -1})["x"].was == 1 and kind.value == -1
-    assert theirs.end() == (["stubborn of x"], []) and kind.value == 1
+    assert theirs.acquire(kind.name, {"x": -1})["x"].was == 1 and kind.value == -1
+    assert theirs.release_all() == (["stubborn of x"], []) and kind.value == 1
 
 
 def test_a_dead_run_of_a_newer_version_is_left_to_that_version(tmp_path):
     ours, newer = Claims(), Claims()
-    ours.begin("ours", 60.0, str(tmp_path / "record"))
-    newer.begin("newer", -60.0, str(tmp_path / "record"))
+    ours.configure("ours", 60.0, str(tmp_path / "record"))
+    newer.configure("newer", -60.0, str(tmp_path / "record"))
     newer.announce("anything", 1)
-    with ours.record.changing() as content:
+    with ours.record.transaction() as content:
         content["things"]["novelty 5"] = {"was": 1, "ours": [2], "by": {"newer": 2}}
     ours.renew()
-    assert newer.end() == ([], ["novelty 5: only the version of Splitbrain that changed it can restore it"])
+    assert newer.release_all() == ([], ["novelty 5: only the version of Splitbrain that changed it can restore it"])
     assert "novelty 5" in ours.record.read()["things"]

@@ -128,20 +128,20 @@ def compared(victim, control, seconds=0.4):
 def test_a_slow_cpu_gets_its_share_and_no_more_then_all_again(lab, ask, victim):
     home, control = groups_of(victim.pid), Victim(lab, "n2")
     how = mechanism(ask, "limit:cpu")
-    shown = limit(ask, lab, cpu=10)
-    assert shown["seen_percent"] < 25
+    report = limit(ask, lab, cpu=10)
+    assert report["seen_percent"] < 25
     assert compared(victim, control)[0] < 0.2, how
     limit(ask, lab, token="2", cpu=5)  # the strictest counts
     slow, free = compared(victim, control)
     assert slow < 0.12 and free > 2 * slow
-    figures = ask("undo", token="2")
-    assert figures["in_place"] and figures["exercised"], figures
+    evidence = ask("undo", token="2")
+    assert evidence["in_place"] and evidence["exercised"], evidence
     assert compared(victim, control)[0] < 0.2
-    figures = ask("undo", token="1")
-    assert figures["in_place"] and figures["exercised"], figures
+    evidence = ask("undo", token="1")
+    assert evidence["in_place"] and evidence["exercised"], evidence
     assert groups_of(victim.pid) == home
-    whole, free = compared(victim, control)
-    assert whole > 0.5 * free
+    restored, free = compared(victim, control)
+    assert restored > 0.5 * free
     assert ask("traces") == {"traces": []} and ours(lab) == []
     control.close()
 
@@ -150,13 +150,13 @@ def test_a_slow_cpu_gets_its_share_and_no_more_then_all_again(lab, ask, victim):
 def test_a_memory_limit_ends_who_takes_more_and_nobody_else(lab, ask, victim):
     how = mechanism(ask, "limit:memory")
     other = Victim(lab, "n2")
-    shown = limit(ask, lab, memory=8 * MB)
-    assert shown["more_bytes"] == 8 * MB
+    report = limit(ask, lab, memory=8 * MB)
+    assert report["more_bytes"] == 8 * MB
     assert victim("take", MB) == MB
     assert victim("take", 64 * MB) == ("ended" if "cgroup" in how else "MemoryError")
     assert other("take", 64 * MB) == 64 * MB
-    figures = ask("undo", token="1")
-    assert figures["exercised"] and figures["in_place"], figures
+    evidence = ask("undo", token="1")
+    assert evidence["exercised"] and evidence["in_place"], evidence
     fresh = Victim(lab)
     assert fresh("take", 64 * MB) == 64 * MB
     for each in (other, fresh):
@@ -176,8 +176,8 @@ def test_nothing_can_be_opened_any_more_and_then_again(lab, ask, user):
         limit(ask, lab, token="2", fds=0)
         ask("undo", token="2")
         assert victim("open") == "EMFILE"
-        figures = ask("undo", token="1")
-        assert figures["exercised"] and figures["in_place"] and figures["nodes"]["n1"]["full"] >= 1, figures
+        evidence = ask("undo", token="1")
+        assert evidence["exercised"] and evidence["in_place"] and evidence["nodes"]["n1"]["full"] >= 1, evidence
         assert isinstance(victim("open"), int) and resource_of(victim.pid) == soft
         limit(ask, lab, fds=2)
         assert [isinstance(victim("open"), int) for _ in range(3)] == [True, True, False]
@@ -199,8 +199,8 @@ def test_scheduling_noise_changes_by_itself_and_leaves_no_trace(lab, ask, victim
     seen = {json.dumps(victim("threads")) for _ in range(12) if not time.sleep(0.05)}
     assert len(seen) > 4
     child = victim("fork")
-    figures = ask("undo", token="1")
-    assert figures["exercised"] and figures["in_place"], figures
+    evidence = ask("undo", token="1")
+    assert evidence["exercised"] and evidence["in_place"], evidence
     assert victim("threads") == [[0, 0], [0, 0]]
     assert os.sched_getscheduler(child) == 0 and os.getpriority(os.PRIO_PROCESS, child) == 0
     os.kill(child, signal.SIGKILL)
@@ -210,12 +210,12 @@ def test_scheduling_noise_changes_by_itself_and_leaves_no_trace(lab, ask, victim
 @needs_lab
 def test_the_same_seed_draws_the_same_noise(lab, ask, victim):
     mechanism(ask, "limit:scheduling")
-    drawn = []
+    samples = []
     for _ in range(2):
         limit(ask, lab, scheduling={"seed": 9, "every_s": 60.0, "idle": 0.3})
-        drawn.append(victim("threads"))
+        samples.append(victim("threads"))
         ask("undo", token="1")
-    assert drawn[0] == drawn[1]
+    assert samples[0] == samples[1]
 
 
 @needs_lab
@@ -228,8 +228,8 @@ def test_a_node_that_starts_inside_the_window_is_limited_as_well(lab, ask, victi
     assert compared(late, control)[0] < 0.2, how
     assert late("open") == "EMFILE"
     assert ask("undo", token="1")["in_place"] and ask("undo", token="2")["in_place"]
-    whole, free = compared(late, control)
-    assert isinstance(late("open"), int) and whole > 0.5 * free
+    restored, free = compared(late, control)
+    assert isinstance(late("open"), int) and restored > 0.5 * free
     late.close()
     control.close()
 
@@ -320,7 +320,7 @@ def share_of(pid, seconds):
 def apart(folder):
     """Return a ledger with a private record of claims."""
     ledger = Ledger()
-    ledger.learn({"note": "run", "details": ["r1", 8.0, str(folder / "record")]})
+    ledger.apply_record({"note": "run", "details": ["r1", 8.0, str(folder / "record")]})
     return ledger
 
 
@@ -329,7 +329,7 @@ def throttled(share, folder):
     throttle, pid = Throttle(apart(folder)), spinner()
     process = identify(pid)
     try:
-        throttle.hold(process, share)
+        throttle.limit(process, share)
         yield throttle, process
         throttle.release(process)
     finally:
@@ -343,7 +343,7 @@ def state(pid):
 
 def test_without_groups_turns_of_stop_and_continue_make_a_cpu_slow(tmp_path):
     with throttled(0.1, tmp_path) as (throttle, process):
-        assert share_of(process.pid, 0.8) < 0.25 and throttle.lives
+        assert share_of(process.pid, 0.8) < 0.25 and throttle.is_running
         throttle.release(process)
         assert {state(process.pid) for _ in range(60) if not time.sleep(0.005)} == {"R"}
 
@@ -363,7 +363,7 @@ def test_turns_end_with_their_owner(tmp_path):
     pid = spinner()
     owner = os.fork()
     if owner == 0:
-        Throttle(apart(tmp_path)).hold(identify(pid), 0.05)
+        Throttle(apart(tmp_path)).limit(identify(pid), 0.05)
         time.sleep(60)
     try:
         until(lambda: state(pid) == "T", 2)
@@ -400,13 +400,13 @@ def test_version_2_writes_one_file_and_groups_where_the_controller_is_passed_on(
     own = identify(os.getpid())
     assert groups.enter("n1", [own]) == str(service)
     where = group_values.where_of_group(str(service), tree, "cpu")
-    ledger.claims.take("cpu", {where: 0.05})
+    ledger.claims.acquire("cpu", {where: 0.05})
     assert (service / "cpu.max").read_text() == "1000 20000\n"
-    ledger.claims.drop("cpu", [where])
+    ledger.claims.release("cpu", [where])
     assert groups.leave("n1") == []
     assert (service / "cpu.max").read_text() == "max 100000\n" and ledger.changes == {} and not (tmp_path / "record").exists()
     (service / "cgroup.procs").write_text(f"{os.getpid()}\n1\n")  # an unrelated process is in the group too
-    assert groups._make("n1", os.getpid()) == str(root / "system.slice" / "splitbrain_r1_n1")
+    assert groups._create("n1", os.getpid()) == str(root / "system.slice" / "splitbrain_r1_n1")
 
 
 def test_a_process_that_has_just_ended_is_no_limit_that_was_not_put_back(monkeypatch):

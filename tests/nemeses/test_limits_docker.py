@@ -89,8 +89,8 @@ async def test_cpu_by_the_containers_own_group_and_back_to_what_it_had(cluster):
     found = await plane.limit("1", ["n1", "n2"], cpu=10)
     assert found["in_place"] and found["mechanism"].startswith("cgroup"), found
     assert float((await run(cluster, "n1", SPIN))[1]) < 0.25
-    figures = await plane.undo("1")
-    assert figures["in_place"] and figures["exercised"], figures
+    evidence = await plane.undo("1")
+    assert evidence["in_place"] and evidence["exercised"], evidence
     if version_1("cpu"):
         assert group_file(cluster, "n1", "cpu", "cpu.cfs_quota_us") == "-1"
         assert [group_file(cluster, "n2", "cpu", f"cpu.cfs_{name}_us") for name in ("quota", "period")] == ["40000", "50000"]
@@ -103,8 +103,8 @@ async def test_memory_ends_who_takes_more_and_then_nobody(cluster):
     before = group_file(cluster, "n2", "memory", "memory.limit_in_bytes") if version_1("memory") else None
     assert (await plane.limit("1", ["n1", "n2"], memory=16 * MB))["in_place"]
     assert (await run(cluster, "n1", TAKE))[0] == 137
-    figures = await plane.undo("1")
-    assert figures["in_place"] and figures["exercised"] and figures["nodes"]["n1"]["killed"] >= 1, figures
+    evidence = await plane.undo("1")
+    assert evidence["in_place"] and evidence["exercised"] and evidence["nodes"]["n1"]["killed"] >= 1, evidence
     assert (await run(cluster, "n1", TAKE)) == (0, "taken")
     if before is not None:
         assert group_file(cluster, "n2", "memory", "memory.limit_in_bytes") == before == str(512 * MB)
@@ -123,8 +123,8 @@ async def test_descriptors_of_another_users_process(cluster):
     await until(lambda: serves(cluster), 5)
     assert (await plane.limit("1", ["n1"], fds=0))["in_place"]
     assert not await serves(cluster)
-    figures = await plane.undo("1")
-    assert figures["in_place"] and figures["exercised"], figures
+    evidence = await plane.undo("1")
+    assert evidence["in_place"] and evidence["exercised"], evidence
     await until(lambda: serves(cluster), 5)  # this service exits on EMFILE, and has been restarted
     assert lines(cluster, "n1") == before
 
@@ -151,12 +151,12 @@ async def test_a_killed_helper_leaves_limits_that_the_next_one_takes_away(cluste
     helper.kill()  # agent and watchdog at once
     client.close()
 
-    async def whole():
+    async def is_restored():
         priority = (os.sched_getscheduler(pid), os.getpriority(os.PRIO_PROCESS, pid))
         quota = group_file(cluster, "n1", "cpu", "cpu.cfs_quota_us") if version_1("cpu") else "-1"
         return lines(cluster, "n1") == before and priority == (0, 0) and quota == "-1"
 
-    await until(whole, 8)
+    await until(is_restored, 8)
     assert not (await plane.undo("0"))["exercised"]
     assert (await plane.heal())["healed"]
 

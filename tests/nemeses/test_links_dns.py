@@ -96,9 +96,9 @@ async def test_questions_get_no_answer_and_no_error_and_then_answers_again(lab, 
     assert (await plane.dns("2", ["n1", "n2"]))["in_place"]
     assert (await plane.undo("2"))["in_place"]
     assert resolves(lab) == "TimeoutError"
-    figures = await plane.undo("1")
-    assert figures["in_place"] and figures["exercised"], figures
-    assert figures["nodes"]["n1"]["answers_dropped"] >= 3
+    evidence = await plane.undo("1")
+    assert evidence["in_place"] and evidence["exercised"], evidence
+    assert evidence["nodes"]["n1"]["answers_dropped"] >= 3
     assert resolves(lab) == "answer" and tables(lab) == ""
 
 
@@ -127,11 +127,11 @@ def test_of_two_harnesses_the_first_that_ends_leaves_the_others_silence(lab):
         for each in two:
             assert each.ask("dns", token="1", nodes={"n1": ordinary})["in_place"]
         assert resolves(lab) == "TimeoutError"
-        figures = two[0].ask("undo", token="1")
-        assert figures["in_place"] and figures["exercised"] and f"run {two[1].run}" in figures["nodes"]["n1"]["note"], figures
+        evidence = two[0].ask("undo", token="1")
+        assert evidence["in_place"] and evidence["exercised"] and f"run {two[1].run}" in evidence["nodes"]["n1"]["note"], evidence
         assert resolves(lab) == "TimeoutError"
-        figures = two[1].ask("undo", token="1")
-        assert figures["in_place"] and figures["exercised"] and resolves(lab) == "answer", figures
+        evidence = two[1].ask("undo", token="1")
+        assert evidence["in_place"] and evidence["exercised"] and resolves(lab) == "answer", evidence
     finally:
         for each in two:
             each.close()

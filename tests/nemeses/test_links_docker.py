@@ -78,8 +78,8 @@ async def test_delay_loss_and_rate_between_containers_and_after(cluster):
         seen = await udp(near, address, 400)
         assert 120 <= seen["least_ms"] < 140 and 0.2 < 1 - seen["came"] / 400 < 0.4, seen
         for token in ("1", "2"):
-            figures = await plane.undo(token)
-            assert figures["exercised"] and figures["in_place"], figures
+            evidence = await plane.undo(token)
+            assert evidence["exercised"] and evidence["in_place"], evidence
         assert (await plane.shape("3", PAIRS[:1], rate_kbit=4000))["in_place"]
         got = await asyncio.to_thread(ask, near, address, "bulk", 500_000)
         assert 2800 < got["kbit"] < 4300, got
@@ -121,8 +121,8 @@ async def test_dockers_own_resolver_falls_silent_and_answers_again(cluster):
     found = await cluster.plane.dns("1", ["n1"])
     assert found["in_place"] and found["nodes"]["n1"]["proof"] == "probe", found
     assert await resolves() == "TimeoutError"
-    figures = await cluster.plane.undo("1")
-    assert figures["in_place"] and figures["exercised"], figures
+    evidence = await cluster.plane.undo("1")
+    assert evidence["in_place"] and evidence["exercised"], evidence
     assert await resolves() == "True"
 
 
@@ -132,8 +132,8 @@ async def test_flapping_between_containers(cluster):
         assert (await cluster.plane.flap("1", PAIRS, down_s=0.3, up_s=0.3))["in_place"]
         seen = await udp(await enter(cluster, "n1"), address, 800, 0.4)  # some two seconds
         assert 0.2 < seen["came"] / 800 < 0.8, seen
-        figures = await cluster.plane.undo("1")
-        assert figures["in_place"] and figures["exercised"] and figures["flaps"] >= 2, figures
+        evidence = await cluster.plane.undo("1")
+        assert evidence["in_place"] and evidence["exercised"] and evidence["flaps"] >= 2, evidence
         assert (await udp(await enter(cluster, "n1"), address, 50))["came"] == 50
 
 
@@ -182,11 +182,11 @@ async def test_a_killed_helper_container_leaves_no_bad_link(cluster, client):
     with Far(await enter(cluster, "n2"), address):
         near = await enter(cluster, "n1")
 
-        async def whole():
+        async def is_healthy():
             seen = await udp(near, address, 10, 0.1)
             return seen["came"] == 10 and seen["least_ms"] < 5
 
-        assert await until(whole, 12) < 10
-    figures = await cluster.plane.undo("1")
-    assert not figures["exercised"] and "lost" in figures["why"], figures
+        assert await until(is_healthy, 12) < 10
+    evidence = await cluster.plane.undo("1")
+    assert not evidence["exercised"] and "lost" in evidence["why"], evidence
     assert f"splitbrain_{cluster.run_id}_held" not in tables()

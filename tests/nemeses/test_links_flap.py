@@ -45,10 +45,10 @@ async def test_a_link_goes_down_and_up_with_its_period_and_stays_up_after(lab, p
     assert found["in_place"] and "on and off" in found["mechanism"], found
     number, share = changes(lab, 3.0)
     assert 7 <= number <= 11 and 0.3 < share < 0.7, (number, share)
-    figures = await plane.undo("1")
-    assert figures["exercised"] and figures["in_place"] and 4 <= figures["flaps"] <= 7, figures
-    assert figures["late_ms_max"] < 100 and "why" not in figures, figures
-    assert 0.3 * figures["lasted_s"] < figures["down_s"] < 0.7 * figures["lasted_s"], figures
+    evidence = await plane.undo("1")
+    assert evidence["exercised"] and evidence["in_place"] and 4 <= evidence["flaps"] <= 7, evidence
+    assert evidence["late_ms_max"] < 100 and "why" not in evidence, evidence
+    assert 0.3 * evidence["lasted_s"] < evidence["down_s"] < 0.7 * evidence["lasted_s"], evidence
     assert changes(lab, 0.5) == (0, 1.0)
 
 
@@ -58,8 +58,8 @@ async def test_another_cut_of_the_same_pair_stays_while_one_flaps(lab, plane):
     assert changes(lab, 0.6)[1] == 0.0
     assert (await plane.undo("2"))["in_place"]
     assert "1" not in lab.hears("n2")
-    figures = await plane.undo("1")
-    assert figures["in_place"] and figures["exercised"], figures
+    evidence = await plane.undo("1")
+    assert evidence["in_place"] and evidence["exercised"], evidence
     assert "1" in lab.hears("n2")
 
 
@@ -75,10 +75,10 @@ async def test_a_link_that_never_comes_up_did_not_flap(lab, plane):
     shut(lab, "udp dport != 9000 drop;")
     try:
         await asyncio.sleep(1)
-        figures = await plane.undo("1")
+        evidence = await plane.undo("1")
     finally:
         shut(lab, "")
-    assert not figures["exercised"] and "why" in figures and "void" not in figures, figures
+    assert not evidence["exercised"] and "why" in evidence and "void" not in evidence, evidence
 
 
 async def test_a_period_that_no_agent_can_keep_is_refused(lab, plane):
@@ -113,8 +113,8 @@ async def test_a_node_that_comes_back_with_another_address_is_still_cut(lab, pla
         assert "1" in lab.hears("n2", 0.2)  # the agent has not been told of the new address yet
         await plane.renew(["n1"])
         assert "1" not in lab.hears("n2", 0.2)
-        figures = await plane.undo("1")
-        assert figures["in_place"] and figures["exercised"] and figures["pairs"][0]["dropped"] > 10, figures
+        evidence = await plane.undo("1")
+        assert evidence["in_place"] and evidence["exercised"] and evidence["pairs"][0]["dropped"] > 10, evidence
         assert "1" in lab.hears("n2", 0.2)
     finally:
         lab.place = place

@@ -97,10 +97,10 @@ async def worse(plane, pairs, **quality):
     return found
 
 
-async def undone(lab, plane, meant):
-    figures = await plane.undo("1")
-    assert figures["in_place"] and figures["exercised"], figures
-    assert all(pair["packets"][meant] > 0 for pair in figures["pairs"]), figures
+async def undone(lab, plane, counter):
+    evidence = await plane.undo("1")
+    assert evidence["in_place"] and evidence["exercised"], evidence
+    assert all(pair["packets"][counter] > 0 for pair in evidence["pairs"]), evidence
     assert healthy(lab) and leftovers(lab) == []
 
 
@@ -188,10 +188,10 @@ async def test_tokens_and_cuts_on_one_pair_go_one_by_one(lab, plane):
     beneath = await plane.shape("4", THERE, duplicate=0.5)  # nothing can be measured there
     assert beneath["in_place"] and beneath["pairs"][0]["proof"] == "rule", beneath
     assert (await plane.undo("4"))["in_place"]
-    figures = await plane.undo("3")
-    assert figures["in_place"] and figures["exercised"], figures
-    figures = await plane.undo("2")
-    assert figures["in_place"] and figures["exercised"], figures
+    evidence = await plane.undo("3")
+    assert evidence["in_place"] and evidence["exercised"], evidence
+    evidence = await plane.undo("2")
+    assert evidence["in_place"] and evidence["exercised"], evidence
     seen = udp(lab, 50, quiet_s=0.6)
     assert 400 <= seen["least_ms"] < 430 and seen["came"] == 50, seen
     await undone(lab, plane, "delayed")
@@ -262,18 +262,18 @@ def test_whatever_is_killed_the_link_is_whole_again_and_nothing_is_left(any_lab,
         found = agent("open", run=any_lab.run_id, lease_s=2.0, links="receiver")
         assert agent("shape", token="1", pairs=[["n1", "n2"]], quality={"delay_ms": 100}, nodes=any_lab.places())["in_place"]
         assert udp(any_lab, 5, quiet_s=0.2)["least_ms"] >= 100
-        (wire,) = wire_of(found["pid"])
+        (forwarder,) = wire_of(found["pid"])
         if victim == "both":
             os.kill(found["watchdog"], signal.SIGSTOP)  # so that it cannot heal after the agent
             os.kill(found["pid"], signal.SIGKILL)
             os.kill(found["watchdog"], signal.SIGKILL)
         else:
-            os.kill({**found, "wire": wire}[victim], signal.SIGKILL)
+            os.kill({**found, "wire": forwarder}[victim], signal.SIGKILL)
         if victim == "wire":  # another one takes over, and what was interrupted does not count
             until(lambda: udp(any_lab, 5, quiet_s=0.2)["came"] == 5, 4)
             assert udp(any_lab, 5, quiet_s=0.2)["least_ms"] >= 100
-            figures = agent("undo", token="1")
-            assert not figures["exercised"] and "is gone" in figures["why"], figures
+            evidence = agent("undo", token="1")
+            assert not evidence["exercised"] and "is gone" in evidence["why"], evidence
         until(lambda: udp(any_lab, 5, quiet_s=0.1)["came"] == 5, 4)
         assert healthy(any_lab)
     until(lambda: leftovers(any_lab) == [], 3)
@@ -284,10 +284,10 @@ def test_when_all_three_are_killed_a_lease_ends_what_has_one_and_heal_removes_th
     with bare_agent(any_lab.argv("n1")) as agent:
         found = agent("open", run=any_lab.run_id, lease_s=1.0, links="receiver")
         assert agent("shape", token="1", pairs=[["n1", "n2"]], quality={"delay_ms": 100}, nodes=any_lab.places())["in_place"]
-        (wire,) = wire_of(found["pid"])
-        for pid in (found["watchdog"], wire):
+        (forwarder,) = wire_of(found["pid"])
+        for pid in (found["watchdog"], forwarder):
             os.kill(pid, signal.SIGSTOP)  # so that none heals after another
-        for pid in (found["pid"], found["watchdog"], wire):
+        for pid in (found["pid"], found["watchdog"], forwarder):
             os.kill(pid, signal.SIGKILL)
     if not isinstance(any_lab, Bare):
         until(lambda: udp(any_lab, 5, quiet_s=0.1)["came"] == 5, 4)

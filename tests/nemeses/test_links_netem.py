@@ -44,8 +44,8 @@ ADDRESSES = 'ip link set lo up && for a in 1 2; do ip -6 addr add fd77::$a/128 d
 
 def test_a_quality_in_words_of_tc():
     every = Quality(delay_ms=50, jitter_ms=10, loss=0.2, correlation=0.75, duplicate=0.1, corrupt=0.05, reorder=0.25, rate_kbit=1000)
-    said = "limit 10000 delay 50ms 10ms loss gemodel 5% 20% duplicate 10% corrupt 5% reorder 25% rate 1000kbit"
-    assert netem.words(every) == said  # the chain spends 5 of 25 steps in the loss state: 20 %
+    expected = "limit 10000 delay 50ms 10ms loss gemodel 5% 20% duplicate 10% corrupt 5% reorder 25% rate 1000kbit"
+    assert netem.words(every) == expected  # the chain spends 5 of 25 steps in the loss state: 20 %
     assert netem.words(Quality(loss=1.0, correlation=0.75)) == "limit 10000 loss 100%"
     assert netem.words(Quality(rate_kbit=64)) == "limit 10000 rate 64kbit"
 

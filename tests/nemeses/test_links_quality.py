@@ -17,54 +17,54 @@ def deliveries(quality, count=2000, apart_s=0.001, seed=1):
     found = []
     for number in range(count):
         sent = number * apart_s
-        found += [(due, number, due - sent, frame) for due, frame in line.take(FRAME + struct.pack(">I", number), sent)]
+        found += [(due, number, due - sent, frame) for due, frame in line.process(FRAME + struct.pack(">I", number), sent)]
     return line, [each[1:] for each in sorted(found, key=lambda each: each[0])]
 
 
 def test_a_perfect_link_changes_nothing():
-    line, came = deliveries(Quality())
-    assert [number for number, late, frame in came] == list(range(2000))
-    assert all(late == 0 and frame[:-4] == FRAME for _, late, frame in came)
+    line, delivered = deliveries(Quality())
+    assert [number for number, late, frame in delivered] == list(range(2000))
+    assert all(late == 0 and frame[:-4] == FRAME for _, late, frame in delivered)
     assert {name: count for name, count in line.counts.items() if count} == {"seen": 2000}
 
 
 def test_delay_with_jitter_stays_within_its_bounds_and_keeps_the_order():
-    line, came = deliveries(Quality(delay_ms=50, jitter_ms=10))
-    assert [number for number, *_ in came] == list(range(2000))
-    assert all(0.040 <= late <= 0.060 for _, late, _ in came)
-    assert 0.048 < sum(late for _, late, _ in came) / 2000 < 0.060  # because order is kept, a late frame delays the next
+    line, delivered = deliveries(Quality(delay_ms=50, jitter_ms=10))
+    assert [number for number, *_ in delivered] == list(range(2000))
+    assert all(0.040 <= late <= 0.060 for _, late, _ in delivered)
+    assert 0.048 < sum(late for _, late, _ in delivered) / 2000 < 0.060  # because order is kept, a late frame delays the next
     assert line.counts["delayed"] == 2000
 
 
 @pytest.mark.parametrize("correlation", [0.0, 0.75])
 def test_loss_has_its_mean_whatever_the_correlation_and_comes_in_bursts_with_it(correlation):
-    line, came = deliveries(Quality(loss=0.2, correlation=correlation), count=40_000)
-    lost = 40_000 - len(came)
+    line, delivered = deliveries(Quality(loss=0.2, correlation=correlation), count=40_000)
+    lost = 40_000 - len(delivered)
     assert line.counts["lost"] == lost
     assert abs(lost / 40_000 - 0.2) < 0.02  # five standard deviations of the correlated chain
-    there = {number for number, *_ in came}
-    bursts = sum(number not in there and number + 1 in there for number in range(39_999))
+    arrived = {number for number, *_ in delivered}
+    bursts = sum(number not in arrived and number + 1 in arrived for number in range(39_999))
     assert abs(lost / bursts - 1 / (0.8 * (1 - correlation))) < 0.35  # the mean length of a burst of a two-state chain
 
 
 def test_duplicates_are_the_same_frame_twice():
-    line, came = deliveries(Quality(duplicate=0.5))
+    line, delivered = deliveries(Quality(duplicate=0.5))
     assert abs(line.counts["duplicated"] - 1000) < 120
-    assert len(came) == 2000 + line.counts["duplicated"]
+    assert len(delivered) == 2000 + line.counts["duplicated"]
 
 
 def test_reordered_frames_overtake_and_the_others_wait():
-    line, came = deliveries(Quality(delay_ms=20, reorder=0.25))
-    late = {number: late for number, late, _ in came}
+    line, delivered = deliveries(Quality(delay_ms=20, reorder=0.25))
+    late = {number: late for number, late, _ in delivered}
     assert {round(each, 6) for each in late.values()} == {0.0, 0.02}
     assert abs(line.counts["reordered"] - 500) < 100
-    order = [number for number, *_ in came]
+    order = [number for number, *_ in delivered]
     assert order != sorted(order) and len(order) == 2000
 
 
 def test_corruption_changes_one_bit_behind_the_addresses():
-    line, came = deliveries(Quality(corrupt=1.0))
-    for number, _, frame in came:
+    line, delivered = deliveries(Quality(corrupt=1.0))
+    for number, _, frame in delivered:
         was = FRAME + struct.pack(">I", number)
         wrong = [a ^ b for a, b in zip(was, frame, strict=True)]
         assert sum(each.bit_count() for each in wrong) == 1 and not any(wrong[:14])
@@ -73,11 +73,11 @@ def test_corruption_changes_one_bit_behind_the_addresses():
 
 def test_a_rate_spaces_frames_by_their_length_and_drops_what_would_wait_too_long():
     size = len(FRAME) + 4
-    line, came = deliveries(Quality(rate_kbit=100), apart_s=0.0)
+    line, delivered = deliveries(Quality(rate_kbit=100), apart_s=0.0)
     gap = size * 8 / 100_000
-    assert [round(late / gap) for _, late, _ in came] == list(range(1, len(came) + 1))
-    assert abs(came[-1][1] - QUEUE_S) <= 2 * gap
-    assert line.counts["overflowed"] == 2000 - len(came)
+    assert [round(late / gap) for _, late, _ in delivered] == list(range(1, len(delivered) + 1))
+    assert abs(delivered[-1][1] - QUEUE_S) <= 2 * gap
+    assert line.counts["overflowed"] == 2000 - len(delivered)
 
 
 def test_several_tokens_on_one_link_add_up():
@@ -169,5 +169,5 @@ def test_frames_of_the_wire_have_right_checksums_and_carry_the_same_bytes(six, p
 def test_a_frame_that_needs_nothing_and_one_of_an_unknown_kind_stay_as_they_are():
     frame = Random(3).randbytes(60)
     assert frames.on_the_wire(frames.BARE + frame) == [frames.BARE + frame]
-    strange = struct.pack("=BBHHHH", 1, 3, 0, 1000, 34, 6) + frame
-    assert frames.on_the_wire(strange) == [strange]
+    unknown_kind = struct.pack("=BBHHHH", 1, 3, 0, 1000, 34, 6) + frame
+    assert frames.on_the_wire(unknown_kind) == [unknown_kind]

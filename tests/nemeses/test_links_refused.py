@@ -36,7 +36,7 @@ class Kernel:
     def __init__(self):
         self.now, self.seen = {}, 0
 
-    def put(self, worse):
+    def set_degraded(self, worse):
         if len(worse) > 1 and any(each.quality.duplicate for each in worse.values()):
             raise OSError("cannot mix")
         self.now = dict(worse)
@@ -44,30 +44,30 @@ class Kernel:
     def counts(self):
         return {pair: {"seen": self.seen} for pair in self.now}
 
-    def each_second(self):
+    def tick(self):
         pass
 
 
 class Second(Kernel):
     mechanism = "userspace"
 
-    def put(self, worse):
+    def set_degraded(self, worse):
         self.now = dict(worse)
 
 
 def test_what_netem_refuses_goes_the_second_way_with_all_others_until_no_link_is_worsened():
     netem, second = Kernel(), Second()
     both = NetemFirst(netem, second, "")
-    both.put({ONE: SLOW})
+    both.set_degraded({ONE: SLOW})
     netem.seen = 7
-    both.put({ONE: SLOW, TWO: DOUBLE})
+    both.set_degraded({ONE: SLOW, TWO: DOUBLE})
     assert (netem.now, second.now, both.mechanism) == ({}, {ONE: SLOW, TWO: DOUBLE}, "userspace")
     second.seen = 2
     assert both.counts() == {ONE: {"seen": 9}, TWO: {"seen": 2}}  # what netem had counted still counts
-    both.put({ONE: SLOW})
+    both.set_degraded({ONE: SLOW})
     assert (netem.now, second.now) == ({}, {ONE: SLOW})  # links do not switch mechanisms without need
-    both.put({})
-    both.put({TWO: DOUBLE})
+    both.set_degraded({})
+    both.set_degraded({TWO: DOUBLE})
     assert (netem.now, second.now, both.mechanism) == ({TWO: DOUBLE}, {}, "netem") and both.counts() == {TWO: {"seen": 7}}
 
 
@@ -75,15 +75,15 @@ def test_without_a_second_way_a_refusal_says_so_and_leaves_nothing():
     netem = Kernel()
     both = NetemFirst(netem, None, "packet sockets: Operation not permitted")
     with pytest.raises(OSError, match=r"refuses these links together \(cannot mix\), and there is no other way: packet sockets"):
-        both.put({ONE: SLOW, TWO: DOUBLE})
+        both.set_degraded({ONE: SLOW, TWO: DOUBLE})
     assert netem.now == {}
 
 
 def test_where_both_ways_refuse_both_reasons_are_told():
     netem, second = Kernel(), Second()
-    second.put = lambda worse: (_ for _ in ()).throw(OSError("no sockets")) if worse else None
+    second.set_degraded = lambda worse: (_ for _ in ()).throw(OSError("no sockets")) if worse else None
     with pytest.raises(OSError, match="cannot mix; no sockets"):
-        NetemFirst(netem, second, "").put({ONE: SLOW, TWO: DOUBLE})
+        NetemFirst(netem, second, "").set_degraded({ONE: SLOW, TWO: DOUBLE})
 
 
 REAL = {"netem-here": Lab, "netem-of-hosts": Hosts}
@@ -143,10 +143,10 @@ def test_a_ledger_forgets_a_port_that_refused(monkeypatch):
     monkeypatch.setattr(netem, "_show", lambda port: [{"handle": netem.root_of("run")}] if there else [])
     ledger = Ledger()
     made = netem.Netem("run", ledger)
-    made.put({ONE: SLOW})
+    made.set_degraded({ONE: SLOW})
     assert there and ("netem", "veth1") in ledger.changes
     with pytest.raises(OSError, match="cannot mix"):
-        made.put({ONE: SLOW, TWO: DOUBLE})
+        made.set_degraded({ONE: SLOW, TWO: DOUBLE})
     assert there == [] and ledger.changes == {}
-    made.put({ONE: SLOW})  # the queue is created again, not assumed to exist
+    made.set_degraded({ONE: SLOW})  # the queue is created again, not assumed to exist
     assert there and made.counts().keys() == {ONE}

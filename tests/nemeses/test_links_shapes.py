@@ -111,10 +111,10 @@ async def worse(plane, pairs, **quality):
     return found
 
 
-async def undone(lab, plane, meant):
-    figures = await plane.undo("1")
-    assert figures["in_place"] and figures["exercised"], figures
-    assert all(pair["packets"][meant] > 0 for pair in figures["pairs"]), figures
+async def undone(lab, plane, counter):
+    evidence = await plane.undo("1")
+    assert evidence["in_place"] and evidence["exercised"], evidence
+    assert all(pair["packets"][counter] > 0 for pair in evidence["pairs"]), evidence
     assert healthy(lab)
 
 
@@ -182,8 +182,8 @@ async def test_tokens_on_one_pair_add_up_and_go_one_by_one(lab, plane):
     assert (await plane.shape("3", BOTH, delay_ms=20))["in_place"]
     seen = udp(lab, 300)
     assert 80 <= seen["least_ms"] < 100 and 180 < seen["came"] < 250, seen
-    figures = await plane.undo("2")
-    assert figures["in_place"] and figures["exercised"], figures
+    evidence = await plane.undo("2")
+    assert evidence["in_place"] and evidence["exercised"], evidence
     assert (await plane.undo("3"))["in_place"]
     seen = udp(lab, 50)
     assert 40 <= seen["least_ms"] < 60 and seen["came"] == 50, seen
@@ -195,8 +195,8 @@ async def test_a_cut_over_a_delay_lets_nothing_through_and_leaves_the_delay_when
     cut = await plane.cut("2", THERE)
     assert cut["in_place"], cut
     assert udp(lab, 20)["came"] == 0
-    figures = await plane.undo("2")
-    assert figures["in_place"] and figures["exercised"], figures
+    evidence = await plane.undo("2")
+    assert evidence["in_place"] and evidence["exercised"], evidence
     assert 200 <= udp(lab, 10)["least_ms"] < 230
     over = await plane.cut("2", BOTH)
     other = await plane.shape("3", THERE, loss=0.5)  # beneath a cut nothing can be probed
@@ -215,8 +215,8 @@ async def test_a_node_that_is_started_again_is_still_behind_its_bad_link(lab, pl
 
 
 async def test_what_cannot_be_is_said(lab, plane):
-    nonsense = await plane.shape("1", THERE, loss=1.5)
-    assert not nonsense["in_place"] and "between 0 and 1" in nonsense["why"]
+    invalid = await plane.shape("1", THERE, loss=1.5)
+    assert not invalid["in_place"] and "between 0 and 1" in invalid["why"]
     assert await plane.traces() == []
 
 
@@ -231,25 +231,25 @@ def test_whatever_is_killed_the_link_is_whole_again_and_nothing_is_left(lab, vic
         opened = agent("open", run=lab.run_id, lease_s=2.0)
         made = agent("shape", token="1", pairs=[["n1", "n2"]], quality={"delay_ms": 100}, nodes=lab.places())
         assert made["in_place"] and udp(lab, 5, quiet_s=0.2)["least_ms"] >= 100
-        wires = carriers(opened["pid"])
-        assert len(wires) == made["mechanism"].startswith("userspace"), made
-        if not wires and victim in ("wire", "both"):
+        forwarders = carriers(opened["pid"])
+        assert len(forwarders) == made["mechanism"].startswith("userspace"), made
+        if not forwarders and victim in ("wire", "both"):
             pytest.skip("netem needs no process, and stays when agent and watchdog are gone: the next test")
         if victim == "both":
             os.kill(opened["watchdog"], signal.SIGSTOP)  # so that it cannot heal after the agent
             os.kill(opened["pid"], signal.SIGKILL)
             os.kill(opened["watchdog"], signal.SIGKILL)
         else:
-            os.kill(wires[0] if victim == "wire" else opened[victim], signal.SIGKILL)
+            os.kill(forwarders[0] if victim == "wire" else opened[victim], signal.SIGKILL)
         if victim == "wire":  # another one takes over, and what was interrupted does not count
             until(lambda: udp(lab, 5, quiet_s=0.2)["came"] == 5, 4)
             assert udp(lab, 5, quiet_s=0.2)["least_ms"] >= 100
-            figures = agent("undo", token="1")
-            assert figures["in_place"] and not figures["exercised"] and "is gone" in figures["why"], figures
+            evidence = agent("undo", token="1")
+            assert evidence["in_place"] and not evidence["exercised"] and "is gone" in evidence["why"], evidence
         until(lambda: udp(lab, 5, quiet_s=0.1)["came"] == 5, 4)
         assert healthy(lab)
     until(lambda: leftovers(lab) == [], 3)
-    until(lambda: victim == "wire" or not any(os.path.exists(f"/proc/{wire}") for wire in wires), 3)
+    until(lambda: victim == "wire" or not any(os.path.exists(f"/proc/{wire}") for wire in forwarders), 3)
 
 
 def test_when_all_are_killed_a_lease_ends_what_has_one_and_heal_removes_the_rest(lab):

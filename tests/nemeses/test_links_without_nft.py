@@ -76,16 +76,16 @@ def test_a_node_whose_namespace_is_gone_keeps_no_other_link_cut(lab, harness):
 
 
 def test_a_cut_ends_where_the_kernel_has_no_ipv6(lab, monkeypatch):
-    ask, before = Rules._ask, rules(lab, "n2")
+    ask, before = Rules._request, rules(lab, "n2")
 
     def only_v4(self, kind, flags, family, *rest):
         if family == socket.AF_INET6:
             raise OSError(errno.EAFNOSUPPORT, os.strerror(errno.EAFNOSUPPORT))
         ask(self, kind, flags, family, *rest)
 
-    monkeypatch.setattr(Rules, "_ask", only_v4)
+    monkeypatch.setattr(Rules, "_request", only_v4)
     cuts = BlackholeRules()
-    cuts.put([(f"{NET}1", f"{NET}2")], {f"{NET}2": lab.netns("n2")})
+    cuts.set_blocked([(f"{NET}1", f"{NET}2")], {f"{NET}2": lab.netns("n2")})
     assert lab.hears("n2") == ALL - {"1", "2", "2v6"}
     cuts.remove()
     assert lab.hears("n2") == ALL - {"2", "2v6"} and rules(lab, "n2") == before

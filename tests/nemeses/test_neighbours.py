@@ -13,10 +13,10 @@ NODES = ["n1", "n2", "n3", "n4", "n5", "n6"]
 
 
 def view(seed=1, **more):
-    async def nobody():
+    async def no_primaries():
         return ()
 
-    return View(NODES, dict.fromkeys(NODES, "db"), nobody, Random(seed), 1.0)._replace(**more)
+    return View(NODES, dict.fromkeys(NODES, "db"), no_primaries, Random(seed), 1.0)._replace(**more)
 
 
 PODS = {"together": [["n1", "n4"], ["n2", "n5"], ["n3", "n6"]]}  # each with its sidecar
@@ -24,8 +24,8 @@ PODS = {"together": [["n1", "n4"], ["n2", "n5"], ["n3", "n6"]]}  # each with its
 
 @pytest.mark.parametrize("seed", range(5))
 async def test_a_minority_of_nodes_with_sidecars_is_no_majority(seed):
-    struck = await resolve("minority", view(seed, **PODS))
-    assert len(struck) == 2 and struck in [["n1", "n4"], ["n2", "n5"], ["n3", "n6"]]
+    selected = await resolve("minority", view(seed, **PODS))
+    assert len(selected) == 2 and selected in [["n1", "n4"], ["n2", "n5"], ["n3", "n6"]]
     assert len(await resolve("majority", view(seed, **PODS))) == 4
     assert len(await resolve("one of others of n1", view(seed, **PODS))) in (1, 2)
     assert await resolve("all", view(seed, **PODS)) == NODES and await resolve("n4", view(seed, **PODS)) == ["n4"]

@@ -50,11 +50,11 @@ def test_a_node_that_two_harnesses_pause_stands_until_both_have_ended(lab, two):
     pid = lab.services["n1"].pid
     for each in two:
         pause(each, lab)
-    figures = two[0].ask("undo", token="1")
-    assert figures["in_place"] and figures["exercised"] and f"run {two[1].run}) pauses it too" in figures["nodes"]["n1"]["note"]
+    evidence = two[0].ask("undo", token="1")
+    assert evidence["in_place"] and evidence["exercised"] and f"run {two[1].run}) pauses it too" in evidence["nodes"]["n1"]["note"]
     assert state(pid) == "T" and two[0].ask("traces") == {"traces": []}
-    figures = two[1].ask("undo", token="1")
-    assert figures["in_place"] and figures["exercised"] and "why" not in figures and "note" not in figures["nodes"]["n1"], figures
+    evidence = two[1].ask("undo", token="1")
+    assert evidence["in_place"] and evidence["exercised"] and "why" not in evidence and "note" not in evidence["nodes"]["n1"], evidence
     assert state(pid) != "T"
 
 
@@ -90,8 +90,8 @@ def test_clocks_that_two_harnesses_change_show_the_sum(lab, two, first_ends_firs
     time.sleep(0.3)  # both agents sweep meanwhile, and neither may remove the other's offset
     assert seen(lab) == -95.0
     ending = two if first_ends_first else two[::-1]
-    figures = ending[0].ask("undo", token="1")
-    assert figures["in_place"] and "changes its clock" in figures["nodes"]["n1"]["note"], figures
+    evidence = ending[0].ask("undo", token="1")
+    assert evidence["in_place"] and "changes its clock" in evidence["nodes"]["n1"]["note"], evidence
     assert seen(lab) == (-100.0 if first_ends_first else 5.0)
     assert ending[1].ask("undo", token="1")["in_place"] and seen(lab) == 0.0
 
@@ -104,17 +104,17 @@ def test_turns_of_two_harnesses_are_those_of_the_stricter_and_a_pause_stays_one(
     process, throttles, ledgers = identify(pid), [], [Ledger(), Ledger(), Ledger()]
     try:
         for number, ledger in enumerate(ledgers):
-            ledger.learn({"note": "run", "details": [f"r{number}", 8.0, str(tmp_path / "record")]})
+            ledger.apply_record({"note": "run", "details": [f"r{number}", 8.0, str(tmp_path / "record")]})
         for ledger, share in zip(ledgers, (0.5, 0.1), strict=False):
             throttles.append(Throttle(ledger))
-            throttles[-1].hold(process, share)
-        throttles[0].look()
-        assert [bool(each._told) for each in throttles] == [False, True]
-        looks = threading.Thread(target=lambda: [throttles[1].look() for _ in range(20) if not time.sleep(0.05)])
-        looks.start()
+            throttles[-1].limit(process, share)
+        throttles[0].refresh()
+        assert [bool(each._last_sent) for each in throttles] == [False, True]
+        refresher = threading.Thread(target=lambda: [throttles[1].refresh() for _ in range(20) if not time.sleep(0.05)])
+        refresher.start()
         pauses = Pauses(ledgers[2])  # a third one pauses it
         assert pauses.pause("1", {"n1": {"pids": [pid], "netns": ""}})["in_place"]
-        looks.join()
+        refresher.join()
         assert {state(pid) for _ in range(40) if not time.sleep(0.005)} == {"T"}
         throttles[1].release(process)
         throttles[0].release(process)

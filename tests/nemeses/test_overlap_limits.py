@@ -129,20 +129,20 @@ def test_children_that_were_born_under_a_limit_get_their_parents_own(lab, two):
     parent = subprocess.Popen([*inside, sys.executable, "-c", BREEDS], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
     children = []
 
-    def breed():
+    def spawn_child():
         parent.stdin.write("breed\n")
         children.append(int(parent.stdout.readline()))
 
     try:
-        breed()
+        spawn_child()
         before = soft(children[0])
         assert all(each.limit(fds=9)["in_place"] for each in two)
-        breed()
+        spawn_child()
         until(lambda: soft(children[1]) < before or two[0].ask("traces") is None, 3)
-        breed()
+        spawn_child()
         two[0].undo()
         assert soft(parent.pid) < before
-        breed()
+        spawn_child()
         two[1].undo()
         assert {soft(pid) for pid in [parent.pid, *children]} == {before}
     finally:
@@ -154,7 +154,7 @@ def test_children_that_were_born_under_a_limit_get_their_parents_own(lab, two):
 @needs_lab
 def test_processes_that_end_while_they_are_limited_or_healed_are_healed(lab, two):
     busy = "while :; do for i in 1 2 3 4 5 6; do /bin/true; done; done"
-    breeder = subprocess.Popen(["nsenter", "--net=" + lab.netns("n1"), "sh", "-c", busy])
+    spawner = subprocess.Popen(["nsenter", "--net=" + lab.netns("n1"), "sh", "-c", busy])
     try:
         for _ in range(6):
             found = [each.limit(fds=9) for each in two]
@@ -163,8 +163,8 @@ def test_processes_that_end_while_they_are_limited_or_healed_are_healed(lab, two
                 each.undo()
                 assert each.ask("traces") == {"traces": []}
     finally:
-        breeder.kill()
-        breeder.wait()
+        spawner.kill()
+        spawner.wait()
 
 
 @needs_lab
@@ -207,12 +207,12 @@ def test_the_claims_of_a_dead_run_are_ended_and_not_those_of_who_ends_them(tmp_p
     try:
         claims = [Claims() for _ in range(3)]
         for run, each in zip(("", "dead", "living"), claims, strict=True):
-            each.begin(run, 8.0 if run == "living" else -99.0, place)
-            each.take("fds", {where: 5 + len(run)})
+            each.configure(run, 8.0 if run == "living" else -99.0, place)
+            each.acquire("fds", {where: 5 + len(run)})
         assert soft(process.pid) == 5
         claims[2].renew()
-        assert soft(process.pid) == 11 and claims[2].others("fds", where) == []
-        assert claims[2].drop("fds", [where])[where].value == soft(process.pid) > 11
+        assert soft(process.pid) == 11 and claims[2].other_claimants("fds", where) == []
+        assert claims[2].release("fds", [where])[where].value == soft(process.pid) > 11
         assert not os.path.exists(place)
     finally:
         process.kill()
@@ -224,10 +224,10 @@ def test_who_may_have_less_meanwhile_than_he_had_gets_what_he_may_have(tmp_path)
     place, process, claims = str(tmp_path / "record"), subprocess.Popen(["sleep", "60"]), Claims()
     where = f"{process.pid}:{identify(process.pid).started}"
     try:
-        claims.begin("one", 8.0, place)
-        claims.take("fds", {where: 9})
+        claims.configure("one", 8.0, place)
+        claims.acquire("fds", {where: 9})
         resource.prlimit(process.pid, resource.RLIMIT_NOFILE, (9, 100))
-        assert not claims.drop("fds", [where])[where].why and soft(process.pid) == 100
+        assert not claims.release("fds", [where])[where].why and soft(process.pid) == 100
     finally:
         process.kill()
         process.wait()

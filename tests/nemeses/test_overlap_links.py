@@ -50,12 +50,12 @@ def test_a_cut_holds_while_another_harness_delays_the_link(lab, two, cut_first):
         found = do(cutting, "cut")
         assert found["in_place"], found
     assert lab.hears("n2", 0.6) == {"3", "3v6"} and lab.hears("n1", 0.3) == {"3", "3v6"}
-    figures = cutting.ask("undo", token="1")
-    assert figures["in_place"] and figures["exercised"], figures
+    evidence = cutting.ask("undo", token="1")
+    assert evidence["in_place"] and evidence["exercised"], evidence
     time.sleep(0.3)
     assert lab.hears("n2", 0.5) == ALL - {"2", "2v6"}
-    figures = delaying.ask("undo", token="1")
-    assert figures["in_place"] and figures["exercised"], figures
+    evidence = delaying.ask("undo", token="1")
+    assert evidence["in_place"] and evidence["exercised"], evidence
 
 
 @needs_lab
@@ -78,12 +78,12 @@ def test_two_cuts_of_one_pair_are_both_met_and_end_one_by_one(lab, two):
         found = do(each, "cut")
         assert found["in_place"], found
     lab.hears("n1", 0.3)
-    figures = two[0].ask("undo", token="1")
-    assert figures["in_place"] and figures["exercised"], figures
-    assert all(f"run {two[1].run}) still cuts it" in pair["note"] for pair in figures["pairs"])
+    evidence = two[0].ask("undo", token="1")
+    assert evidence["in_place"] and evidence["exercised"], evidence
+    assert all(f"run {two[1].run}) still cuts it" in pair["note"] for pair in evidence["pairs"])
     assert lab.hears("n2") == {"3", "3v6"}
-    figures = two[1].ask("undo", token="1")
-    assert figures["in_place"] and figures["exercised"] and all(pair["dropped"] > 5 and "note" not in pair for pair in figures["pairs"])
+    evidence = two[1].ask("undo", token="1")
+    assert evidence["in_place"] and evidence["exercised"] and all(pair["dropped"] > 5 and "note" not in pair for pair in evidence["pairs"])
     assert lab.hears("n2") == ALL - {"2", "2v6"}
 
 
@@ -94,8 +94,8 @@ def test_a_link_is_worsened_by_one_harness_and_the_other_says_why_not(lab, two):
         delay(two[1])
     assert delay(two[0], "2")["in_place"]  # one harness's own faults may overlap
     assert two[0].ask("undo", token="2")["in_place"]
-    figures = two[0].ask("undo", token="1")
-    assert figures["in_place"] and figures["exercised"]
+    evidence = two[0].ask("undo", token="1")
+    assert evidence["in_place"] and evidence["exercised"]
     assert delay(two[1])["in_place"] and two[1].ask("undo", token="1")["in_place"]
 
 
@@ -105,8 +105,8 @@ def test_resets_and_flaps_know_what_another_harness_cuts(lab, two):
     assert f"fails: another harness (run {two[0].run}) cuts them off" in do(two[1], "reset")["why"]
     assert do(two[1], "flap", "2", down_s=0.1, up_s=0.1)["in_place"]
     time.sleep(0.6)
-    figures = two[1].ask("undo", token="2")
-    assert figures["in_place"] and figures["exercised"] and "why" not in figures, figures
+    evidence = two[1].ask("undo", token="2")
+    assert evidence["in_place"] and evidence["exercised"] and "why" not in evidence, evidence
     assert two[0].ask("undo", token="1")["in_place"] and lab.hears("n2") == ALL - {"2", "2v6"}
 
 
@@ -119,8 +119,8 @@ def test_without_nft_a_cut_of_two_harnesses_holds_until_both_have_ended_it(lab, 
             found = do(each, "cut")
             assert found["in_place"] and found["mechanism"] == "blackhole policy rules at the receiver", found
         time.sleep(0.3)
-        figures = two[0].ask("undo", token="1")
-        assert figures["in_place"] and figures["exercised"], figures
+        evidence = two[0].ask("undo", token="1")
+        assert evidence["in_place"] and evidence["exercised"], evidence
         assert lab.hears("n2") == lab.hears("n1") == {"3", "3v6"}
         assert do(two[0], "cut")["in_place"]
         os.kill(two[0].pids["pid"], 9)  # its watchdog removes all that it had done

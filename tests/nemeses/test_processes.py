@@ -148,14 +148,14 @@ async def test_who_ends_under_a_limit_is_no_finding_and_is_started_again(lab, pl
 
 @needs_lab
 async def test_the_heal_of_everything_pays_what_is_owed(lab, plane):
-    paid = []
+    undo_calls = []
 
     async def undo():
-        paid.append(time.monotonic())
+        undo_calls.append(time.monotonic())
         return {"exercised": True, "in_place": True}
 
     plane.owe("7", undo)
     evidence = await plane.heal()
-    assert evidence["healed"] and evidence["tokens"]["7"]["exercised"] and len(paid) == 1
+    assert evidence["healed"] and evidence["tokens"]["7"]["exercised"] and len(undo_calls) == 1
     await plane.heal()
-    assert len(paid) == 1
+    assert len(undo_calls) == 1

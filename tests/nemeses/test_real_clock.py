@@ -35,7 +35,7 @@ def ledger(tmp_path):
 
     def make(run="r1"):
         made = Ledger()
-        made.learn({"note": "run", "details": [run, 8.0, str(tmp_path / "record")]})
+        made.apply_record({"note": "run", "details": [run, 8.0, str(tmp_path / "record")]})
         return made
 
     yield make
@@ -43,14 +43,14 @@ def ledger(tmp_path):
 
 
 def test_bumps_add_up_and_each_takes_its_own_away(clock, ledger):
-    held = RealClock(ledger())
-    first = held.bump("1", {"n1": {"offset_ns": 5 * SECOND}})
+    real_clock = RealClock(ledger())
+    first = real_clock.bump("1", {"n1": {"offset_ns": 5 * SECOND}})
     assert first["in_place"] and first["nodes"]["n1"]["offset_ns"] == 5 * SECOND and clock["apart"] == 1005 * SECOND
-    assert held.bump("2", {"n1": {"offset_ns": -2 * SECOND}})["in_place"] and clock["apart"] == 1003 * SECOND
-    assert held.traces()
-    assert held.undo("1")["exercised"] and clock["apart"] == 998 * SECOND
-    assert held.undo("2")["in_place"] and clock["apart"] == 1000 * SECOND
-    assert held.traces() == [] and held.undo("2") == {"exercised": False, "in_place": True, "nodes": {}}
+    assert real_clock.bump("2", {"n1": {"offset_ns": -2 * SECOND}})["in_place"] and clock["apart"] == 1003 * SECOND
+    assert real_clock.describe_active()
+    assert real_clock.undo("1")["exercised"] and clock["apart"] == 998 * SECOND
+    assert real_clock.undo("2")["in_place"] and clock["apart"] == 1000 * SECOND
+    assert real_clock.describe_active() == [] and real_clock.undo("2") == {"exercised": False, "in_place": True, "nodes": {}}
 
 
 @pytest.mark.parametrize("first_ends_first", [True, False])
@@ -60,17 +60,17 @@ def test_of_several_harnesses_the_last_one_restores_true_time(clock, ledger, fir
     second = other.bump("1", {"n1": {"offset_ns": 3 * SECOND}})
     assert second["in_place"] and clock["apart"] == 1008 * SECOND and "run one" in second["nodes"]["n1"]["note"]
     ending = [(one, 3), (other, 0)] if first_ends_first else [(other, 5), (one, 0)]
-    for held, left in ending:
-        figures = held.undo("1")
-        assert figures["exercised"] and figures["in_place"] and clock["apart"] == (1000 + left) * SECOND, figures
+    for real_clock, left in ending:
+        evidence = real_clock.undo("1")
+        assert evidence["exercised"] and evidence["in_place"] and clock["apart"] == (1000 + left) * SECOND, evidence
 
 
 def test_a_clock_that_somebody_else_sets_back_is_not_exercised(clock, ledger):
-    held = RealClock(ledger())
-    held.bump("1", {"n1": {"offset_ns": 5 * SECOND}})
+    real_clock = RealClock(ledger())
+    real_clock.bump("1", {"n1": {"offset_ns": 5 * SECOND}})
     clock["apart"] = 1000 * SECOND  # NTP was faster
-    figures = held.undo("1")
-    assert not figures["exercised"] and figures["in_place"] and clock["apart"] == 1000 * SECOND
+    evidence = real_clock.undo("1")
+    assert not evidence["exercised"] and evidence["in_place"] and clock["apart"] == 1000 * SECOND
 
 
 def test_the_watchdog_sets_true_time_from_what_was_noted(clock, ledger):
@@ -79,10 +79,10 @@ def test_the_watchdog_sets_true_time_from_what_was_noted(clock, ledger):
 
 
 def test_only_a_bump_of_one_host_is_made(clock, ledger):
-    held = RealClock(ledger())
-    for asked in ({"n1": {"rate": 1.5}}, {"n1": {"strobe_ns": 5}}, {"n1": {"offset_ns": 1}, "n2": {"offset_ns": 2}}):
-        assert "only be bumped" in held.bump("1", asked)["why"]
-    assert clock["set"] == 0 and held.tokens == []
+    real_clock = RealClock(ledger())
+    for requests in ({"n1": {"rate": 1.5}}, {"n1": {"strobe_ns": 5}}, {"n1": {"offset_ns": 1}, "n2": {"offset_ns": 2}}):
+        assert "only be bumped" in real_clock.bump("1", requests)["why"]
+    assert clock["set"] == 0 and real_clock.fault_ids == []
 
 
 def test_containers_are_told_by_their_marks_and_by_their_namespace(tmp_path):
@@ -101,16 +101,16 @@ def test_the_two_clocks_are_read_at_one_moment():
 
 
 async def test_the_fault_asks_for_the_real_clock_only_when_told():
-    asked = []
+    requests = []
 
     class Plane:
         async def skew(self, token, clocks):
-            asked.append(clocks)
+            requests.append(clocks)
             return {"in_place": True, "nodes": {"n1": {"pids": [], "in_place": True}}}
 
     params = {**Clock.params, "offset": 2.0}
     await Clock().inject(Plane(), "1", ["n1"], {**params, "real": True}, None)
-    assert asked == [{"n1": ClockChange(offset_ns=2 * SECOND, real=True)}]
+    assert requests == [{"n1": ClockChange(offset_ns=2 * SECOND, real=True)}]
     outcome = await Clock().inject(Plane(), "1", ["n1"], {**params, "real": True, "shape": "drift"}, None)
-    assert outcome.result == "failed" and "only be bumped" in outcome.why and len(asked) == 1
+    assert outcome.result == "failed" and "only be bumped" in outcome.why and len(requests) == 1
     assert not ClockChange().real and Mechanism("clock:real").works

@@ -163,8 +163,8 @@ def test_lines_strike_and_heal_on_threads_of_their_own_and_each_heal_names_its_i
     ]
     threads = [f"nemesis:{n}" for n in range(4)]
     ops = simulate(schedule_generator(lines, frozenset({"restart"}), 10 * S, 18 * S), complete(S // 10), clients=1, nemeses=threads)
-    shown = [(op.time / S - 10, op.process, op.f, op.value.get("of")) for op in ops if op.type == INVOKE]
-    assert shown == [
+    invocations = [(op.time / S - 10, op.process, op.f, op.value.get("of")) for op in ops if op.type == INVOKE]
+    assert invocations == [
         (1.0, "nemesis:0", "partition", None),
         (2.0, "nemesis:1", "kill", None),
         (2.5, "nemesis:2", "restart", None),
@@ -208,19 +208,19 @@ async def test_specs_mean_what_they_say():
 
 
 def test_what_cannot_be_made_here_is_said(tmp_path):
-    made = driver(tmp_path, nemesis=["partition", "clock"])
+    schedule = driver(tmp_path, nemesis=["partition", "clock"])
     mechanisms = {
         "links": Mechanism("links", "nft"),
         "clock": Mechanism("clock", works=False, why="ptrace is forbidden", mend="add SYS_PTRACE"),
     }
-    assert made.possible(mechanisms) == {
+    assert schedule.possible(mechanisms) == {
         "partition": {"possible": True, "why": "", "mechanism": "nft"},
         "clock": {"possible": False, "why": "ptrace is forbidden; add SYS_PTRACE"},
     }
 
 
 def test_what_happened_is_a_schedule_that_replays(tmp_path):
-    made = driver(tmp_path, nemesis=["partition", "clock"])
+    schedule = driver(tmp_path, nemesis=["partition", "clock"])
     clock = {"line": 1, "target": "one", "params": {"shape": "bump", "offset": -1.25, "rate": 1.5, "amplitude": 1.0, "period": 0.4}}
     ops = [
         Op(0, 6 * S, "nemesis:0", INVOKE, "partition", {"line": 0, "target": "primary", "params": {}}),
@@ -235,7 +235,7 @@ def test_what_happened_is_a_schedule_that_replays(tmp_path):
         Op(9, 20 * S, "nemesis", INVOKE, "heal", {"of": "all"}),
         Op(10, 20 * S, "nemesis", OK, "heal", {"of": "all"}),
     ]
-    text = made.recorded(ops, 5 * S)
+    text = schedule.recorded(ops, 5 * S)
     assert tomllib.loads(text)["line"] == [
         {"at": "1s", "fault": "partition", "target": ["n2"], "shape": "custom", "pairs": [["n2", "n1"]], "for": "2250ms"},
         {"at": "2s", "fault": "clock", "target": ["n3"], "offset": "-1250ms", "for": "13s"},
@@ -249,18 +249,18 @@ def test_what_happened_is_a_schedule_that_replays(tmp_path):
 
 
 def test_what_happened_to_links_keeps_its_own_parameters_and_what_the_fault_itself_drew(tmp_path):
-    made = driver(tmp_path, nemesis=["delay", "loss"])
-    asked = {"line": 0, "target": "one", "params": {"delay": 0.2, "jitter": 0.01, "direction": "both", "pairs": []}}
-    drew = {"line": 1, "target": "one", "params": {"chance": 0.3}}
+    schedule = driver(tmp_path, nemesis=["delay", "loss"])
+    request = {"line": 0, "target": "one", "params": {"delay": 0.2, "jitter": 0.01, "direction": "both", "pairs": []}}
+    sampled = {"line": 1, "target": "one", "params": {"chance": 0.3}}
     ops = [
-        Op(0, 6 * S, "nemesis:0", INVOKE, "delay", asked),
-        Op(1, 6 * S + 50, "nemesis:0", OK, "delay", {**asked, "nodes": ["n2"], "pairs": [["n2", "n1"]]}),
-        Op(2, 7 * S, "nemesis:1", INVOKE, "loss", drew),
-        Op(3, 7 * S + 5, "nemesis:1", OK, "loss", {**drew, "nodes": ["n3"], "evidence": {"replay": {"correlation": 0.5}}}),
+        Op(0, 6 * S, "nemesis:0", INVOKE, "delay", request),
+        Op(1, 6 * S + 50, "nemesis:0", OK, "delay", {**request, "nodes": ["n2"], "pairs": [["n2", "n1"]]}),
+        Op(2, 7 * S, "nemesis:1", INVOKE, "loss", sampled),
+        Op(3, 7 * S + 5, "nemesis:1", OK, "loss", {**sampled, "nodes": ["n3"], "evidence": {"replay": {"correlation": 0.5}}}),
         Op(4, 8 * S, "nemesis:0", INVOKE, "heal", {"of": 0}),
         Op(5, 9 * S, "nemesis:0", OK, "heal", {"of": 0}),  # a heal that takes a second: the fault had ended before
     ]
-    text = made.recorded(ops, 5 * S)
+    text = schedule.recorded(ops, 5 * S)
     assert tomllib.loads(text)["line"] == [
         {"at": "1s", "fault": "delay", "target": ["n2"], "delay": "200ms", "pairs": [["n2", "n1"]], "for": "2s"},
         {"at": "2s", "fault": "loss", "target": ["n3"], "chance": 0.3, "correlation": 0.5},
@@ -269,7 +269,7 @@ def test_what_happened_to_links_keeps_its_own_parameters_and_what_the_fault_itse
 
 
 def test_faults_are_recorded_as_they_began_and_one_of_unknown_outcome_with_whom_it_was_to_strike(tmp_path):
-    made = driver(tmp_path, nemesis=["restart", "pause"])
+    schedule = driver(tmp_path, nemesis=["restart", "pause"])
     slow, quick = {"line": 0, "target": "one", "params": {}}, {"line": 1, "target": "minority", "params": {}}
     ops = [
         Op(0, 6 * S, "nemesis:0", INVOKE, "restart", slow),
@@ -277,7 +277,7 @@ def test_faults_are_recorded_as_they_began_and_one_of_unknown_outcome_with_whom_
         Op(2, 7 * S + 5, "nemesis:1", INFO, "pause", quick, "the cluster was lost"),
         Op(3, 8 * S, "nemesis:0", OK, "restart", {**slow, "nodes": ["n2"]}),
     ]
-    assert [(line["at"], line["fault"], line["target"]) for line in tomllib.loads(made.recorded(ops, 5 * S))["line"]] == [
+    assert [(line["at"], line["fault"], line["target"]) for line in tomllib.loads(schedule.recorded(ops, 5 * S))["line"]] == [
         ("1s", "restart", ["n2"]),
         ("2s", "pause", "minority"),
     ]

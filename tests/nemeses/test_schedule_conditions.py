@@ -56,9 +56,9 @@ def test_a_line_strikes_each_time_that_what_it_waits_for_happens(tmp_path):
         for = "2s"
         """,
     )
-    told = [(t, "primary-changed", None) for t in (3.0, 6.0, 7.0, 12.0, 29.8, 40.0)]
+    facts_in_time = [(t, "primary-changed", None) for t in (3.0, 6.0, 7.0, 12.0, 29.8, 40.0)]
     # 3 s: before its window; 7 s: its fault lasts still, so that moment is missed; 29.8 s: `after` leads out of the window.
-    assert struck(made, facts=told) == [(6.5, "kill", 1), (8.5, "heal", 1), (12.5, "kill", 1), (14.5, "heal", 1)]
+    assert struck(made, facts=facts_in_time) == [(6.5, "kill", 1), (8.5, "heal", 1), (12.5, "kill", 1), (14.5, "heal", 1)]
 
 
 def test_times_bounds_how_often(tmp_path):
@@ -223,7 +223,7 @@ def drawn(made):
 
 
 def test_ranges_are_drawn_from_the_seed_anew_each_turn(tmp_path):
-    ones, rates, shapes, lasts = set(), [], set(), []
+    selectors, rates, shapes, lasts = set(), [], set(), []
     for seed in range(30):
         made = driver(tmp_path, RANGES, seed=seed)
         assert drawn(made) == drawn(driver(tmp_path, RANGES, seed=seed))
@@ -233,12 +233,12 @@ def test_ranges_are_drawn_from_the_seed_anew_each_turn(tmp_path):
         (end,) = [each for each in found if each[2] == {"of": found_index(made)}] or [None]
         lasts.append((end[0] - cut[0]) / S)
         shapes.add(cut[2]["params"]["shape"])
-        ones.add(cut[2]["target"])
+        selectors.add(cut[2]["target"])
         clocks = [each for each in found if each[1] == "clock"]
         gaps = [(b[0] - a[0]) / S for a, b in pairwise(clocks)]
         assert gaps and all(2 <= gap <= 4 for gap in gaps) and len(set(gaps)) > 1
         rates += [each[2]["params"]["rate"] for each in clocks]
-    assert ones == {"one", "minority"} and shapes == {"split", "alone"}
+    assert selectors == {"one", "minority"} and shapes == {"split", "alone"}
     assert all(1 <= each <= 4 for each in lasts) and len(set(lasts)) > 20
     assert all(0.5 <= rate <= 2 for rate in rates) and len(set(rates)) > 100
 

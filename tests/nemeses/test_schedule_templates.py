@@ -27,10 +27,10 @@ def played(made, facts=(), load=()):
     def ends(op):
         return Op(-1, op.time + S // 10, op.process, OK, op.f, op.value)
 
-    told = [(round(at * S), f, value) for at, f, value in (*facts, (61, "over", None))]
+    timed_facts = [(round(at * S), f, value) for at, f, value in (*facts, (61, "over", None))]
     if load:
         generator = any_of(clients(limit(load[0], delay(load[1], cycle({"f": "write", "value": 1})))), generator)
-    ops = simulate(generator, ends, clients=2, nemeses=made.threads(), facts=told)
+    ops = simulate(generator, ends, clients=2, nemeses=made.threads(), facts=timed_facts)
     return [
         (round(op.time / S, 1), int(op.process.partition(":")[2]) + 1, op.f)
         for op in ops
@@ -54,9 +54,9 @@ def test_each_strikes_in_a_minute_and_ends_what_it_begins(name):
     for seed in range(10):
         made = driver(name, seed=seed)
         instant = {kind for kind, fault in made.faults.items() if getattr(fault, "instant", False)}
-        struck = played(made, changes, load=(900, 0.05))
-        assert [each for each in struck if each[2] != "heal"], name
-        shown = [each for each in struck if each[2] not in instant]
+        invocations = played(made, changes, load=(900, 0.05))
+        assert [each for each in invocations if each[2] != "heal"], name
+        shown = [each for each in invocations if each[2] not in instant]
         open_lines = set()
         for _, line, f in shown:
             assert (f == "heal") == (line in open_lines)
@@ -87,7 +87,7 @@ def test_zombie_leader_goes_on_when_another_has_acknowledged_writes():
 
 def test_a_link_flaps_with_a_period_of_the_systems_own():
     made = driver("flapping-link", failover_s=2.0)
-    periods = [made.lines[0].turn(turn).params["period"] for turn in range(50)]
+    periods = [made.lines[0].injection(turn).params["period"] for turn in range(50)]
     assert all(0.4 <= period <= 2.0 for period in periods) and len(set(periods)) > 40
 
 

@@ -35,16 +35,16 @@ class Plane:
     async def cut(self, token, pairs):
         self.calls.append(("cut", token, pairs))
         self._check()
-        shown = [{"src": a, "dst": b, "in_place": not self.leaks} for a, b in pairs]
-        return {"mechanism": "m", "in_place": not self.leaks, "pairs": shown, "why": "the probes still got through" if self.leaks else ""}
+        reports = [{"src": a, "dst": b, "in_place": not self.leaks} for a, b in pairs]
+        return {"mechanism": "m", "in_place": not self.leaks, "pairs": reports, "why": "the probes still got through" if self.leaks else ""}
 
     async def _nodes(self, what, token, nodes):
         self.calls.append((what, token, list(nodes)))
         self._check()
-        shown = {n: {"pids": [] if n in self.down else [9], "in_place": what == "kill" or n not in self.down} for n in nodes}
-        for node, each in shown.items():
+        reports = {n: {"pids": [] if n in self.down else [9], "in_place": what == "kill" or n not in self.down} for n in nodes}
+        for node, each in reports.items():
             each["was_up"] = node not in self.down
-        return {"mechanism": "m", "in_place": all(each["in_place"] for each in shown.values()), "nodes": shown, "why": "down"}
+        return {"mechanism": "m", "in_place": all(each["in_place"] for each in reports.values()), "nodes": reports, "why": "down"}
 
     async def pause(self, token, nodes):
         return await self._nodes("pause", token, nodes)

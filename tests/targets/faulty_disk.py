@@ -16,7 +16,7 @@ class File:
 
 class FaultyDisk:
     def __init__(self, steps=10**9, files=None):
-        self.folder, self.left, self.done = "disk", steps, 0
+        self.folder, self.steps_left, self.steps_done = "disk", steps, 0
         self.files = files or {}
         self.durable, self.pending = (
             dict(self.files),
@@ -25,12 +25,12 @@ class FaultyDisk:
 
     @property
     def dead(self):
-        return self.left <= 0
+        return self.steps_left <= 0
 
     def step(self):
         """Count one step, and return whether the disk is still alive to perform it."""
-        self.left -= 1
-        self.done += 1
+        self.steps_left -= 1
+        self.steps_done += 1
         return not self.dead
 
     def names(self):

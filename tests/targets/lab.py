@@ -160,11 +160,11 @@ class Lab:
         for node in self.site.nodes:
             if names and node.name not in names:
                 continue
-            while (says := await self.asked(node)) is not None:
-                assert time.monotonic() < end, f"{node.name}: {says}; {self.log(node.name)}"
+            while (reason := await self.check_ready(node)) is not None:
+                assert time.monotonic() < end, f"{node.name}: {reason}; {self.log(node.name)}"
                 await asyncio.sleep(0.05)
 
-    async def asked(self, node):
+    async def check_ready(self, node):
         try:
             return await self.target.ready(self.access(node))
         except OSError as error:
@@ -197,10 +197,10 @@ async def drive(lab, workload_class, folder, seconds, rate=600.0, threads=6, opt
         for i in range(threads)
     }
     interpreter = Interpreter(workers, journal, clock=lambda: time.monotonic_ns() - start, op_timeout_s=op_timeout_s)
-    breaking = asyncio.ensure_future(chaos()) if chaos else None
+    chaos_task = asyncio.ensure_future(chaos()) if chaos else None
     await interpreter.run(gen.clients(gen.time_limit(seconds, gen.stagger(1 / rate, workload.load(), 7))), seconds + 20)
-    if breaking is not None:
-        await breaking
+    if chaos_task is not None:
+        await chaos_task
     await lab.ready()
     final = workload.final()
     if final is not None:

@@ -18,25 +18,25 @@ class Database:
     """A mock Redis that implements the commands that the application sends."""
 
     def __init__(self):
-        self.held, self.clock = {}, time.time
+        self.data, self.clock = {}, time.time
 
-    def carry_out(self, what, place="", *words):
+    def execute(self, what, place="", *words):
         if what == "TIME":
             seconds, part = divmod(self.clock(), 1)
             return [str(int(seconds)), str(int(part * 1e6))]
         if what == "EVAL":  # report.SUMS
-            return [part for place, held in self.held.items() for part in (place, digest(held))]
+            return [part for place, held in self.data.items() for part in (place, digest(held))]
         if what == "SET":
-            new = place not in self.held or "NX" not in words
-            self.held.update({place: words[0]} if new else {})
+            new = place not in self.data or "NX" not in words
+            self.data.update({place: words[0]} if new else {})
             return "OK" if new else None
         if what == "SADD":
             assert words, "Redis refuses that"
-            self.held.setdefault(place, {}).update(dict.fromkeys(words))
+            self.data.setdefault(place, {}).update(dict.fromkeys(words))
         if what == "SREM":
             for word in words:
-                self.held.get(place, {}).pop(word, None)
-        return self.held.get(place) if what == "GET" else list(self.held.get(place, ()))
+                self.data.get(place, {}).pop(word, None)
+        return self.data.get(place) if what == "GET" else list(self.data.get(place, ()))
 
 
 class Transactions(peer.Peer):
@@ -49,9 +49,9 @@ class Transactions(peer.Peer):
             raise peer.Unreachable("cut off")
         sent = asyncio.StreamReader()
         sent.feed_data(b"".join(map(database.encoded, message["commands"])))
-        replies = [self.database.carry_out(*await database.decoded(sent)) for _ in message["commands"]]
-        for told in self.answered:
-            told(message, 0.0)
+        replies = [self.database.execute(*await database.decoded(sent)) for _ in message["commands"]]
+        for callback in self.answered:
+            callback(message, 0.0)
         return {"replies": replies}
 
 

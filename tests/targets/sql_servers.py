@@ -47,24 +47,24 @@ async def serves_what_workloads_ask_for(lab, overtaken):
         await other.release("t-m")
     assert await client.acquire("t-m")
 
-    async def too_late(txn):
+    async def conflicting_body(txn):
         read = await txn.get("t-o")
         await other.transaction(lambda txn: txn.put("t-o", 9))
         await txn.put("t-o", read)
 
     with pytest.raises(Definite, match=overtaken):
-        await client.transaction(too_late)
+        await client.transaction(conflicting_body)
     assert await client.read("t-o") == 9  # the connection is still usable
     await caught_up(lab)
-    held = await client.dump("t-")
-    assert held == await other.dump("t-") and held["t-l"] == [1, 2] == held["t-s"] and held["t-o"] == 9
-    near = lab.target.client(lab.access("n2")._replace(options={**lab.target.opt, "reads": "any"}))
-    await near.open()
-    assert await near.txn([["r", "t-l", None]]) == [
+    dumped = await client.dump("t-")
+    assert dumped == await other.dump("t-") and dumped["t-l"] == [1, 2] == dumped["t-s"] and dumped["t-o"] == 9
+    local_reader = lab.target.client(lab.access("n2")._replace(options={**lab.target.opt, "reads": "any"}))
+    await local_reader.open()
+    assert await local_reader.txn([["r", "t-l", None]]) == [
         ["r", "t-l", [1, 2]]
     ]  # at the replica, which has no serializable transactions in PostgreSQL
-    await near.write("t-r", 5)
-    for each in (client, other, near):
+    await local_reader.write("t-r", 5)
+    for each in (client, other, local_reader):
         await each.close()
 
 

@@ -39,34 +39,36 @@ class Life:
 
     def __init__(self, seed, power, **how):
         self.rng, self.power, self.how = random.Random(seed), power, how
-        self.sure = {f"k{i}": kind_lww.EMPTY for i in range(KEYS)}
-        self.tried, self.epoch, self.wrong = {}, 0, []
+        self.acknowledged = {f"k{i}": kind_lww.EMPTY for i in range(KEYS)}
+        self.attempted, self.epoch, self.violations = {}, 0, []
 
-    async def live(self, disk):
+    async def run_until_crash(self, disk):
         """Recover and check the state; then write, delete and drop tombstones of several cells concurrently, with compactions between."""
         self.disk = disk
         try:
             cells = opened(disk, **self.how)
             if not disk.dead:
-                self.look(cells)
+                self.check_recovered(cells)
             for number in range(ROUNDS):
                 if disk.dead:
                     return
-                self.tried = {}
+                self.attempted = {}
                 changes = [self.changes(cells, f"k{i}") for i in self.rng.sample(range(KEYS), 3)]
                 ends = await asyncio.gather(*changes, *([cells.log.compact()] if number % 2 else []), return_exceptions=True)
                 for error in (end for end in ends if isinstance(end, BaseException)):
                     raise error
         except Damaged as damaged:
-            self.wrong.append(str(damaged))
+            self.violations.append(str(damaged))
         except Died:
             return
 
-    def look(self, cells):
+    def check_recovered(self, cells):
         held = state_of(cells)
-        self.wrong += [key for key in held if held[key] not in (self.sure[key], self.tried.get(key, self.sure[key]))]
-        self.wrong += ["epoch"] * (cells.epoch <= self.epoch)
-        self.sure, self.epoch = held, cells.epoch
+        self.violations += [
+            key for key in held if held[key] not in (self.acknowledged[key], self.attempted.get(key, self.acknowledged[key]))
+        ]
+        self.violations += ["epoch"] * (cells.epoch <= self.epoch)
+        self.acknowledged, self.epoch = held, cells.epoch
 
     async def changes(self, cells, key):
         for _ in range(3):  # so that some come while a compaction is at work
@@ -76,15 +78,15 @@ class Life:
     async def change(self, cells, key):
         held = cells.get("lww", key)
         if held[2] and self.rng.random() < 0.5:
-            self.tried[key] = kind_lww.EMPTY
+            self.attempted[key] = kind_lww.EMPTY
             await cells.drop("lww", key, held)
         else:
-            self.tried[key] = kind_lww.write(cells.new_tag(held[0][0] + 1), self.rng.random(), self.rng.random() < 0.4)
-            await cells.join("lww", key, self.tried[key])
+            self.attempted[key] = kind_lww.write(cells.new_tag(held[0][0] + 1), self.rng.random(), self.rng.random() < 0.4)
+            await cells.join("lww", key, self.attempted[key])
         if not self.disk.dead:
-            self.sure[key] = self.tried[key]
+            self.acknowledged[key] = self.attempted[key]
 
-    def left(self, steps=10**9):
+    def disk_after_crash(self, steps=10**9):
         """Return the disk as the next start finds it."""
         return self.disk.after_power_loss(self.rng, steps) if self.rng.random() < self.power else self.disk.after_kill(steps)
 
@@ -92,15 +94,15 @@ class Life:
 async def broken_at(seed, power, **how):
     """Yield the steps at which a crash, followed by another one soon after, loses or resurrects data."""
     whole = FaultyDisk()
-    await Life(seed, power, **how).live(whole)
-    assert whole.done > 60
-    for step in range(1, whole.done + 2):
+    await Life(seed, power, **how).run_until_crash(whole)
+    assert whole.steps_done > 60
+    for step in range(1, whole.steps_done + 2):
         life = Life(seed, power, **how)
-        await life.live(FaultyDisk(step))
-        await life.live(life.left(life.rng.choice([life.rng.randint(1, 12), life.rng.randint(12, 60)])))
-        await life.live(life.left())
-        if life.wrong:
-            yield step, life.wrong
+        await life.run_until_crash(FaultyDisk(step))
+        await life.run_until_crash(life.disk_after_crash(life.rng.choice([life.rng.randint(1, 12), life.rng.randint(12, 60)])))
+        await life.run_until_crash(life.disk_after_crash())
+        if life.violations:
+            yield step, life.violations
 
 
 @pytest.mark.parametrize(("seed", "power"), [(1, 0.0), (2, 1.0), (3, 0.5)], ids=["kill", "power", "both"])
@@ -115,7 +117,7 @@ async def test_a_kill_during_a_compaction_and_a_power_loss_during_the_start_afte
             cells = opened(disk)
             for number in range(3):
                 await cells.join("lww", f"k{number}", WRITTEN)
-            disk.left = step
+            disk.steps_left = step
             await cells.log.compact()
             disk = disk.after_kill(later)
             with contextlib.suppress(Died):

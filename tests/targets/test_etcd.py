@@ -288,11 +288,11 @@ async def test_a_watch_gives_the_changes_below_its_prefix_after_its_revision(lab
     await one.put("x", 0)
     assert [(await one.delete("w/a")).ext["revision"] for _ in range(2)] == [first + 3, None]
     await one.put("w/b", None)
-    came = []
+    events = []
     async with contextlib.aclosing(two.watch("w/", first)) as watch:
-        while len(came) < 3:
-            came += await anext(watch)
-    assert came == [
+        while len(events) < 3:
+            events += await anext(watch)
+    assert events == [
         {"revision": first + 1, "key": "w/a", "kind": "put", "value": "ü" * 9000, "create": False, "prev": 1},
         {"revision": first + 3, "key": "w/a", "kind": "delete", "value": None, "create": False, "prev": "ü" * 9000},
         {"revision": first + 4, "key": "w/b", "kind": "put", "value": None, "create": True},
@@ -313,10 +313,10 @@ async def test_a_watch_of_compacted_changes_says_where_one_can_start(lab):
 @pytest.mark.parametrize("progress", ["periodic", "requested"])
 async def test_a_watch_among_others_gets_its_own_changes_and_marks(tmp_path, progress):
     async with cluster(tmp_path, "3.4.23", progress=progress, multiplexed=300) as lab:
-        one, came = await lab.client("n1"), []
+        one, events = await lab.client("n1"), []
         revision = (await one.put("m/a", 1)).ext["revision"]
         async with contextlib.aclosing(one.watch("m/", revision - 1)) as watch, asyncio.timeout(20):
-            while {type(each) for each in came} != {list, dict}:
-                came.append(await anext(watch))
-    assert [event["revision"] for each in came if isinstance(each, list) for event in each] == [revision]
-    assert [each for each in came if isinstance(each, dict)] == [{"progress": revision}]
+            while {type(each) for each in events} != {list, dict}:
+                events.append(await anext(watch))
+    assert [event["revision"] for each in events if isinstance(each, list) for event in each] == [revision]
+    assert [each for each in events if isinstance(each, dict)] == [{"progress": revision}]

@@ -141,9 +141,9 @@ async def test_a_nats_poll_that_fails_after_it_consumed_messages_is_indeterminat
         if topic == "b":
             raise Definite("no leader")
 
-    monkeypatch.setattr(client, "consumer", consumer)
-    monkeypatch.setattr(client, "take", lambda *arguments: asyncio.sleep(0, message))
-    monkeypatch.setattr(client.wire, "ask", lambda subject: asyncio.sleep(0))
+    monkeypatch.setattr(client, "ensure_consumer", consumer)
+    monkeypatch.setattr(client, "pull_message", lambda *arguments: asyncio.sleep(0, message))
+    monkeypatch.setattr(client.connection, "ask", lambda subject: asyncio.sleep(0))
     for topics, outcome in ((["b"], Definite), (["a", "b"], Indefinite)):
         await client.subscribe(topics, {"group": "g"})
         with pytest.raises(outcome):
@@ -155,10 +155,10 @@ async def test_a_nats_queue_is_not_empty_if_a_value_came_in_behind_the_mark(monk
     stored = [(5, b'{"mark": true}'), (6, b"46")]
     messages = [SimpleNamespace(reply="ack", data=data, metadata=SimpleNamespace(sequence=SimpleNamespace(stream=n))) for n, data in stored]
     coming = iter([None, *messages])  # nothing at first: another client holds the head of the queue
-    monkeypatch.setattr(client, "_next", lambda *arguments: asyncio.sleep(0, next(coming)))
-    monkeypatch.setattr(client, "_mark", lambda name: asyncio.sleep(0, 5))
-    monkeypatch.setattr(client, "latest", lambda *arguments: asyncio.sleep(0, (46, 6)))
-    monkeypatch.setattr(client.wire, "ask", lambda subject: asyncio.sleep(0))
+    monkeypatch.setattr(client, "_fetch", lambda *arguments: asyncio.sleep(0, next(coming)))
+    monkeypatch.setattr(client, "_enqueue_marker", lambda name: asyncio.sleep(0, 5))
+    monkeypatch.setattr(client, "read_last_message", lambda *arguments: asyncio.sleep(0, (46, 6)))
+    monkeypatch.setattr(client.connection, "ask", lambda subject: asyncio.sleep(0))
     assert await client.dequeue("q") == 46
 
 

@@ -21,9 +21,9 @@ QUICK = ["--node-count", 2, "--time-limit", 2, "--rate", 50]
     ],
 )
 def test_a_node_that_fails_at_its_start_ends_the_test_at_once(how, says, tmp_path):
-    code, told, _ = run(tmp_path, "echo", NODES / "bad.py", *QUICK, how)
-    assert code == 254 and says in told and "Way out: " in told
-    assert "RuntimeError: no configuration" in told or how != "dies"
+    code, output, _ = run(tmp_path, "echo", NODES / "bad.py", *QUICK, how)
+    assert code == 254 and says in output and "Way out: " in output
+    assert "RuntimeError: no configuration" in output or how != "dies"
     assert gone(lambda: [*processes("nodes/bad.py")], 5)
 
 
@@ -43,8 +43,8 @@ def test_nodes_that_break_the_protocol_later_are_findings(tmp_path):
     found = [anomaly for anomaly in results["anomalies"] if anomaly["type"] == "protocol"]
     assert code == 1 and len(found) == len(LATER)
     for node, (how, (kind, says)) in enumerate(LATER.items()):
-        (told,) = [anomaly for anomaly in found if anomaly["message"].startswith(f"n{node} ")]
-        assert told["kind"] == kind and says in told["message"] and f"I am {how}" in told["message"]
+        (output,) = [anomaly for anomaly in found if anomaly["message"].startswith(f"n{node} ")]
+        assert output["kind"] == kind and says in output["message"] and f"I am {how}" in output["message"]
 
 
 @pytest.mark.slow
@@ -62,8 +62,8 @@ def test_a_program_that_cannot_be_started_is_named(tmp_path):
         (lambda: script.write_text("#!/nowhere/python\n"), "names a program that is not there: #!/nowhere/python"),
     ]:
         prepare()
-        code, told, _ = run(tmp_path / "store", "echo", script, *QUICK)
-        assert code == 254 and says in told
+        code, output, _ = run(tmp_path / "store", "echo", script, *QUICK)
+        assert code == 254 and says in output
     done = splitbrain("maelstrom", "test", "-w", "echoes", "--bin", script)
     assert done.returncode == 254 and "there is no workload 'echoes'" in done.stderr
     for wrong in (

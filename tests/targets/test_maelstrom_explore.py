@@ -17,15 +17,15 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 
 def explore(orders, workload, node, *more):
-    asked = ["-w", workload, "--bin", node, "--node-count", 3, "--seed", 7, "--settle", 3, "--explore", orders]
-    return splitbrain("maelstrom", "test", *asked, "--quiet", *more)
+    arguments = ["-w", workload, "--bin", node, "--node-count", 3, "--seed", 7, "--settle", 3, "--explore", orders]
+    return splitbrain("maelstrom", "test", *arguments, "--quiet", *more)
 
 
 def test_a_message_keeps_its_fate_when_others_are_left_out():
-    def fates(order, said):
+    def fates(order, outputs):
         drawn = Fates(order, ["n0", "n1", "n2"])
-        names = [drawn.name("n0", "n1", {"type": "gossip", "message": message, "msg_id": n}) for n, message in enumerate(said)]
-        return {name: drawn.of(name, "n0", "n1", 5, True) for name in names}
+        names = [drawn.name_message("n0", "n1", {"type": "gossip", "message": message, "msg_id": n}) for n, message in enumerate(outputs)]
+        return {name: drawn.decide_delivery(name, "n0", "n1", 5, True) for name in names}
 
     order = Order(3, loss=0.3)
     whole = fates(order, [1, 2, 3, 3, 4, 5, 6, 7])
@@ -83,9 +83,9 @@ def test_a_script_starts_warm_as_it_would_cold(tmp_path):
     script.chmod(0o755)
     home = tmp_path / "home"
     home.mkdir()
-    said = []
+    outputs = []
     for starter in (Starter([str(script), "a b"]), Starter([str(script), "a b"])):
-        if said:
+        if outputs:
             starter.close()  # then it starts the program itself
         for _ in range(2):
             stdin, to = os.pipe()
@@ -95,11 +95,11 @@ def test_a_script_starts_warm_as_it_would_cold(tmp_path):
                 running = starter.start(home, stdin, stdout, log.fileno())
             os.close(stdout)
             with os.fdopen(out) as file:
-                said.append((json.load(file), gone(lambda running=running: running.poll() is None, 5), (tmp_path / "log").read_text()))
+                outputs.append((json.load(file), gone(lambda running=running: running.poll() is None, 5), (tmp_path / "log").read_text()))
             os.close(stdin)
             os.close(to)
         starter.close()
-    assert said == [(["__main__", ["a b"], "here", str(home), "hello\n"], True, "the end\n")] * 4
+    assert outputs == [(["__main__", ["a b"], "here", str(home), "hello\n"], True, "the end\n")] * 4
 
 
 @pytest.mark.parametrize(

@@ -99,7 +99,7 @@ async def _dequeues_a_row_that_is_inserted_late(lab):
         await _ask(lab, "n1", insert.format(50), insert.format(70))
         return [waiting]
 
-    (waiting,) = await first.at_once(take_slowly)
+    (waiting,) = await first.in_transaction(take_slowly)
     assert await waiting == 50
     for each in (first, second):
         await each.close()
@@ -129,8 +129,8 @@ async def _add(lab, element):
 
 
 async def _ask(lab, node, *statements):
-    async with wire(lab.access(node)) as asked:
-        return [await asked.ask(statement) for statement in statements][-1]
+    async with wire(lab.access(node)) as connection:
+        return [await connection.ask(statement) for statement in statements][-1]
 
 
 async def _says_who_is_who(lab):

@@ -74,7 +74,7 @@ def start_nodes(plan, folder, rng, isolated, offsets):
         node.replicas.peers.update({to: SlowLink(nodes.servers[to].node, {name, to}, rng, isolated) for to in node.replicas.peers})
         if not plan.target_options.get("skew_bound"):  # the monitor reads the machine's clock itself
             node.wall = lambda name=name: time.time() + offsets.get(name, 0.0)
-        for work in [*(work() for work in node.background), *(node.again(each) for each in node.rounds)]:
+        for work in [*(work() for work in node.background), *(node.repeat_round(each) for each in node.rounds)]:
             node.replicas.start(work)
     return nodes
 
@@ -125,7 +125,7 @@ async def simulate(plan, workload, folder):
 
 def check_side(row, side, seed, folder):
     """Simulate one side of a row, and return the verdicts of the workload's checkers."""
-    plan = row.side(side, seed, str(folder), "local")
+    plan = row.build_plan(side, seed, str(folder), "local")
     names = [f"n{i + 1}" for i in range(plan.nodes)]
     workload = make_workload(plan, names, "run")
     final_start = virtual_time.run(lambda: simulate(plan, workload, folder))

@@ -31,13 +31,13 @@ async def test_each_server_is_asked_for_what_it_has_itself(tmp_path, monkeypatch
                 await asyncio.sleep(0.1)
         for number, client in enumerate(clients[1:], 1):
             await client.add("t-s", number)
-        begun = Bulk.next
+        original_next = Bulk.next
 
-        async def next_of(reader, but):
+        async def recording_next(reader, but):
             read.append(reader.server)
-            return await begun(reader, but)
+            return await original_next(reader, but)
 
-        monkeypatch.setattr(Bulk, "next", next_of)
+        monkeypatch.setattr(Bulk, "next", recording_next)
         monkeypatch.setattr("splitbrain.targets.nats.sets.TRIES", 100)
         assert [await client.elements("t-s") for client in clients] == [[0, 1, 2]] * 3
         assert list(dict.fromkeys(read)) == ["n1", "n2", "n3"]

@@ -50,12 +50,12 @@ async def test_a_read_that_took_too_long_goes_on_if_it_is_repeated_at_once(lab, 
     await one.open()
     for element in range(5):
         await one.add("t-s", element)
-    begun, blocks = Bulk.next, []
+    original_next, blocks = Bulk.next, []
 
     async def next_of(reader, but):
         if len(blocks) == 2:
             await asyncio.sleep(60)
-        blocks.append(await begun(reader, but))
+        blocks.append(await original_next(reader, but))
         return blocks[-1]
 
     monkeypatch.setattr(Bulk, "next", next_of)
@@ -152,20 +152,20 @@ async def test_a_survey_says_what_is_kept_and_what_a_fault_would_cost(lab):
     found = await lab.target.survey(lab.site)
     assert found.roles == {"n1": "server"} and found.holds == "" and found.trouble == "" and found.losing == {}
     for name, storage in (("ORDERS", "file"), ("PRICES", "memory")):
-        await client.wire.api(f"STREAM.CREATE.{name}", {"name": name, "subjects": [f"{name}.>"], "storage": storage})
-        await client.wire.publish(f"{name}.new", "apples")
+        await client.connection.api(f"STREAM.CREATE.{name}", {"name": name, "subjects": [f"{name}.>"], "storage": storage})
+        await client.connection.publish(f"{name}.new", "apples")
     found = await lab.target.survey(lab.site)
     assert found.holds == "2 messages in 2 streams" and found.faults == ("partition", "pause")
     assert "PRICES is kept in memory" in found.losing["kill"] and "sync_interval" in found.losing["power"]
     assert await lab.target.tidy(lab.site, "other-") == 0
     assert await lab.target.tidy(lab.site, "test-") == 1
-    assert sorted((await client.wire.api("STREAM.NAMES"))["streams"]) == ["ORDERS", "PRICES"]
+    assert sorted((await client.connection.api("STREAM.NAMES"))["streams"]) == ["ORDERS", "PRICES"]
     await client.close()
 
 
 async def test_where_no_stream_can_be_made_no_run_begins(lab):
     client = await lab.client("n1")
-    await client.wire.api("STREAM.CREATE.ALL", {"name": "ALL", "subjects": [">"], "no_ack": True})
+    await client.connection.api("STREAM.CREATE.ALL", {"name": "ALL", "subjects": [">"], "no_ack": True})
     with pytest.raises(UsageError, match="the stream ALL takes"):
         await lab.target.survey(lab.site)
     with pytest.raises(Definite, match="overlap"):
@@ -176,7 +176,7 @@ async def test_where_no_stream_can_be_made_no_run_begins(lab):
 async def test_what_nobody_stores_is_certain_and_what_nobody_answers_is_not(lab):
     client = await lab.client("n1", timeout_s=0.3)
     await client.add("t-s", 1)
-    await client.wire.api("STREAM.DELETE.splitbrain-test-messages")
+    await client.connection.api("STREAM.DELETE.splitbrain-test-messages")
     with pytest.raises(Definite, match="nobody listens"):
         await client.add("t-s", 2)
     await client.add("t-s", 3)  # its stream is made again, as at an application's start
@@ -199,14 +199,14 @@ async def test_what_nobody_stores_is_certain_and_what_nobody_answers_is_not(lab)
 async def test_a_register_is_not_read_from_the_past(lab, monkeypatch):
     client = await lab.client("n1")
     await client.write("t-r", 1)
-    past = await client.latest("values", "t-r")
+    past = await client.read_last_message("values", "t-r")
     await client.write("t-r", 2)
-    really, answers = client.latest, [past]
+    original_latest, answers = client.read_last_message, [past]
 
     async def latest(kind, *tokens):
-        return answers.pop() if answers else await really(kind, *tokens)
+        return answers.pop() if answers else await original_latest(kind, *tokens)
 
-    monkeypatch.setattr(client, "latest", latest)
+    monkeypatch.setattr(client, "read_last_message", latest)
     assert await client.read("t-r") == 2
     answers.append(past)
     client.access = client.access._replace(options={**client.access.options, "reads": "leader"})

@@ -38,14 +38,14 @@ class Unsure(shop_in_memory.Shop):
         node.cells.recover()
         ahead_s = self.rng.choice((0, 0, 3, -3, 20))
         node.wall = lambda: time.time() + ahead_s
-        works = [work() for work in node.background] + [node.again(name) for name in node.rounds]
+        works = [work() for work in node.background] + [node.repeat_round(name) for name in node.rounds]
         self.working[node.name] = [asyncio.ensure_future(work) for work in works]
         return node
 
     async def kill(self, name):
         """Kill an instance and start it again."""
         node = self.instances.pop(name)
-        for task in (*self.working[name], *node.replicas.under_way):
+        for task in (*self.working[name], *node.replicas.running_tasks):
             task.cancel()
         while node.cells.log.busy:
             await asyncio.sleep(0.01)
@@ -63,7 +63,7 @@ class Unsure(shop_in_memory.Shop):
             self.reaches(name, *ALL)
 
     def dumps(self):
-        return [{place: sorted(held) for place, held in each.held.items() if place.startswith("gset/")} for each in self.databases.values()]
+        return [{place: sorted(held) for place, held in each.data.items() if place.startswith("gset/")} for each in self.databases.values()]
 
     def replaced(self):
         """Return the old versions that are still stored beside a newer one."""

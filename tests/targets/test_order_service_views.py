@@ -24,7 +24,7 @@ def shop(tmp_path, request):
 async def test_what_rests_on_an_entry_of_one_database_is_not_lost_with_it(shop, confirmed):
     entries = [["offered", 3, time.time() + 60], ["placed", "a", 2]]
     for name, held in zip(("n1", "n2", "n3"), (entries, entries[:confirmed], entries[:confirmed])):
-        shop.databases[name].held["gset/o"] = dict.fromkeys(map(json.dumps, held))
+        shop.databases[name].data["gset/o"] = dict.fromkeys(map(json.dumps, held))
     shop.reaches("n5", "n1", "n2")
     assert await shop.ask("n5", "order", offer="o", order="a") == 2  # asked again: its first answer never came
     await shop.ask("n5", "change", offer="o", order="a", text="red")
@@ -109,7 +109,7 @@ async def test_an_offer_has_one_end_whichever_databases_are_read(shop):
 @pytest.mark.parametrize("shop", [{"repair": 0.01}], indirect=True)
 async def test_a_full_repair_does_not_wait_for_a_database_that_is_away(shop, monkeypatch):
     monkeypatch.setattr(report, "REPORT_S", 0.1)
-    one, two, _ = (shop.databases[name].held for name in ("n1", "n2", "n3"))
+    one, two, _ = (shop.databases[name].data for name in ("n1", "n2", "n3"))
     one.update({f"gset/{offer}": {json.dumps(["offered", offer, 1.0]): None} for offer in range(50)})
     shop.reaches("n5", "n1", "n2")
     (repair,) = (work for work in shop.instances["n5"].background if "full_repair" in work.__module__)
@@ -136,7 +136,7 @@ async def test_what_could_not_be_compacted_is_compacted_later(shop, monkeypatch)
         while len(rounds) < 3:
             await pause(0.001)
         shop.reaches("n4", "n1", "n2", "n3")
-        while any(len(database.held["gset/o"]) != 3 for database in shop.databases.values()):  # the offer, the order, its last text
+        while any(len(database.data["gset/o"]) != 3 for database in shop.databases.values()):  # the offer, the order, its last text
             await pause(0.001)
     rounds_go_on.cancel()
 
@@ -149,12 +149,12 @@ async def test_old_versions_go_whoever_sent_them_and_whoever_did_not_hear_of_it(
     await shop.ask("n4", "offer", offer="o", units=1, closes=time.time() + 60)
     await shop.ask("n4", "order", offer="o", order="a")
     await shop.ask("n4", "change", offer="o", order="a", text="old")
-    before = dict(shop.databases["n1"].held["gset/o"])
+    before = dict(shop.databases["n1"].data["gset/o"])
     await shop.ask("n4", "change", offer="o", order="a", text="new")
 
     deaf = ["n3"]
-    carry_out = Database.carry_out
-    monkeypatch.setattr(Database, "carry_out", lambda self, what, *words: carry_out(self, what, *words) if heard(self, what) else 0)
+    carry_out = Database.execute
+    monkeypatch.setattr(Database, "execute", lambda self, what, *words: carry_out(self, what, *words) if heard(self, what) else 0)
 
     def heard(database, what):
         return what != "SREM" or not deaf or database is not shop.databases[deaf[0]] or bool(deaf.clear())
@@ -165,13 +165,13 @@ async def test_old_versions_go_whoever_sent_them_and_whoever_did_not_hear_of_it(
 
     async def compacted():
         async with asyncio.timeout(5):
-            while any(len(database.held["gset/o"]) != 3 for database in shop.databases.values()):  # the offer, the order, its last text
+            while any(len(database.data["gset/o"]) != 3 for database in shop.databases.values()):  # the offer, the order, its last text
                 await pause(0.001)
 
     await compacted()
     hint = {"op": "join", "kind": "gset", "key": "o", "state": {text: json.loads(text) for text in before}}
     await node.replicas.ask(["n2"], hint, time.monotonic() + 1).all()
-    assert len(shop.databases["n2"].held["gset/o"]) == 4
+    assert len(shop.databases["n2"].data["gset/o"]) == 4
     await compacted()
     rounds_go_on.cancel()
 

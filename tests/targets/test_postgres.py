@@ -139,7 +139,7 @@ async def test_a_commit_that_was_none_and_one_that_no_standby_has_are_no_success
     warning = SimpleNamespace(
         severity_nonlocalized="WARNING", sqlstate="01000", message_primary="canceling wait for synchronous replication"
     )
-    unreplicated._connection.answers["commit"] = lambda: unreplicated._notice(warning) or "COMMIT"
+    unreplicated._connection.answers["commit"] = lambda: unreplicated._on_notice(warning) or "COMMIT"
     with pytest.raises(Indefinite, match="synchronous replication"):
         await unreplicated.ask("commit")
     assert await connected(commit="COMMIT").ask("commit") == []
@@ -147,7 +147,7 @@ async def test_a_commit_that_was_none_and_one_that_no_standby_has_are_no_success
 
 async def test_no_answer_in_time_proves_nothing_and_ends_the_connection(monkeypatch):
     silent, shut = connected(), asyncio.Event()
-    monkeypatch.setattr(silent, "_shut", lambda: setattr(silent, "broken", True) or shut.set())
+    monkeypatch.setattr(silent, "_shutdown_socket", lambda: setattr(silent, "broken", True) or shut.set())
 
     async def never(statement, values):
         await shut.wait()
@@ -188,7 +188,7 @@ async def test_a_lock_whose_release_was_refused_can_still_be_released(monkeypatc
 @pytest.mark.parametrize(("commit", "hurrying"), [("on", 0), ("mixed", 2)])
 def test_every_other_client_waits_for_its_commits(commit, hurrying):
     clients = [PostgresClient(Access(Node("n1", 0), None, {"commit": commit}, 1.0)) for _ in range(4)]
-    assert sum(client._hurries for client in clients) == hurrying
+    assert sum(client._async_commit for client in clients) == hurrying
 
 
 async def test_two_servers_with_passwords_of_their_own_may_be_two_systems(monkeypatch):
@@ -278,5 +278,5 @@ async def test_a_socket_is_not_closed_while_the_event_loop_watches_it(monkeypatc
             async with asyncio.timeout(0.05):
                 await asked.ask("select 1")
         await asked.close()
-        assert asked._asking.done() and still_open and all(still_open)
+        assert asked._pending.done() and still_open and all(still_open)
         assert not os.path.lexists(f"/proc/self/fd/{number}")

@@ -57,7 +57,7 @@ async def _dequeues_what_arrives_while_it_waits(lab):
         await producer.enqueue("t-late", 2)
         return [waiting]
 
-    (waiting,) = await first.at_once(take_slowly)
+    (waiting,) = await first.in_transaction(take_slowly)
     assert await waiting == 2
     for each in (first, second, producer):
         await each.close()
@@ -76,7 +76,7 @@ async def _keeps_a_queue_in_order(lab):
         raise Definite("rolled back")
 
     with pytest.raises(Definite, match="rolled back"):
-        await client.at_once(gives_back)
+        await client.in_transaction(gives_back)
     assert [await waiting[0], await other.dequeue("t-f")] == [1, 2]
     for each in (client, other):
         await each.close()

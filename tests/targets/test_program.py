@@ -258,12 +258,12 @@ def test_the_page_has_every_method_and_the_workloads_that_need_it():
     rows = [re.split(r" *\| *", line)[1:-1] for line in lines if line.startswith("| `")]
     page = {row[0].strip("`"): row for row in rows if len(row) == 4}
     assert page.keys() == CALLS.keys()
-    for name, (_, workloads, bases, told) in page.items():
+    for name, (_, workloads, bases, documented_methods) in page.items():
         capability = CAPABILITIES[name]
         inherited = {base for base in CALLS if base != name and issubclass(capability, CAPABILITIES[base])}
         assert set(re.findall(r"`(\w+)`", bases)) <= inherited
         for method in vars(capability).keys() & set(methods(capability)):
             fields = [each for each in inspect.signature(getattr(capability, method)).parameters if each not in ("self", "ext")]
-            assert f"`{method} {{{', '.join(fields)}}}`" in told
+            assert f"`{method} {{{', '.join(fields)}}}`" in documented_methods
         needing = {each for each in names("workloads") if find("workloads", each).needs({}).__name__ == name}
         assert needing <= set(re.findall(r"`([\w-]+)`", workloads)), name

@@ -148,7 +148,7 @@ async def test_a_hint_goes_to_its_node_and_is_forgotten(tmp_path):
             await node.as_replica(wrong)
     await node.as_replica({"op": "hint", "to": "n3", "kind": "lww", "key": "k", "state": state})
     assert len(node.cells.keys("hint")) == 1
-    handing = asyncio.ensure_future(node.again("hints"))
+    handing = asyncio.ensure_future(node.repeat_round("hints"))
     await until(lambda: not node.cells.keys("hint") and node.status["hints"]() == 0)
     assert nodes["n3"].cells.get("lww", "k") == state
     handing.cancel()
@@ -156,7 +156,7 @@ async def test_a_hint_goes_to_its_node_and_is_forgotten(tmp_path):
 
 async def test_the_grace_of_a_tombstone_begins_with_the_last_delete(tmp_path):
     node, grace = cluster(tmp_path, SEED, loss=0.0, grace=0.3)["n1"], 0.3
-    forgetting = asyncio.ensure_future(node.again("tombstones"))
+    forgetting = asyncio.ensure_future(node.repeat_round("tombstones"))
     end = time.monotonic() + grace
     while (last := time.monotonic()) < end:
         await asked(node, "delete", key="k")
@@ -186,7 +186,7 @@ def test_nodes_do_not_give_each_other_tombstones_for_ever(tmp_path):
         for node in nodes.values():
             await asyncio.sleep(0.07)
             for name in node.rounds:
-                node.replicas.start(node.again(name))
+                node.replicas.start(node.repeat_round(name))
         await asked(nodes["n1"], "remove", name="s", element=1, level="ALL")
         assert all(node.cells.keys("lww") for node in nodes.values())
         for _ in range(40):

@@ -107,14 +107,14 @@ def test_round_trips_bound_an_offset_whatever_their_delays_and_the_shortest_is_k
         for _ in range(5):
             there, back = rng.expovariate(10), rng.expovariate(10)
             told = {"line": ours.start + sent + there + ahead, "jumped": rng.uniform(-1, 1), "epoch": 1}
-            seen = ours.measured(told, sent, sent + there + back, seen)
+            seen = ours.measure(told, sent, sent + there + back, seen)
             widths.append(there + back)
             assert seen.line.now().low <= ahead <= seen.line.now().high
             assert seen.line.now().width() <= min(widths) + 2 * DRIFT * 20
             assert seen.clock().low <= ahead + told["jumped"] <= seen.clock().high
             sent += there + back
         kept += any(later > earlier for earlier, later in pairwise(widths))
-        anew = ours.measured({**told, "epoch": 2}, sent - 1, sent, seen)
+        anew = ours.measure({**told, "epoch": 2}, sent - 1, sent, seen)
         assert anew.line.now().width() >= 1, "another start is another line"
     assert kept > 300
 
@@ -169,7 +169,7 @@ async def test_clients_notice_a_majority_that_started_with_clocks_wrong_alike_an
     far._line = late
     for value in (2, 3):
         await far.write("k", value)
-    assert far.clock.off(0).width() > 0.2 and await near.read("k") == 3
+    assert far.clock.offset(0).width() > 0.2 and await near.read("k") == 3
 
     start_wrong(lab, 1.0, "n1", "n2")
     await lab.ready()

@@ -99,13 +99,13 @@ async def test_everybody_sees_the_whole_set(lab):
 
 
 async def test_only_a_runs_own_queues_are_removed(lab):
-    async with places.wire(lab.access("n1")) as wire:
-        await wire.declare("orders", "classic")
-        await wire.publish("orders", b"12 apples")
+    async with places.wire(lab.access("n1")) as connection:
+        await connection.declare("orders", "classic")
+        await connection.publish("orders", b"12 apples")
         client = await lab.client("n1")
         await client.enqueue("test-t", 1)
         assert await lab.target.tidy(lab.site, "test-") > 0 == await lab.target.tidy(lab.site, "test-")
-        assert (await wire.take("orders")).body == b"12 apples"
+        assert (await connection.get_auto_ack("orders")).body == b"12 apples"
         with pytest.raises(Definite, match="PublishError"):  # its queue is gone
             await client.enqueue("test-t", 2)
         await client.close()

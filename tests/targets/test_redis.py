@@ -143,14 +143,14 @@ async def test_a_transaction_whose_reads_were_overtaken_writes_nothing(lab):
 
 def refusing(client, number):
     """Return a replacement for the client's `_ask` that refuses the nth command, like a primary that has become a replica."""
-    really, asked = client._ask, []
+    original_ask, asked = client._ask, []
 
     async def ask(whom, *words):
         asked.append(words)
         if len(asked) == number:
-            await client._drop(whom)
+            await client._disconnect(whom)
             raise Definite("READONLY")
-        return await really(whom, *words)
+        return await original_ask(whom, *words)
 
     return ask
 
@@ -284,15 +284,15 @@ async def test_a_large_set_is_read_in_pages_unless_it_changes_meanwhile(lab, mon
     monkeypatch.setattr(client, "PAGE", 10)
     one, other, asked = await lab.client("n1"), await lab.client("n1"), []
     await one.ask_write("SADD", f"{places.OURS}t-s", *range(2000))
-    plain = one._ask
+    original_ask = one._ask
 
-    async def noted(whom, command, *words):
+    async def recording_ask(whom, command, *words):
         asked.append(command)
         if changed and asked.count("SSCAN") == 5:
             await other.add("t-s", 2000)
-        return await plain(whom, command, *words)
+        return await original_ask(whom, command, *words)
 
-    one._ask = noted
+    one._ask = recording_ask
     assert sorted(await one.elements("t-s")) == list(range(2000 + changed))
     assert ("SMEMBERS" in asked) == changed
     await one.close()

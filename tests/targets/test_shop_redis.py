@@ -86,7 +86,7 @@ async def test_adds_go_to_the_primary_and_reads_to_the_own_node():
 
 
 async def test_a_replica_is_in_sync_when_it_has_all_that_its_primary_had():
-    said = {
+    infos = {
         "n1": {"role": "master", "master_replid": "a", "master_repl_offset": "100"},
         "n2": {
             "role": "slave",
@@ -101,26 +101,26 @@ async def test_a_replica_is_in_sync_when_it_has_all_that_its_primary_had():
         async def accept(reader, writer):
             while head := await reader.readline():
                 words = [(await reader.readline(), (await reader.readline())[:-2])[1] for _ in range(int(head[1:]))]
-                info = "# Replication\r\n" + "".join(f"{field}:{value}\r\n" for field, value in said[name].items())
-                role = said[name]["role"]
+                info = "# Replication\r\n" + "".join(f"{field}:{value}\r\n" for field, value in infos[name].items())
+                role = infos[name]["role"]
                 writer.write(f"*1\r\n${len(role)}\r\n{role}\r\n".encode() if words == [b"ROLE"] else f"${len(info)}\r\n{info}\r\n".encode())
             writer.close()
 
         return accept
 
-    servers = [await asyncio.start_server(serving(name), "127.0.0.1", 0) for name in said]
-    site = Site(**{name: server.sockets[0].getsockname()[:2] for name, server in zip(said, servers)})
+    servers = [await asyncio.start_server(serving(name), "127.0.0.1", 0) for name in infos]
+    site = Site(**{name: server.sockets[0].getsockname()[:2] for name, server in zip(infos, servers)})
     target = make_target(Plan(target=FILE))
 
     async def asked():
         return [await target.in_sync(Access(node, site, {}, 1.0)) for node in site.nodes]
 
     assert await asked() == [None, None]
-    said["n1"]["master_repl_offset"] = "142"
+    infos["n1"]["master_repl_offset"] = "142"
     assert await asked() == [None, "42 bytes behind the primary"]
-    said["n1"]["master_replid"] = "b"  # it lost its memory, and begins another history; the replica has not noticed yet
+    infos["n1"]["master_replid"] = "b"  # it lost its memory, and begins another history; the replica has not noticed yet
     assert await asked() == [None, "it does not follow the primary yet"]
-    said["n2"].update(master_link_status="down", master_sync_in_progress="1")
+    infos["n2"].update(master_link_status="down", master_sync_in_progress="1")
     assert await asked() == [None, "its full resync is under way"]
-    said["n2"]["role"] = "master"
+    infos["n2"]["role"] = "master"
     assert await asked() == ["2 nodes say that they are the primary"] * 2

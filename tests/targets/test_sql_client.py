@@ -46,10 +46,10 @@ class Client(SqlClient):
     async def is_replica(self, wire):
         return self.primary is None or wire.node != self.primary.name
 
-    async def leading(self):
+    async def find_primaries(self):
         return [self.primary] if self.primary else []
 
-    async def enter(self, wire, makes):
+    async def use_run_tables(self, wire, makes):
         wire.asked.append(f"enter {makes}")
 
     async def begin(self, whom):
@@ -58,7 +58,7 @@ class Client(SqlClient):
     async def unused(self, *_):
         raise NotImplementedError
 
-    changes = insert_new = take = take_lock = unused
+    update_rows = insert_new = take_first = take_lock = unused
 
     def sent(self):
         return [(wire.node, *wire.asked) for wire in self.wires if wire.asked]

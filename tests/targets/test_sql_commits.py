@@ -30,12 +30,12 @@ async def fail_last_statement(statements, severity, code):
             await reader.read()
 
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
-        wire = await Wire(server.sockets[0].getsockname(), {}, 30).open()
+        connection = await Wire(server.sockets[0].getsockname(), {}, 30).open()
         for statement in statements[:-1]:
-            await wire.ask(statement)
+            await connection.ask(statement)
         with pytest.raises((Definite, Indefinite), match=code) as raised:
-            await wire.ask(statements[-1])
-        await wire.close()
+            await connection.ask(statements[-1])
+        await connection.close()
     return raised.type
 
 

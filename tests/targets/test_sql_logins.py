@@ -74,8 +74,8 @@ async def test_mariadb(files):
                 "grant all on `pot-shop`.* to potter",
             ):
                 await root.ask(statement)
-            said = await refusal(lab)
-            assert "wants a client certificate" in said and "-o cert=FILE -o key=FILE" in said
+            message = await refusal(lab)
+            assert "wants a client certificate" in message and "-o cert=FILE -o key=FILE" in message
             assert "is not accepted with ca=" in await refusal(lab, **certificate(files, ca="stranger"))
             assert "client certificate" in await refusal(lab, **certificate(files, "stranger"))
             assert "add -o database=pot-shop" in await refusal(lab, **certificate(files))
@@ -97,8 +97,8 @@ async def test_postgres(files):
             await root.ask('create role potter login; create schema "Pots" authorization potter')
             await root.ask("""alter role potter set search_path = "Pots"; create table "Pots".things as select 7 as id""")
             await root.ask('create table "Pots".members (id int)')
-            said = await refusal(lab, database="postgres")
-            assert "n1 wants a client certificate" in said and "-o cert=FILE -o key=FILE" in said
+            message = await refusal(lab, database="postgres")
+            assert "n1 wants a client certificate" in message and "-o cert=FILE -o key=FILE" in message
             assert "is not accepted with ca=" in await refusal(lab, **certificate(files, ca="stranger"))
             assert "rejects the client certificate" in await refusal(lab, **certificate(files, "stranger"))
             assert "rejects the client certificate" in await refusal(lab, **certificate(files, "server"))

@@ -73,7 +73,7 @@ async def _goes_back_in_time_nowhere(lab, client):
     access = lab.access("n1")._replace(session={})
     process = lab.target.client(access)
     await process.open()
-    assert 0 < access.session["zxid"] <= client._wire.seen + 2  # two sessions have begun
+    assert 0 < access.session["zxid"] <= client._wire.last_zxid + 2  # two sessions have begun
     await process.close()
     access.session["zxid"] += 1000  # seen at another server, which is ahead
     later = lab.target.client(access._replace(timeout_s=0.2))
@@ -131,13 +131,13 @@ async def _watches(one, other):
     for key, value in (("t-w1", 2), ("t-x", 0), ("t-w2", 3)):
         await one.put(key, value)
     await one.delete("t-w1")
-    came = await coming
-    assert [(each["key"], each["kind"], each.get("value")) for each in came] == [
+    events = await coming
+    assert [(each["key"], each["kind"], each.get("value")) for each in events] == [
         ("t-w1", "put", 2),
         ("t-w2", "put", 3),
         ("t-w1", "delete", None),
     ]
-    assert [each["revision"] - first for each in came] == [1, 3, 4]
+    assert [each["revision"] - first for each in events] == [1, 3, 4]
     await stream.aclose()
 
 
@@ -176,27 +176,27 @@ async def _is_surveyed(lab):
     found = await lab.target.survey(lab.site)
     assert found.roles == {"n1": "primary"} and found.versions["n1"][:2] == "3." and found.holds == "1 znode" and found.trouble == ""
     assert found.faults == ("partition", "pause", "kill") and list(found.losing) == ["power"]
-    async with places.wire(lab.access("n1")) as opened:
-        await opened.ask("create", "/waiter", ephemeral=True)
+    async with places.wire(lab.access("n1")) as connection:
+        await connection.ask("create", "/waiter", ephemeral=True)
         found = await lab.target.survey(lab.site)
         assert found.faults == () and "1 znode of it belongs to somebody's session" in found.losing["pause"]
 
 
 async def _lets_only_some_write(lab):
     security = importlib.import_module("kazoo.security")
-    async with places.wire(lab.access("n1")) as opened:
+    async with places.wire(lab.access("n1")) as connection:
         others = security.make_acl("world", "anyone", read=True)
-        await opened.ask("set_acls", "/", [security.make_digest_acl("boss", "right", all=True), others])
+        await connection.ask("set_acls", "/", [security.make_digest_acl("boss", "right", all=True), others])
     for user, password in (("", ""), ("boss", "wrong")):
         with pytest.raises(UsageError, match="n1 lets this user create no znode below /"):
             await Zookeeper({**lab.target.opt, "user": user, "password": password}).survey(lab.site)
-    knows = Zookeeper({**lab.target.opt, "user": "boss", "password": "right"})
-    assert (await knows.survey(lab.site)).trouble == ""
-    client = knows.client(lab.access("n1")._replace(options=knows.opt))
+    authorised = Zookeeper({**lab.target.opt, "user": "boss", "password": "right"})
+    assert (await authorised.survey(lab.site)).trouble == ""
+    client = authorised.client(lab.access("n1")._replace(options=authorised.opt))
     await client.open()
     await client.write("t-r", 1)
     await client.close()
-    assert await knows.tidy(lab.site, "test-") == 1
+    assert await authorised.tidy(lab.site, "test-") == 1
 
 
 async def _does_not_answer(lab, client):

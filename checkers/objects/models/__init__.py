@@ -36,21 +36,21 @@ def make_model(name: str, settings: Mapping[str, Any]) -> Model:
     """
     if name in KNOWN:
         module, _, attribute = KNOWN[name].partition(":")
-        made = getattr(importlib.import_module(f"splitbrain.checkers.objects.models.{module}"), attribute)
+        model_class = getattr(importlib.import_module(f"splitbrain.checkers.objects.models.{module}"), attribute)
     else:
         if ".py" not in name and ":" not in name:
             raise UsageError(f"there is no model {name!r}", way_out=f"there are: {', '.join(KNOWN)}; or give a file, ./my_model.py:Class")
-        made = find("models", name, accept=lambda value: hasattr(value, "step") and not inspect.isabstract(value))
-        if not isinstance(made, type) or not callable(getattr(made, "step", None)):
+        model_class = find("models", name, accept=lambda value: hasattr(value, "step") and not inspect.isabstract(value))
+        if not isinstance(model_class, type) or not callable(getattr(model_class, "step", None)):
             raise UsageError(f"{name} is not a model: it has no step(state, act)", way_out="docs/checkers.md shows a model of 15 lines")
-    takes = [] if made.__init__ is object.__init__ else list(inspect.signature(made.__init__).parameters)[1:]
-    wrong = sorted(set(settings) - set(takes))
-    if wrong:
-        there = ", ".join(takes) or "none"
-        raise UsageError(f"the model {name} has no setting {wrong[0]!r}", way_out=f"its settings: {there}")
-    if issubclass(made, Model):
-        model: Model = made(**settings)
+    parameters = [] if model_class.__init__ is object.__init__ else list(inspect.signature(model_class.__init__).parameters)[1:]
+    unknown = sorted(set(settings) - set(parameters))
+    if unknown:
+        accepted = ", ".join(parameters) or "none"
+        raise UsageError(f"the model {name} has no setting {unknown[0]!r}", way_out=f"its settings: {accepted}")
+    if issubclass(model_class, Model):
+        model: Model = model_class(**settings)
         return model
     from splitbrain.checkers.objects.models.users import UsersModel
 
-    return UsersModel(name, made, settings)
+    return UsersModel(name, model_class, settings)

@@ -55,11 +55,11 @@ class Container(Model):
         """
         if not self.one_end:
             return True
-        if wanted.f in self.puts or not self.in_the_way(state, wanted):
+        if wanted.f in self.puts or not self.is_blocked(state, wanted):
             return False
         return crashed.f in self.takes or bool(crashed.argument == wanted.result)
 
-    def in_the_way(self, state: Any, wanted: Act) -> bool:
+    def is_blocked(self, state: Any, wanted: Act) -> bool:
         """Return whether the container would return something other than the wanted result."""
         return not wanted.answers(self.next(state, wanted))
 
@@ -76,9 +76,9 @@ class Container(Model):
         """Say what the container holds instead of the returned value."""
         if act.f in self.puts:
             return ""
-        there = self.next(state, act)
+        head = self.next(state, act)
         seen = "nothing" if act.result is None else show(act.result)
-        return f"it got {seen}, and {'nothing is there' if there is None else f'{show(there)} comes first'}"
+        return f"it got {seen}, and {'nothing is there' if head is None else f'{show(head)} comes first'}"
 
     def next(self, state: Any, act: Act) -> Any:
         """Return what a take or peek would return in this state; None if it is empty."""

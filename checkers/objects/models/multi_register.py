@@ -38,46 +38,46 @@ class MultiRegister(Model):
         if initial is not None and not isinstance(initial, dict):
             raise UsageError(f"initial = {initial!r}", way_out='give an object of keys and values: {"x": 0}')
         self.initial = frozenset((freeze(key), freeze(value)) for key, value in (initial or {}).items() if value is not None)
-        self.known: dict[Act, Effect] = {}
+        self.effects: dict[Act, Effect] = {}
 
     def admit(self, act: Act, where: str) -> None:
         """Require one of the formats in the module's docstring."""
-        self.known[act] = _effect(act, where)
+        self.effects[act] = _effect(act, where)
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
         """Return the state after the act's writes, or nothing if its reads contradict the state."""
-        effect, values = self._of(act), dict(state)
+        effect, values = self._get_effect(act), dict(state)
         if not effect.possible or any(values.get(key) != value for key, value in effect.reads.items()):
             return []
         values.update(effect.writes)
         return [frozenset((key, value) for key, value in values.items() if value is not None)]
 
-    def _of(self, act: Act) -> Effect:
-        found = self.known.get(act)
+    def _get_effect(self, act: Act) -> Effect:
+        found = self.effects.get(act)
         if found is None:
-            found = self.known[act] = _effect(act, "op")
+            found = self.effects[act] = _effect(act, "op")
         return found
 
     def reads(self, act: Act) -> bool:
         """Return whether the act writes nothing."""
-        return not self._of(act).writes
+        return not self._get_effect(act).writes
 
     def tells(self, act: Act) -> bool:
         """Return whether the act read something."""
-        return act.result is not UNKNOWN and bool(self._of(act).reads)
+        return act.result is not UNKNOWN and bool(self._get_effect(act).reads)
 
     def commute(self, one: Act, other: Act) -> bool:
         """Return whether neither act writes a key that the other one uses."""
-        first, second = self._of(one), self._of(other)
+        first, second = self._get_effect(one), self._get_effect(other)
         return not (first.writes.keys() & second.keys or second.writes.keys() & first.keys)
 
     def observes(self, act: Act) -> Iterable[Any]:
         """Return the (key, value) pairs that the act read."""
-        return self._of(act).reads.items()
+        return self._get_effect(act).reads.items()
 
     def needless(self, crashed: Act, observed: frozenset[Any]) -> bool:
         """Return whether nobody read anything that the act wrote."""
-        return observed.isdisjoint(self._of(crashed).writes.items())
+        return observed.isdisjoint(self._get_effect(crashed).writes.items())
 
     def split(self, acts: Sequence[Act]) -> Sequence[Hashable] | None:
         """Label the acts by connected group of registers, using union-find. Groups that no act connects are separate objects."""
@@ -88,7 +88,7 @@ class MultiRegister(Model):
                 key = above
             return key
 
-        touched = [sorted(self._of(act).keys, key=repr) for act in acts]
+        touched = [sorted(self._get_effect(act).keys, key=repr) for act in acts]
         for keys in touched:
             for key in keys[1:]:
                 leader[find(key)] = find(keys[0])
@@ -102,7 +102,7 @@ class MultiRegister(Model):
 
     def why_not(self, state: Any, act: Act) -> str:
         """Say which of the values that the act read are not in the state."""
-        effect, values = self._of(act), dict(state)
+        effect, values = self._get_effect(act), dict(state)
         if not effect.possible:
             return "it does not read what it wrote itself"
         wrong = [f"{show(key)} as {show(value)}" for key, value in effect.reads.items() if values.get(key) != value]
@@ -111,10 +111,10 @@ class MultiRegister(Model):
 
 def _effect(act: Act, where: str) -> Effect:
     if act.f == "txn":
-        asked, got = _micro(act.argument, where), None if act.result is UNKNOWN else _micro(act.result, where)
-        if got is not None and [one[:2] for one in got] != [one[:2] for one in asked]:
+        invoked, completed = _micro(act.argument, where), None if act.result is UNKNOWN else _micro(act.result, where)
+        if completed is not None and [one[:2] for one in completed] != [one[:2] for one in invoked]:
             raise HistoryError(f"{where}: its completion has other micro-ops than its invocation", way_out="the same, with the values read")
-        return _replay(asked if got is None else got, got is not None)
+        return _replay(invoked if completed is None else completed, completed is not None)
     if act.f == "write":
         return _replay([("w", key, value) for key, value in _object(act.argument, where)], True)
     if act.result is UNKNOWN:

@@ -26,7 +26,7 @@ class Mutex(Model):
     silent: ClassVar[frozenset[str]] = frozenset({"release"})
     asks: ClassVar[frozenset[str]] = frozenset({"acquire", "release"})
     initial: Any = None
-    asked: Any = None
+    acquire_argument: Any = None
 
     def __init__(self, holder: str = "process") -> None:
         if holder not in ("process", "anyone"):
@@ -37,10 +37,10 @@ class Mutex(Model):
         """Require all acquires to have the same argument. Several locks must be given as keys, since they are held independently."""
         if act.f != "acquire" or act.argument is None:
             return
-        if self.asked not in (None, act.argument):
-            seen = f"{where}: acquire of {show(act.argument)}, and earlier of {show(self.asked)}"
+        if self.acquire_argument not in (None, act.argument):
+            seen = f"{where}: acquire of {show(act.argument)}, and earlier of {show(self.acquire_argument)}"
             raise HistoryError(seen, way_out='if these are locks, give them as keys, {"key": LOCK, "value": null}; if not, leave them out')
-        self.asked = act.argument
+        self.acquire_argument = act.argument
 
     def result_of(self, op: Operation) -> Any:
         """Return false for a refused acquire. No other value is a result."""

@@ -49,12 +49,12 @@ class PriorityQueue(Container):
             values = list(state)
             insort(values, (thaw(act.argument), str(act.argument), act.argument), key=lambda item: item[:2])
             return [tuple(values)]
-        best = self._best(state)
+        best = self._find_first_rank(state)
         if act.result is None or not state:
             return [state] if not state and act.answers(None) else []
         return [state if act.f == "peek" else state[:chosen] + state[chosen + 1 :] for chosen in best if act.answers(state[chosen][2])]
 
-    def _best(self, state: Any) -> list[int]:
+    def _find_first_rank(self, state: Any) -> list[int]:
         """Return the positions of the elements of the first rank. 1 and 1.0 are two values of one rank."""
         if not state:
             return []
@@ -66,9 +66,9 @@ class PriorityQueue(Container):
         """Return an element of the first rank."""
         return state[self.end][2] if state else None
 
-    def in_the_way(self, state: Any, wanted: Act) -> bool:
+    def is_blocked(self, state: Any, wanted: Act) -> bool:
         """Return whether the wanted result is not among the elements of the first rank, any of which may come first."""
-        return not any(wanted.answers(state[at][2]) for at in self._best(state)) if state else wanted.result is not None
+        return not any(wanted.answers(state[at][2]) for at in self._find_first_rank(state)) if state else wanted.result is not None
 
     def state_text(self, state: Any) -> str:
         """Describe the content, such as `holds [1, 2]`."""

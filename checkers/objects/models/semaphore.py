@@ -48,12 +48,12 @@ class Semaphore(Model):
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
         """Return the new number of free permits, or nothing if the act is illegal. A crashed acquire counts as granted."""
-        many = amount(act)
+        permits = amount(act)
         if act.f in ("release", "incr"):
-            return [state + many]
+            return [state + permits]
         if act.result == NO:
-            return [state] if state < many else []
-        return [state - many] if state >= many else []
+            return [state] if state < permits else []
+        return [state - permits] if state >= permits else []
 
     def reads(self, act: Act) -> bool:
         """Return True for a refused acquire."""

@@ -47,10 +47,10 @@ class Set(Model):
         """Return the set after the act, or nothing if its result is wrong."""
         if act.f == "read":
             return [state] if act.result is UNKNOWN or (len(act.result) - 1 == len(state) and state == {*act.result[1:]}) else []
-        there = act.argument in state
+        present = act.argument in state
         if act.f == "contains":
-            return [state] if act.answers(YES if there else NO) else []
-        if not act.answers(YES if there == (act.f == "remove") else NO):
+            return [state] if act.answers(YES if present else NO) else []
+        if not act.answers(YES if present == (act.f == "remove") else NO):
             return []
         return [state | {act.argument} if act.f == "add" else state - {act.argument}]
 
@@ -80,8 +80,8 @@ class Set(Model):
             return False
         if wanted.f != "read":
             return bool(crashed.argument == wanted.argument)
-        there = crashed.argument in wanted.result[1:]
-        return there == (crashed.f == "add") and there != (crashed.argument in state)
+        present = crashed.argument in wanted.result[1:]
+        return present == (crashed.f == "add") and present != (crashed.argument in state)
 
     def split(self, acts: Sequence[Act]) -> Sequence[Hashable] | None:
         """Label each element as a separate object, unless some act read them all."""

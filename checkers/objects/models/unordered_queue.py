@@ -42,7 +42,7 @@ class UnorderedQueue(Container):
         """Return True also for a dequeue, if nobody ever found the queue empty: an extra element forbids nothing else."""
         return super().needless(crashed, observed) or (crashed.f == "dequeue" and None not in observed)
 
-    def in_the_way(self, state: Any, wanted: Act) -> bool:
+    def is_blocked(self, state: Any, wanted: Act) -> bool:
         """Return whether the wanted element is missing or, if the wanted result is "empty", whether any element is present."""
         return bool(state) if wanted.result is None else wanted.result not in dict(state)
 

@@ -22,30 +22,30 @@ class UsersModel(Model):
 
     def __init__(self, name: str, made: type, settings: Mapping[str, Any]) -> None:
         try:
-            theirs = made(**settings)
+            wrapped = made(**settings)
         except Exception as error:  # a user's class may fail in any way
             line = next((frame.lineno for frame in reversed(traceback.extract_tb(error.__traceback__))), 0)
             raise UsageError(
                 f"the model {name} cannot be created: {type(error).__name__}: {error} (line {line})", way_out="correct the model"
             ) from error
-        if not hasattr(theirs, "initial"):
+        if not hasattr(wrapped, "initial"):
             raise UsageError(f"the model {name} has no `initial`", way_out="give the state that the object has at the start")
-        self.theirs, self.initial = theirs, theirs.initial
-        self.by_process = bool(getattr(theirs, "by_process", False))  # type: ignore[misc]
+        self.wrapped, self.initial = wrapped, wrapped.initial
+        self.by_process = bool(getattr(wrapped, "by_process", False))  # type: ignore[misc]
         self.by_ext = True  # type: ignore[misc]
         self.name, self.source = made.__name__, name  # type: ignore[misc]
         for attribute in ("fs", "silent", "asks", "refusals"):
-            setattr(self, attribute, frozenset(getattr(theirs, attribute, ())))
-        self.names = dict(getattr(theirs, "names", {}))  # type: ignore[misc]
+            setattr(self, attribute, frozenset(getattr(wrapped, attribute, ())))
+        self.names = dict(getattr(wrapped, "names", {}))  # type: ignore[misc]
 
     def step(self, state: Any, act: Act) -> Iterable[Any] | None:
         """Call the user's `step`."""
-        after: Iterable[Any] | None = self.theirs.step(state, act)
+        after: Iterable[Any] | None = self.wrapped.step(state, act)
         return after
 
     def reads(self, act: Act) -> bool:
         """Call the user's `reads`, if there is one."""
-        return bool(getattr(self.theirs, "reads", super().reads)(act))
+        return bool(getattr(self.wrapped, "reads", super().reads)(act))
 
     def state_text(self, state: Any) -> str:
         """Describe the state by its `repr`."""

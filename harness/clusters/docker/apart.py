@@ -31,25 +31,25 @@ async def find_apart(
     """Return node -> why no client connects to it. Return {} if no node listens at all, which a later step reports as an error."""
 
     async def listens(node: str) -> bool:
-        return any(await asyncio.gather(*(endpoints.listens(node, port, seen[node]) for port in ports)))
+        return any(await asyncio.gather(*(endpoints.is_listening(node, port, seen[node]) for port in ports)))
 
-    async def silent(nodes: Sequence[str]) -> list[str]:
+    async def find_not_listening(nodes: Sequence[str]) -> list[str]:
         found = await asyncio.gather(*(listens(node) for node in nodes))
         return [node for node, open_ in zip(nodes, found, strict=True) if not open_]
 
-    quiet = await silent(sorted(seen, key=lambda node: (len(node), node)))
-    if len(quiet) == len(seen):
+    not_listening = await find_not_listening(sorted(seen, key=lambda node: (len(node), node)))
+    if len(not_listening) == len(seen):
         return {}
     which = f"port {' or '.join(map(str, ports))}"
-    told, young_s = False, stretch(min(limit_s, LONGEST_S))
-    while young := [node for node in quiet if time.time() - _started(seen[node]) < young_s]:
-        if not told:
-            say(f"nothing listens on {which} yet of {', '.join(map(called, young))}: they have just started, so the run waits")
-        told = True
+    announced, startup_s = False, stretch(min(limit_s, LONGEST_S))
+    while starting := [node for node in not_listening if time.time() - _started(seen[node]) < startup_s]:
+        if not announced:
+            say(f"nothing listens on {which} yet of {', '.join(map(called, starting))}: they have just started, so the run waits")
+        announced = True
         await asyncio.sleep(LOOK_EVERY_S)
-        still = await silent(young)
-        quiet = [node for node in quiet if node not in young or node in still]
-    return dict.fromkeys(quiet, f"nothing listens on {which} there")
+        still = await find_not_listening(starting)
+        not_listening = [node for node in not_listening if node not in starting or node in still]
+    return dict.fromkeys(not_listening, f"nothing listens on {which} there")
 
 
 def _started(seen: Seen) -> float:
@@ -73,6 +73,6 @@ def recognised(engine: Engine, target: Target, nodes: Sequence[Node]) -> tuple[l
     if not instances:
         return list(nodes), {}
     adopt(target, instances)
-    carry = {name: carried(instance, seen[name]) for name, instance in instances.items()}
+    by_name = {name: carried(instance, seen[name]) for name, instance in instances.items()}
     others = {name: no_instance(container) for name, container in seen.items() if name not in instances}
-    return [msgspec.structs.replace(each, instance=carry.get(each.name)) for each in nodes], others
+    return [msgspec.structs.replace(each, instance=by_name.get(each.name)) for each in nodes], others

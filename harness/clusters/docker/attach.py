@@ -46,15 +46,15 @@ def choose(engine: Engine, attach: Attach) -> Choice:
     Raise UsageError for an unknown name, and SetupError if none is running or an explicitly named one is paused.
     """
     everything, chosen = _found(engine, attach)
-    with engine.asking("looking at the containers to attach to"):
-        how = {each["Id"]: standing(engine, each, chosen) for each in chosen}
-    running = [each for each in chosen if how[each["Id"]].runs]
-    if paused := [_name(each) for each in chosen if how[each["Id"]].paused and _is_named(each, attach, running)]:
-        seen = f"not running: {', '.join(f'{name} (paused)' for name in paused)}"
-        raise SetupError(seen, "nothing was touched", f"docker unpause {' '.join(paused)}")
+    with engine.translate_errors("looking at the containers to attach to"):
+        states = {each["Id"]: standing(engine, each, chosen) for each in chosen}
+    running = [each for each in chosen if states[each["Id"]].runs]
+    if paused := [_name(each) for each in chosen if states[each["Id"]].paused and _is_named(each, attach, running)]:
+        problem = f"not running: {', '.join(f'{name} (paused)' for name in paused)}"
+        raise SetupError(problem, "nothing was touched", f"docker unpause {' '.join(paused)}")
     if not running:
-        raise _none_runs(chosen, how, _ended_last(engine, chosen))
-    left_out = [_left_out(each, how[each["Id"]].says) for each in chosen if not how[each["Id"]].runs]
+        raise _none_runs(chosen, states, _ended_last(engine, chosen))
+    left_out = [_left_out(each, states[each["Id"]].says) for each in chosen if not states[each["Id"]].runs]
     return Choice(_numbered(running), left_out + _beside(everything, chosen, attach))
 
 
@@ -70,16 +70,16 @@ def attach_to(engine: Engine, spec: ClusterSpec) -> tuple[list[Node], list[LeftO
 
     Also record the containers' current state in a volume, so that `splitbrain heal` can restore it after a kill -9.
     """
-    if not engine.image(helper_tag()):
-        way_out = f"splitbrain prepare {spec.target.name} --cluster docker"
-        raise SetupError("the fault agent's image is missing", "nothing was touched", way_out)
+    if not engine.image_id(helper_tag()):
+        hint = f"splitbrain prepare {spec.target.name} --cluster docker"
+        raise SetupError("the fault agent's image is missing", "nothing was touched", hint)
     nodes, left_out = choose(engine, spec.attach)
-    with engine.asking("finding containers that share a network"):
-        near = NodeBonds(nodes, bonds(engine))
-    with engine.asking("recording what the run attaches to"):
-        wrote = written.note(spec.target, spec.run_id, spec.keep_data)
-        docker_record.write(engine, spec.run_id, spec.owner_pid, [node.label for node in nodes], wrote)
-    return nodes, left_out, near
+    with engine.translate_errors("finding containers that share a network"):
+        shared = NodeBonds(nodes, bonds(engine))
+    with engine.translate_errors("recording what the run attaches to"):
+        data_note = written.note(spec.target, spec.run_id, spec.keep_data)
+        docker_record.write(engine, spec.run_id, spec.owner_pid, [node.label for node in nodes], data_note)
+    return nodes, left_out, shared
 
 
 def find_nodes(engine: Engine, attach: Attach, must_run: bool = True, ours: bool = False) -> list[Node]:
@@ -92,13 +92,13 @@ def find_nodes(engine: Engine, attach: Attach, must_run: bool = True, ours: bool
     _, chosen = _found(engine, attach)
     if ours:
         return _as_nodes(sorted(chosen, key=lambda each: int(_labels(each)[f"{LABEL}.node"][1:])))
-    with engine.asking("looking at the containers"):
+    with engine.translate_errors("looking at the containers"):
         return _numbered([each for each in chosen if not standing(engine, each, chosen).finished] or chosen)
 
 
 def _found(engine: Engine, attach: Attach) -> tuple[Containers, Containers]:
     """Return all containers, and the selected ones."""
-    with engine.asking("looking for the containers to attach to"):
+    with engine.translate_errors("looking for the containers to attach to"):
         everything = [each for each in engine.api.containers(all=True) if _labels(each).get(ROLE) in (None, "node")]
     if attach.compose:
         return everything, _of_project(everything, attach)
@@ -110,22 +110,22 @@ def _found(engine: Engine, attach: Attach) -> tuple[Containers, Containers]:
 def _of_project(everything: Containers, attach: Attach) -> Containers:
     projects = sorted({_labels(each)[PROJECT] for each in everything if PROJECT in _labels(each)})
     project = attach.compose if attach.compose in projects else _project_name(attach.compose)
-    mine = [each for each in everything if _labels(each).get(PROJECT) == project and not _is_one_off(each)]
-    if not mine:
-        there = f"there are: {', '.join(projects[:SHOWN])}" if projects else "start it first: docker compose up -d"
-        raise UsageError(f"no container belongs to a compose project {attach.compose!r}", "nothing was touched", there)
+    members = [each for each in everything if _labels(each).get(PROJECT) == project and not _is_one_off(each)]
+    if not members:
+        available = f"there are: {', '.join(projects[:SHOWN])}" if projects else "start it first: docker compose up -d"
+        raise UsageError(f"no container belongs to a compose project {attach.compose!r}", "nothing was touched", available)
     if not attach.services:
-        return _in_order(mine)
-    found, missing = all_meant(attach.services, [_known(each) for each in mine])
+        return _in_order(members)
+    found, missing = all_meant(attach.services, [_known(each) for each in members])
     if missing or not found:
-        services = sorted({_labels(each).get(SERVICE, "") for each in mine})
+        services = sorted({_labels(each).get(SERVICE, "") for each in members})
         raise UsageError(
             f"the project {attach.compose} has no container of {', '.join(missing) or repr('')}",
             "nothing was touched",
             f"its services: {', '.join(services)}",
         )
     keys = {each.key for each in found}
-    return _in_order(each for each in mine if each["Id"] in keys)
+    return _in_order(each for each in members if each["Id"] in keys)
 
 
 def _with_labels(everything: Containers, wanted: Sequence[str]) -> Containers:
@@ -138,8 +138,8 @@ def _with_labels(everything: Containers, wanted: Sequence[str]) -> Containers:
         for label in [text] if any(_has(each, text) for each in everything) else filter(None, SPACE.split(text)):
             found = [each for each in found if _has(each, label)]
     if not found:
-        seen = f"no container has the label {' and '.join(wanted)}"
-        raise UsageError(seen, "nothing was touched", "docker ps --format '{{.Names}} {{.Labels}}' shows what there is")
+        problem = f"no container has the label {' and '.join(wanted)}"
+        raise UsageError(problem, "nothing was touched", "docker ps --format '{{.Names}} {{.Labels}}' shows what there is")
     return sorted(found, key=_name)
 
 
@@ -153,11 +153,11 @@ def _by_name(everything: Containers, names: Sequence[str]) -> Containers:
     found, missing = all_meant(names, [_known(each) for each in everything])
     if missing:
         likely = sorted(everything, key=lambda each: (each["State"] != "running", PROJECT not in _labels(each), _name(each)))
-        there = some([_name(each) for each in likely]) or "none"
-        raise UsageError(f"there is no container {', '.join(missing)}", "nothing was touched", f"there are: {there}")
+        available = some([_name(each) for each in likely]) or "none"
+        raise UsageError(f"there is no container {', '.join(missing)}", "nothing was touched", f"there are: {available}")
     keys = [each.key for each in found]
-    if twice := next((each.name for each in found if keys.count(each.key) > 1), ""):
-        raise UsageError(f"the container {twice} is named twice", "nothing was touched", "name each once")
+    if duplicate := next((each.name for each in found if keys.count(each.key) > 1), ""):
+        raise UsageError(f"the container {duplicate} is named twice", "nothing was touched", "name each once")
     by_key = {each["Id"]: each for each in everything}
     return [by_key[key] for key in keys]
 
@@ -182,44 +182,44 @@ def _left_out(container: dict[str, Any], why: str) -> LeftOut:
     return LeftOut(known.name, why, (known.group, *known.also))
 
 
-def _none_runs(chosen: Containers, how: dict[str, ContainerState], last: Collection[str]) -> SetupError:
+def _none_runs(chosen: Containers, states: dict[str, ContainerState], last: Collection[str]) -> SetupError:
     """Build the error for when no container is running. `last` holds those that exited with the project, and so are not jobs."""
-    paused = [_name(each) for each in chosen if how[each["Id"]].paused]
-    stopped = [each for each in chosen if how[each["Id"]].finished and each["Id"] in last]
-    down = [_name(each) for each in chosen if each in stopped or not (how[each["Id"]].finished or how[each["Id"]].paused)]
-    says = {each["Id"]: "stopped" if each in stopped else how[each["Id"]].says for each in chosen}
-    seen = "not running: " + in_short((_name(each), says[each["Id"]]) for each in chosen)
-    ways = [f"docker {word} {' '.join(names)}" for word, names in (("unpause", paused), ("start", down)) if names]
-    return SetupError(seen, "nothing was touched", "; ".join(ways) or "name running containers: docker ps shows them")
+    paused = [_name(each) for each in chosen if states[each["Id"]].paused]
+    stopped = [each for each in chosen if states[each["Id"]].finished and each["Id"] in last]
+    down = [_name(each) for each in chosen if each in stopped or not (states[each["Id"]].finished or states[each["Id"]].paused)]
+    descriptions = {each["Id"]: "stopped" if each in stopped else states[each["Id"]].says for each in chosen}
+    problem = "not running: " + in_short((_name(each), descriptions[each["Id"]]) for each in chosen)
+    hints = [f"docker {word} {' '.join(names)}" for word, names in (("unpause", paused), ("start", down)) if names]
+    return SetupError(problem, "nothing was touched", "; ".join(hints) or "name running containers: docker ps shows them")
 
 
 def _ended_last(engine: Engine, chosen: Containers) -> set[str]:
     """Return the ids of the containers that exited at about the same time as the last one."""
-    with engine.asking("looking at the containers to attach to"):
-        said = {each["Id"]: str(engine.api.inspect_container(each["Id"])["State"].get("FinishedAt") or "") for each in chosen}
-    ends = {name: datetime.fromisoformat(text) for name, text in said.items() if text[:4] > "0001"}
+    with engine.translate_errors("looking at the containers to attach to"):
+        finished_at = {each["Id"]: str(engine.api.inspect_container(each["Id"])["State"].get("FinishedAt") or "") for each in chosen}
+    ends = {name: datetime.fromisoformat(text) for name, text in finished_at.items() if text[:4] > "0001"}
     return {name for name, end in ends.items() if (max(ends.values()) - end).total_seconds() < TOGETHER_S}
 
 
 def _in_order(containers: Iterable[dict[str, Any]]) -> Containers:
-    def place(each: dict[str, Any]) -> tuple[str, int, str]:
+    def sort_key(each: dict[str, Any]) -> tuple[str, int, str]:
         number = _labels(each).get(NUMBER, "")
         return _labels(each).get(SERVICE, ""), int(number) if number.isdigit() else 0, _name(each)
 
-    return sorted(containers, key=place)
+    return sorted(containers, key=sort_key)
 
 
 def _numbered(containers: Containers) -> list[Node]:
     """Number the nodes in this order, but let containers that are already called n1, n2, ... keep their names, to avoid confusion."""
-    places: dict[int, dict[str, Any]] = {}
+    by_number: dict[int, dict[str, Any]] = {}
     for each in containers:
         for name in (_name(each), _labels(each).get(SERVICE, "")):
             number = int(name[1:]) if re.fullmatch(r"[nN][1-9]\d{0,3}", name) else 0
-            if 0 < number <= len(containers) and each not in places.values():
-                places.setdefault(number, each)
-    taken = {each["Id"] for each in places.values()}
+            if 0 < number <= len(containers) and each not in by_number.values():
+                by_number.setdefault(number, each)
+    taken = {each["Id"] for each in by_number.values()}
     rest = iter([each for each in containers if each["Id"] not in taken])
-    return _as_nodes([places[i + 1] if i + 1 in places else next(rest) for i in range(len(containers))])
+    return _as_nodes([by_number[i + 1] if i + 1 in by_number else next(rest) for i in range(len(containers))])
 
 
 def _as_nodes(containers: Containers) -> list[Node]:

@@ -30,10 +30,10 @@ class Bonds(NamedTuple):
 
     def neighbours(self, name: str) -> list[str]:
         """Return the other containers in this container's network namespace."""
-        home = self.network.get(name, name)
-        return sorted(({home} | {guest for guest, host in self.network.items() if host == home}) - {name})
+        owner = self.network.get(name, name)
+        return sorted(({owner} | {guest for guest, host in self.network.items() if host == owner}) - {name})
 
-    def fall_with(self, name: str) -> dict[str, str]:
+    def dependents(self, name: str) -> dict[str, str]:
         """Return the containers that stop working when this one exits, each with the reason."""
         found = {guest: f"it shares the network of {name}" for guest, host in self.network.items() if host == name}
         return found | {guest: f"it shares the process namespace of {name}" for guest, host in self.processes.items() if host == name}
@@ -51,18 +51,18 @@ class NodeBonds:
     """`SharedNamespaces` in terms of a run's node names (n1, ...). Containers that are not nodes keep their own names."""
 
     def __init__(self, nodes: Sequence[Node], known: Bonds) -> None:
-        self._known = known
+        self._shared = known
         self._labels = {node.name: node.label for node in nodes if node.label}
         self._names = {label: name for name, label in self._labels.items()}
 
     @property
     def groups(self) -> list[list[str]]:
         """The groups of nodes that share a network or pid namespace."""
-        return [[self._names[name] for name in group] for group in self._known.groups(self._names)]
+        return [[self._names[name] for name in group] for group in self._shared.groups(self._names)]
 
     def neighbours(self, node: str) -> tuple[list[str], list[str]]:
         """Return the other nodes, and the other containers, in this node's network namespace."""
-        found = self._known.neighbours(self._labels.get(node, node))
+        found = self._shared.neighbours(self._labels.get(node, node))
         return [self._names[name] for name in found if name in self._names], [name for name in found if name not in self._names]
 
     def fall_with(self, nodes: Sequence[str]) -> tuple[dict[str, str], dict[str, str]]:
@@ -70,7 +70,7 @@ class NodeBonds:
         found: dict[str, str] = {}
         waiting = [self._labels.get(node, node) for node in nodes]
         while waiting:
-            for name, why in self._known.fall_with(waiting.pop()).items():
+            for name, why in self._shared.dependents(waiting.pop()).items():
                 if name not in found and self._names.get(name) not in nodes:
                     found[name] = why
                     waiting.append(name)
@@ -82,14 +82,14 @@ def bonds(engine: Engine) -> Bonds:
     """Inspect all running containers and return the namespaces that they share. Docker's exceptions propagate."""
     listed = [each["Id"] for each in engine.api.containers() if (each.get("Labels") or {}).get(ROLE) in (None, "node")]
     with ThreadPoolExecutor(THREADS) as pool:
-        found = [each for each in pool.map(lambda ident: _inspect(engine, ident), listed) if each]
+        found = [each for each in pool.map(lambda container_id: _inspect(engine, container_id), listed) if each]
     names = {each["Id"]: each["Name"].lstrip("/") for each in found}
     return Bonds(_homes(found, names, "NetworkMode"), _homes(found, names, "PidMode"))
 
 
-def _inspect(engine: Engine, ident: str) -> dict[str, Any]:
+def _inspect(engine: Engine, container_id: str) -> dict[str, Any]:
     try:
-        return dict(engine.api.inspect_container(ident))
+        return dict(engine.api.inspect_container(container_id))
     except NotFound:  # removed meanwhile
         return {}
 
@@ -97,5 +97,5 @@ def _inspect(engine: Engine, ident: str) -> dict[str, Any]:
 def _homes(found: list[dict[str, Any]], names: Mapping[str, str], mode: str) -> dict[str, str]:
     """Map each container to the one whose namespace it joined, by name. `mode` is "NetworkMode" or "PidMode"."""
     hosts = {each["Id"]: str(each["HostConfig"].get(mode) or "").partition("container:")[2] for each in found}
-    by_any = {**{name: name for name in names.values()}, **names}
-    return {names[guest]: by_any[host] for guest, host in hosts.items() if host in by_any}
+    name_by_id_or_name = {**{name: name for name in names.values()}, **names}
+    return {names[guest]: name_by_id_or_name[host] for guest, host in hosts.items() if host in name_by_id_or_name}

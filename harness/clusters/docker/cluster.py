@@ -58,17 +58,17 @@ class DockerCluster:
         self._pool = ThreadPoolExecutor(THREADS, "docker")
         self._pending: set[Future[Any]] = set()
         self._engine: Engine | None = None
-        self._made: Made | None = None
+        self._created: Made | None = None
         self._nodes: Nodes | None = None
         self._endpoints: Endpoints | None = None
         self._started = self._ending = self._ended = False
         self.volumes: dict[str, Any] | None = docker_volumes.ATTACHED if spec.attach else None
-        self._becoming = NodeVersions(spec.target)
+        self._versions = NodeVersions(spec.target)
         self._offers: Sequence[Mechanism] = ()
         self._tasks: set[asyncio.Task[Any]] = set()
         self._loop: asyncio.AbstractEventLoop | None = None
         self.left_out: Sequence[LeftOut] = ()
-        self._near = NodeBonds((), Bonds())
+        self._shared_namespaces = NodeBonds((), Bonds())
         self.apart: Mapping[str, str] = {}  # nodes that are not members of the target -> the reason
         self.finished: set[str] = set()  # completed jobs, which are not started again
         self.serves: dict[str, bool] = {}  # set by the run: whether each node that the target checked was serving at the end
@@ -107,14 +107,14 @@ class DockerCluster:
     async def up(self) -> None:
         """Create the network and the containers (not yet started), or attach to existing ones. Then start the fault agent."""
         self._loop = asyncio.get_running_loop()
-        self._engine = engine = await self._do(Engine)
+        self._engine = engine = await self._in_thread(Engine)
         self._endpoints = Endpoints(engine, self.run_id, self.spec.owner_pid)
-        self._others = Others(engine, self.run_id, self._node)
+        self._other_runs = Others(engine, self.run_id, self._node)
         if self.spec.attach:
-            found, self.left_out, self._near = await self._do(attach_to, engine, self.spec)
-            self.nodes, self.apart = await self._do(recognised, engine, self.spec.target, found)
+            found, self.left_out, self._shared_namespaces = await self._in_thread(attach_to, engine, self.spec)
+            self.nodes, self.apart = await self._in_thread(recognised, engine, self.spec.target, found)
             self.options = self.spec.target.opt
-            self._baseline = await self._do(Baseline, engine, self.nodes)
+            self._baseline = await self._in_thread(Baseline, engine, self.nodes)
             for warning in self._baseline.list_warnings() if self.spec.needs & ENDING_EFFECTS else ():
                 self.spec.emit("warning", {"says": warning})
             if written.note(self.spec.target, self.run_id, self.spec.keep_data):
@@ -123,107 +123,124 @@ class DockerCluster:
             if self.left_out:
                 self.spec.say(f"no fault reaches {in_short((each.name, each.why) for each in self.left_out)}")
         else:
-            self._made = await self._do(self._make_network)
+            self._created = await self._in_thread(self._make_network)
             if self.spec.needs & OWN_VOLUME:
-                self.volumes = await self._do(self._make_volumes)
-                self._made.devices = dict(self.volumes.get("devices", {}))
-        told = (self._on_exit, self._on_start, self._on_stop, self._others.signalled)
-        self._nodes = Nodes(engine, self.nodes, self._made, self._service, self.spec.logs, *told, secrets=secrets_of(self.spec.target))
-        self._offers = await self._do(self._find_offers)
+                self.volumes = await self._in_thread(self._make_volumes)
+                self._created.devices = dict(self.volumes.get("devices", {}))
+        callbacks = (self._on_exit, self._on_start, self._on_stop, self._other_runs.on_signal)
+        self._nodes = Nodes(
+            engine, self.nodes, self._created, self._service, self.spec.logs, *callbacks, secrets=secrets_of(self.spec.target)
+        )
+        self._offers = await self._in_thread(self._find_offers)
         self._nodes.watch()
         steps: list[Any] = [self.plane.open()]
         if not self.spec.attach:
-            steps += [self._do(self._make_node, node) for node in self.nodes]
+            steps += [self._in_thread(self._make_node, node) for node in self.nodes]
         for result in await asyncio.gather(*steps, return_exceptions=True):
             if isinstance(result, BaseException):
                 raise result
         if self.spec.attach:
-            await self._each(self._all.follow, [node.name for node in self.nodes])
+            await self._for_each_node(self._containers.follow_output, [node.name for node in self.nodes])
             await self._first_start()
 
     async def probe(self) -> Mapping[str, Mechanism]:
         """Return the available fault mechanisms. This creates an agent and disks as a run does, but no nodes."""
-        self._engine = await self._do(Engine)
-        if not await self._do(self._up.image, images.helper_tag()):
-            way_out = "splitbrain prepare quorum_store --cluster docker builds it; so does the first run"
-            raise SetupError("the fault agent's image is not built yet", "nothing was started", way_out)
-        self.volumes = await self._do(self._make_volumes)
+        self._engine = await self._in_thread(Engine)
+        if not await self._in_thread(self._connected_engine.image_id, images.helper_tag()):
+            hint = "splitbrain prepare quorum_store --cluster docker builds it; so does the first run"
+            raise SetupError("the fault agent's image is not built yet", "nothing was started", hint)
+        self.volumes = await self._in_thread(self._make_volumes)
         await self.plane.open()
         return await self.plane.mechanisms()
 
     async def start(self, nodes: Sequence[str]) -> None:
         """Start the services that are down. A failure raises on the first start; later it emits a `start-failed` event."""
         labels = own_labels(self.run_id, self.spec.owner_pid, "holds")
-        failed = await self._do(self._all.start_all, [self._node(name) for name in nodes], labels)
+        failed = await self._in_thread(self._containers.start_all, [self._node(name) for name in nodes], labels)
         for name, error in failed.items():
             if not isinstance(error, SetupError) or not self._started:
                 raise error
             self.spec.emit("start-failed", {"node": name, "says": error.seen})
         for name in nodes:
-            if words := self._all.moved(self._node(name)):
-                self.spec.emit("address-changed", {"node": name, "says": words})
+            if message := self._containers.describe_new_address(self._node(name)):
+                self.spec.emit("address-changed", {"node": name, "says": message})
         if not self._started:
             await self._first_start()
 
     async def kill(self, nodes: Sequence[str]) -> None:
         """Send SIGKILL to all processes of these containers at once."""
-        await self._each(self._all.kill, nodes)
+        await self._for_each_node(self._containers.kill, nodes)
 
     async def stop(self, nodes: Sequence[str], limit_s: float) -> list[str]:
         """Send each container its stop signal, and return the nodes that had to be killed."""
-        ended = await asyncio.gather(*(self._do(self._all.stop, self._node(name), limit_s) for name in nodes))
+        ended = await asyncio.gather(*(self._in_thread(self._containers.stop, self._node(name), limit_s) for name in nodes))
         return [name for name, graceful in zip(nodes, ended, strict=True) if not graceful]
 
     async def status(self, node: str) -> Status:
         """Return the state of the node's container."""
-        seen, pids = await self._do(self._all.look_closely, self._node(node))
-        words = self._all.moved(self._node(node))
-        return Status(seen.running, pids, seen.exit_code, seen.detail, {"moved": words} if words else {})
+        seen, pids = await self._in_thread(self._containers.inspect_with_pids, self._node(node))
+        message = self._containers.describe_new_address(self._node(node))
+        return Status(seen.running, pids, seen.exit_code, seen.detail, {"moved": message} if message else {})
 
     async def place(self, node: str) -> Place:
         """Return the node's current processes, namespaces and addresses."""
-        seen, pids = await self._do(self._all.look_closely, self._node(node))
-        device = self._made.devices.get(node, "") if self._made is not None else ""
-        data = self._made.data(self._node(node)) if self._made is not None else next(iter(seen.folders), "")
+        seen, pids = await self._in_thread(self._containers.inspect_with_pids, self._node(node))
+        device = self._created.devices.get(node, "") if self._created is not None else ""
+        data = self._created.data(self._node(node)) if self._created is not None else next(iter(seen.folders), "")
         disk = images.DATA if device else ""
-        alien = self._all.explain_shared_links(seen)
-        netns, root = "" if alien else seen.netns, seen.root or "/proc/0"
-        mates, besides = self._near.neighbours(node) if not alien else ([], [])
-        return Place(pids, netns, list(seen.addresses), seen.bridges, root, data, disk, device, True, alien, mates, besides)
+        shared_reason = self._containers.explain_shared_links(seen)
+        netns, root = "" if shared_reason else seen.netns, seen.root or "/proc/0"
+        neighbour_nodes, neighbour_containers = self._shared_namespaces.neighbours(node) if not shared_reason else ([], [])
+        return Place(
+            pids,
+            netns,
+            list(seen.addresses),
+            seen.bridges,
+            root,
+            data,
+            disk,
+            device,
+            True,
+            shared_reason,
+            neighbour_nodes,
+            neighbour_containers,
+        )
 
     @property
     def together(self) -> list[list[str]]:
         """The groups of nodes that share a network or pid namespace."""
-        return self._near.groups
+        return self._shared_namespaces.groups
 
     def fall_with(self, nodes: Sequence[str]) -> tuple[dict[str, str], dict[str, str]]:
         """Return the other nodes and containers that stop working with these nodes, with reasons. Refuse if one would be deleted."""
-        along, others = self._near.fall_with(nodes)
+        dependents, others = self._shared_namespaces.fall_with(nodes)
         if self._baseline is not None:
-            self._baseline.refuse_deletion([*nodes, *along])
-        return along, others
+            self._baseline.refuse_deletion([*nodes, *dependents])
+        return dependents, others
 
     @property
     def linkless(self) -> list[str]:
         """The nodes without network links of their own, which therefore cannot be partitioned."""
-        return [name for name, seen in self._all.seen.items() if self._all.explain_shared_links(seen)]
+        return [name for name, seen in self._containers.snapshots.items() if self._containers.explain_shared_links(seen)]
 
     async def backends(self) -> list[str]:
         """Return the nodes without clients that the client-facing nodes connect to."""
-        return await self._do(find_backends, self._up, self.nodes, self.apart)
+        return await self._in_thread(find_backends, self._connected_engine, self.nodes, self.apart)
 
     async def whose(self, nodes: Sequence[str]) -> Mapping[str, Any]:
         """Return who else uses the folders that attached containers write to. Created containers share none."""
         if not self.spec.attach:
             return {}
-        return await self._do(docker_folders.whose, self._up, {name: self._node(name).label for name in nodes})
+        return await self._in_thread(docker_folders.whose, self._connected_engine, {name: self._node(name).label for name in nodes})
 
     async def note_damage(self, files: Mapping[str, Sequence[str]]) -> None:
         """Record damage for `splitbrain heal`, because damage to existing containers outlasts the run."""
         if self.spec.attach:
-            called = {self._node(name).label: names for name, names in files.items()}
+            by_container = {self._node(name).label: names for name, names in files.items()}
             with contextlib.suppress(LostError, SetupError):  # the fault's evidence lists the damage too
-                await self._do(docker_damage.note, self._up, own_labels(self.run_id, self.spec.owner_pid, "damage"), called)
+                await self._in_thread(
+                    docker_damage.note, self._connected_engine, own_labels(self.run_id, self.spec.owner_pid, "damage"), by_container
+                )
 
     @property
     def shared(self) -> bool:
@@ -232,25 +249,25 @@ class DockerCluster:
 
     def container(self, node: str) -> str:
         """Return the name of the node's container, which is the same for every run."""
-        return self._all.container(self._node(node))
+        return self._containers.container(self._node(node))
 
     async def exec(self, node: str, argv: Sequence[str], timeout_s: float = 30.0, env: Mapping[str, str] = NOTHING) -> Completed:
         """Run a command in the node's container. The exit code is 124 if it timed out and was killed, and 125 if the node is down."""
-        return await until_cancelled(lambda stop: self._all.exec(self._node(node), argv, timeout_s, env, stop))
+        return await until_cancelled(lambda stop: self._containers.exec(self._node(node), argv, timeout_s, env, stop))
 
     async def put(self, node: str, path: str, content: bytes) -> None:
         """Write a file, and create its folders."""
-        await self._do(self._all.put, self._node(node), path, content)
+        await self._in_thread(self._containers.put, self._node(node), path, content)
 
     async def get(self, node: str, path: str) -> bytes:
         """Read a file. Raise FileNotFoundError if it does not exist."""
-        return await self._do(self._all.get, self._node(node), path)
+        return await self._in_thread(self._containers.get, self._node(node), path)
 
     def address(self, node: Node) -> str:
         """Return the node's address: fixed for a created container, the current one for an attached container."""
-        if self._made is not None:
-            return self._made.address(node)
-        return self._all.seen[node.name].address
+        if self._created is not None:
+            return self._created.address(node)
+        return self._containers.snapshots[node.name].address
 
     def listen(self, node: Node) -> str:
         """Return the address that the node's service binds, which is its own."""
@@ -259,34 +276,34 @@ class DockerCluster:
     def endpoint(self, node: Node, port: int) -> tuple[str, int]:
         """Return where clients reach this port: by the probed route, or else at the container's address."""
         assert self._endpoints is not None
-        return self._endpoints.endpoint(node.name, port, self._all.seen[node.name])
+        return self._endpoints.endpoint(node.name, port, self._containers.snapshots[node.name])
 
     def data(self, node: Node) -> str:
         """Return the node's data folder, which is on its volume."""
-        return self._made.data(node) if self._made is not None else self._of_made("")
+        return self._created.data(node) if self._created is not None else self._created_path("")
 
     def conf(self, node: Node) -> str:
         """Return the configuration folder inside the container."""
-        return self._of_made(images.CONF)
+        return self._created_path(images.CONF)
 
     def program(self, name: str) -> str:
         """Return a program's path in the image, or its bare name if it is on PATH."""
-        return self._of_made(images.program(self.spec.target.recipe(), name))
+        return self._created_path(images.program(self.spec.target.recipe(), name))
 
     def file(self, name: str) -> str:
         """Return the path of a recipe's file in the image."""
-        return self._of_made(f"{images.FILES}/{name}")
+        return self._created_path(f"{images.FILES}/{name}")
 
     def describe(self) -> Mapping[str, Any]:
         """Describe what was created or attached to, and how it is reached."""
         attached = f"attached to {', '.join(node.label for node in self.nodes)}"
-        says = attached if self.spec.attach else "containers of the run's own"
+        description = attached if self.spec.attach else "containers of the run's own"
         mode = "attached" if self.spec.attach else "made"
-        ways = self._endpoints.describe(self._all.seen) if self._endpoints is not None and self._nodes is not None else {}
-        found: dict[str, Any] = {"cluster": self.name, "mode": mode, "says": says, "endpoints": ways}
-        if self._made is not None:
-            return {**found, "networks": [self._made.describe()], "image": self._image()}
-        bridges = sorted({bridge for seen in self._all.seen.values() for bridge in seen.bridges.values()})
+        routes = self._endpoints.describe(self._containers.snapshots) if self._endpoints is not None and self._nodes is not None else {}
+        found: dict[str, Any] = {"cluster": self.name, "mode": mode, "says": description, "endpoints": routes}
+        if self._created is not None:
+            return {**found, "networks": [self._created.describe()], "image": self._image()}
+        bridges = sorted({bridge for seen in self._containers.snapshots.values() for bridge in seen.bridges.values()})
         return {**found, "networks": [{"bridge": bridge} for bridge in bridges]}
 
     async def down(self, keep: bool = False) -> None:
@@ -295,15 +312,18 @@ class DockerCluster:
             return
         self._ending = True
         if self._nodes is not None:
-            self._nodes.ending()
+            self._nodes.ignore_events()
         for task in self._tasks:
             task.cancel()
         await self.plane.close()
         await asyncio.to_thread(wait, list(self._pending), stretch(PENDING_S))  # an abandoned step may still create things
         try:
             if self._engine is not None:
-                self._engine.lost_is, self._engine.left = SetupError, "faults are healed; the rest stays until `splitbrain heal`"
-                await self._do(self._take_down, keep, await self._leave())
+                self._engine.error_class, self._engine.leftovers_note = (
+                    SetupError,
+                    "faults are healed; the rest stays until `splitbrain heal`",
+                )
+                await self._in_thread(self._take_down, keep, await self._restore_attached())
         finally:
             self._ended = True
             self._pool.shutdown(wait=False)
@@ -311,44 +331,46 @@ class DockerCluster:
     def agent_argv(self) -> Sequence[str]:
         """Return the command that runs the fault agent in a helper container."""
         keep = [node.label for node in self.nodes] if self.spec.attach else []
-        host = docker_volumes.ACCESS if self._made is not None and self._made.devices else {}
+        host = docker_volumes.ACCESS if self._created is not None and self._created.devices else {}
         return agent_argv(self.run_id, own_labels(self.run_id, self.spec.owner_pid, "helper"), keep, host)
 
     @property
-    def _up(self) -> Engine:
+    def _connected_engine(self) -> Engine:
         assert self._engine is not None, "the cluster is not up"
         return self._engine
 
     @property
-    def _all(self) -> Nodes:
+    def _containers(self) -> Nodes:
         assert self._nodes is not None, "the cluster is not up"
         return self._nodes
 
-    async def _each(self, step: Callable[[Node], Any], names: Sequence[str]) -> None:
+    async def _for_each_node(self, step: Callable[[Node], Any], names: Sequence[str]) -> None:
         """Run a blocking step for several nodes concurrently. When all are done, raise the first error."""
-        for result in await asyncio.gather(*(self._do(step, self._node(name)) for name in names), return_exceptions=True):
+        for result in await asyncio.gather(*(self._in_thread(step, self._node(name)) for name in names), return_exceptions=True):
             if isinstance(result, BaseException):
                 raise result
 
     async def _first_start(self) -> None:
         """Choose a route to each node after the services first start. From here on, failures count as part of the run."""
         assert self._endpoints is not None
-        await self._each(self._all.look, [node.name for node in self.nodes])
+        await self._for_each_node(self._containers.inspect, [node.name for node in self.nodes])
         ports = sorted(set(self.spec.target.ports.values()))
-        its = {node.name: node.own_ports(self.spec.target.ports) for node in self.nodes}
-        await self._endpoints.choose({name: seen for name, seen in self._all.seen.items() if name not in self.apart}, its)
+        ports_by_node = {node.name: node.own_ports(self.spec.target.ports) for node in self.nodes}
+        await self._endpoints.choose(
+            {name: seen for name, seen in self._containers.snapshots.items() if name not in self.apart}, ports_by_node
+        )
         if self.spec.attach and ports and not self.apart and not self.nodes[0].instance and type(self.spec.target).serves is Target.serves:
             limit_s, called = float(self.options.get("ready_timeout", 0)), lambda name: self._node(name).label
-            self.apart = await find_apart(self._endpoints, self._all.seen, called, ports, limit_s, self.spec.say)
-        self.spec.emit("endpoints", self._endpoints.describe(self._all.seen))
-        other = sorted({way.how for way in self._endpoints.ways.values() if way.how != ADDRESS})
+            self.apart = await find_apart(self._endpoints, self._containers.snapshots, called, ports, limit_s, self.spec.say)
+        self.spec.emit("endpoints", self._endpoints.describe(self._containers.snapshots))
+        other = sorted({way.how for way in self._endpoints.routes.values() if way.how != ADDRESS})
         if other:
             self.spec.say(f"container addresses cannot be reached from here; used instead: {', '.join(other)}")
-        self._started, self._up.lost_is = True, LostError
-        stay = "containers that it had stopped are started again" if self.spec.attach else "the run's containers are removed"
-        self._up.left = f"faults are healed by the agent; {stay} by `splitbrain heal`"
+        self._started, self._connected_engine.error_class = True, LostError
+        recovery = "containers that it had stopped are started again" if self.spec.attach else "the run's containers are removed"
+        self._connected_engine.leftovers_note = f"faults are healed by the agent; {recovery} by `splitbrain heal`"
 
-    async def _do(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def _in_thread(self, function: Callable[..., T], *arguments: Any) -> T:
         """Run a blocking step in a thread."""
         future = self._pool.submit(function, *arguments)
         self._pending.add(future)
@@ -371,7 +393,7 @@ class DockerCluster:
     def _node(self, name: str) -> Node:
         return next(node for node in self.nodes if node.name == name)
 
-    def _of_made(self, path: str) -> str:
+    def _created_path(self, path: str) -> str:
         if self.spec.attach:
             raise LookupError("attached containers have paths of their own")
         return path
@@ -388,12 +410,12 @@ class DockerCluster:
 
     def runs(self, node: str) -> Target:
         """Return the target version that the node runs now, or will run after its next start."""
-        return self._becoming.of(node)
+        return self._versions.of(node)
 
     async def become(self, node: str, target: Target, wiped: bool = False) -> None:
         """Replace the node's container by one with another image or other arguments, with the same volume and address."""
-        self._becoming.set(node, target)
-        await self._do(self._remake, self._node(node), wiped)
+        self._versions.set(node, target)
+        await self._in_thread(self._recreate_node, self._node(node), wiped)
 
     def offers(self) -> Sequence[Mechanism]:
         """Return the available version and membership changes, as determined when the cluster came up."""
@@ -402,53 +424,55 @@ class DockerCluster:
     # Blocking steps, each in a thread of the pool.
 
     def _make_network(self) -> Made:
-        with self._up.asking("looking at the images"):
-            missing = [tag for tag in (self._image(), images.helper_tag()) if not self._up.image(tag)]
+        with self._connected_engine.translate_errors("looking at the images"):
+            missing = [tag for tag in (self._image(), images.helper_tag()) if not self._connected_engine.image_id(tag)]
         if missing:
-            way_out = f"splitbrain prepare {self.spec.target.name} --cluster docker"
-            raise SetupError(f"missing image: {', '.join(missing)}", "nothing was started", way_out)
-        made = Made(self._up, self.run_id, self.spec.owner_pid, self._image())
-        with self._up.asking("making a network"):
-            made.make_network()
-        return made
+            hint = f"splitbrain prepare {self.spec.target.name} --cluster docker"
+            raise SetupError(f"missing image: {', '.join(missing)}", "nothing was started", hint)
+        created = Made(self._connected_engine, self.run_id, self.spec.owner_pid, self._image())
+        with self._connected_engine.translate_errors("making a network"):
+            created.make_network()
+        return created
 
     def _make_volumes(self) -> dict[str, Any]:
-        with self._up.asking("making disks for the nodes"):
-            return docker_volumes.make(self._up, self.run_id, self.spec.owner_pid, [node.name for node in self.nodes])
+        with self._connected_engine.translate_errors("making disks for the nodes"):
+            return docker_volumes.make(self._connected_engine, self.run_id, self.spec.owner_pid, [node.name for node in self.nodes])
 
     def _make_node(self, node: Node) -> None:
-        assert self._made is not None
-        with self._up.asking(f"making the container of {node.name}"):
-            self._made.make_node(node, self._service(node))
+        assert self._created is not None
+        with self._connected_engine.translate_errors(f"making the container of {node.name}"):
+            self._created.make_node(node, self._service(node))
 
     def _find_offers(self) -> Sequence[Mechanism]:
-        with self._up.asking("looking at the images"):
+        with self._connected_engine.translate_errors("looking at the images"):
             how = "a container of the other image, with the same volume and address"
-            return offers(self.spec.target, bool(self.spec.attach), how, lambda target: bool(self._up.image(self._image(target))))
+            return offers(
+                self.spec.target, bool(self.spec.attach), how, lambda target: bool(self._connected_engine.image_id(self._image(target)))
+            )
 
-    def _remake(self, node: Node, wiped: bool) -> None:
-        assert self._made is not None
-        with self._up.asking(f"making the container of {node.name} anew"):
-            self._made.remake_node(node, self._service(node), self._image(self.runs(node.name)))
+    def _recreate_node(self, node: Node, wiped: bool) -> None:
+        assert self._created is not None
+        with self._connected_engine.translate_errors(f"making the container of {node.name} anew"):
+            self._created.remake_node(node, self._service(node), self._image(self.runs(node.name)))
             if wiped:
-                self._made.wipe(node)
-        self._all.look(node)
+                self._created.wipe(node)
+        self._containers.inspect(node)
 
-    async def _leave(self) -> list[str]:
+    async def _restore_attached(self) -> list[str]:
         """Restart attached containers that are down and remove the run's data from them. Return a message for each failure."""
         if not self.spec.attach or self._nodes is None:
             return []
         labels = own_labels(self.run_id, self.spec.owner_pid, "holds")
-        left, moved = await self._do(self._nodes.bring_back, [node for node in self.nodes if node.name not in self.finished], labels)
-        for name, words in moved.items():  # reported even if the heal failed
-            self.spec.emit("address-changed", {"node": name, "says": words})
+        left, moved = await self._in_thread(self._nodes.restore, [node for node in self.nodes if node.name not in self.finished], labels)
+        for name, message in moved.items():  # reported even if the heal failed
+            self.spec.emit("address-changed", {"node": name, "says": message})
         if self._started and self.needs_tidying and written.note(self.spec.target, self.run_id, self.spec.keep_data):
-            removed, still = await written.remove(self.spec.target, self, self.run_id)
-            self.spec.emit("tidied", {"removed": removed, "left": still})
-            left += [still] if still else []
+            removed, remaining = await written.remove(self.spec.target, self, self.run_id)
+            self.spec.emit("tidied", {"removed": removed, "left": remaining})
+            left += [remaining] if remaining else []
         if self._baseline is not None:
             skipped = {node.name for node in self.nodes if self._nodes.is_stopped(node)} | self.finished
-            for fields in await self._do(self._baseline.describe_changes, self.serves, skipped, self.spec.logs):
+            for fields in await self._in_thread(self._baseline.describe_changes, self.serves, skipped, self.spec.logs):
                 self.spec.emit("left-behind", fields)
         return left
 
@@ -456,16 +480,16 @@ class DockerCluster:
         for each in (self._nodes, self._endpoints):
             if each is not None:
                 each.close()
-        with self._up.asking("removing the run's containers"):
+        with self._connected_engine.translate_errors("removing the run's containers"):
             if keep and not self.spec.attach:
                 shown = f"docker ps --filter label={RUN}={self.run_id}"
                 self.spec.say(f"the cluster stays up, healed: {shown}; splitbrain heal removes it")
             else:
-                left += remove_run(self._up, self.run_id)[1]
+                left += remove_run(self._connected_engine, self.run_id)[1]
                 if not left:
-                    docker_record.forget(self._up, self.run_id)
-            remove_abandoned(self._up)
-        self._up.close()
+                    docker_record.forget(self._connected_engine, self.run_id)
+            remove_abandoned(self._connected_engine)
+        self._connected_engine.close()
         if left:
             raise SetupError("; ".join(left), "the rest is as it was" if self.spec.attach else "the rest is removed", "splitbrain heal")
 
@@ -483,16 +507,16 @@ class DockerCluster:
 
     def _on_stop(self, node: str) -> None:
         """Report a user's `docker stop`, which is not a finding and is not undone. Called in the events thread."""
-        says = f"{self._node(node).label or node} was stopped with `docker stop`; it stays down"
-        self._tell("exit-by-others", {"node": node, "says": says})
+        description = f"{self._node(node).label or node} was stopped with `docker stop`; it stays down"
+        self._emit_threadsafe("exit-by-others", {"node": node, "says": description})
 
     def _on_exit(self, node: str, code: int, last: str) -> None:
         """Classify and report an exit that the run did not request. Called in the events thread."""
-        end = judge_end(self._up, self._others, self._node(node), code, last, self.apart, bool(self.spec.target.ports))
+        end = judge_end(self._connected_engine, self._other_runs, self._node(node), code, last, self.apart, bool(self.spec.target.ports))
         self.finished |= {node} if end.finished else set()
-        self._tell(end.kind, {"node": node, "code": code, "says": end.says})
+        self._emit_threadsafe(end.kind, {"node": node, "code": code, "says": end.says})
 
-    def _tell(self, kind: str, fields: Mapping[str, Any]) -> None:
+    def _emit_threadsafe(self, kind: str, fields: Mapping[str, Any]) -> None:
         """Emit an event from another thread."""
         with contextlib.suppress(RuntimeError):  # the loop is over
             if self._loop is not None:

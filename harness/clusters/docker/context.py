@@ -69,31 +69,31 @@ def _chosen(folder: Path) -> str:
 
 def _of_environment(env: Mapping[str, str], folder: Path) -> Endpoint:
     verify = bool(env.get("DOCKER_TLS_VERIFY"))
-    wanted = verify or bool(env.get("DOCKER_TLS"))
-    default = f"tcp://localhost:{TLS_PORT}" if wanted else f"unix://{SOCKET}"
+    use_tls = verify or bool(env.get("DOCKER_TLS"))
+    default = f"tcp://localhost:{TLS_PORT}" if use_tls else f"unix://{SOCKET}"
     url = address(env.get("DOCKER_HOST", "").strip() or default)
-    if not wanted or not url.startswith("tcp:"):
+    if not use_tls or not url.startswith("tcp:"):
         return Endpoint(url)
     certificates = Path(env.get("DOCKER_CERT_PATH") or folder)
     ca, cert, key = (str(certificates / f"{each}.pem") for each in ("ca", "cert", "key"))
     if not os.path.isfile(ca):
         raise SetupError(f"DOCKER_TLS… requires TLS, but there is no {ca}", LEFT, "set DOCKER_CERT_PATH to the certificates' folder")
-    own = os.path.isfile(cert) and os.path.isfile(key)
-    return Endpoint(url, Tls(ca, cert if own else "", key if own else "", verify))
+    has_client_cert = os.path.isfile(cert) and os.path.isfile(key)
+    return Endpoint(url, Tls(ca, cert if has_client_cert else "", key if has_client_cert else "", verify))
 
 
 def _of_context(contexts: Path, name: str) -> Endpoint:
-    ident = hashlib.sha256(name.encode()).hexdigest()
-    way_out = "docker context ls lists them; docker context use NAME, or DOCKER_CONTEXT=NAME, selects one"
+    digest = hashlib.sha256(name.encode()).hexdigest()
+    hint = "docker context ls lists them; docker context use NAME, or DOCKER_CONTEXT=NAME, selects one"
     try:
-        found: Any = json.loads((contexts / "meta" / ident / "meta.json").read_bytes())
+        found: Any = json.loads((contexts / "meta" / digest / "meta.json").read_bytes())
         engine = dict(found["Endpoints"]["docker"])
     except FileNotFoundError:
-        raise SetupError(f"Docker's current context is {name!r}, which does not exist", LEFT, way_out) from None
+        raise SetupError(f"Docker's current context is {name!r}, which does not exist", LEFT, hint) from None
     except (OSError, ValueError, KeyError, TypeError) as error:
-        raise SetupError(f"Docker's context {name!r} cannot be read: {error!r}", LEFT, way_out) from error
+        raise SetupError(f"Docker's context {name!r} cannot be read: {error!r}", LEFT, hint) from error
     url = address(engine.get("Host") or f"unix://{SOCKET}")
-    files = contexts / "tls" / ident / "docker"
+    files = contexts / "tls" / digest / "docker"
     ca, cert, key = (str(files / f"{each}.pem") if (files / f"{each}.pem").is_file() else "" for each in ("ca", "cert", "key"))
     verify = not engine.get("SkipTLSVerify")
     tls = Tls(ca, cert, key, verify) if url.startswith("tcp:") and (files.is_dir() or not verify) else None
@@ -102,8 +102,8 @@ def _of_context(contexts: Path, name: str) -> Endpoint:
 
 def address(text: str) -> str:
     """Complete an address (`host`, `host:port`, `tcp://`, `unix://`) as `docker` does. Raise SetupError if it is invalid."""
-    kind, there, rest = text.partition("://")
-    if not there:
+    kind, separator, rest = text.partition("://")
+    if not separator:
         kind, rest = "tcp", text
     if kind == "unix":
         return f"unix://{rest or SOCKET}"

@@ -20,7 +20,7 @@ MOST = 200  # per container
 def note(engine: Engine, labels: Mapping[str, str], files: Mapping[str, Sequence[str]]) -> None:
     """Record these files, given as container -> file names."""
     short = {name: [*each[:MOST], *([f"{len(each) - MOST} more"] if len(each) > MOST else [])] for name, each in files.items()}
-    with engine.asking("recording the damage"):
+    with engine.translate_errors("recording the damage"):
         volume = f"sb-{labels[RUN]}-damage-{secrets.token_hex(3)}"
         engine.api.create_volume(volume, labels={**labels, FILES: json.dumps(short)})
 

@@ -48,15 +48,15 @@ class Forwarder:
         self._engine, self._run_id, self._labels = engine, run_id, own_labels(run_id, owner_pid, "forwarder")
         self._container = ""
         self._stream: socket.socket | None = None
-        self._frames, self._unread, self._asking = Frames(), b"", threading.Lock()
-        self.listens: dict[tuple[str, int], tuple[str, int]] = {}
+        self._frames, self._unread, self._request_lock = Frames(), b"", threading.Lock()
+        self.addresses: dict[tuple[str, int], tuple[str, int]] = {}
 
     def open(self, wanted: Sequence[tuple[str, str, int]], published: bool) -> None:
         """Start forwarding each (node, container, port), on the Engine host's loopback or through published ports."""
         name = f"sb-{self._run_id}-forward-{secrets.token_hex(2)}"
-        ways = [[node, container, port, INNER + i if published else 0] for i, (node, container, port) in enumerate(wanted)]
-        command = ["python3", "-I", "-u", FORWARD, json.dumps({"bind": "0.0.0.0" if published else "127.0.0.1", "ways": ways})]
-        inner = [way[3] for way in ways]
+        routes = [[node, container, port, INNER + i if published else 0] for i, (node, container, port) in enumerate(wanted)]
+        command = ["python3", "-I", "-u", FORWARD, json.dumps({"bind": "0.0.0.0" if published else "127.0.0.1", "ways": routes})]
+        inner = [route[3] for route in routes]
         extra: dict[str, Any] = {}
         if published:
             bindings = dict.fromkeys(inner, ("127.0.0.1" if self._engine.host == "127.0.0.1" else "0.0.0.0", None))
@@ -64,18 +64,18 @@ class Forwarder:
         self._container = create(self._engine, name, command, self._labels, **extra)
         self._stream = attach(self._engine, self._container)
         self._engine.api.start(self._container)
-        said = self._read_line()
+        announced = self._read_line()
         if published:
             shown = self._engine.api.inspect_container(self._container)["NetworkSettings"]["Ports"]
             ports = [int(shown[f"{port}/tcp"][0]["HostPort"]) for port in inner]
         else:
-            ports = [listening for _, _, listening in said]
-        self.listens = {(node, port): (self._engine.host, ports[i]) for i, (node, _, port) in enumerate(wanted)}
+            ports = [listening for _, _, listening in announced]
+        self.addresses = {(node, port): (self._engine.host, ports[i]) for i, (node, _, port) in enumerate(wanted)}
 
     def accepts(self, container: str, port: int) -> bool:
         """Ask the forwarder whether the container's port accepts connections. Connecting to the forwarder always succeeds."""
         assert self._stream is not None
-        with self._asking:
+        with self._request_lock:
             self._stream.sendall(json.dumps([container, port]).encode() + b"\n")
             return bool(self._read_line())
 
@@ -95,7 +95,7 @@ class Forwarder:
 
     def close(self) -> None:
         """Remove the forwarder. This may be called twice."""
-        self.listens = {}
+        self.addresses = {}
         if self._stream is not None:
             with contextlib.suppress(OSError):
                 self._stream.shutdown(socket.SHUT_RDWR)
@@ -112,7 +112,7 @@ class Endpoints:
         self._engine, self._run_id, self._owner_pid = engine, run_id, owner_pid
         self._forwarders: list[Forwarder] = []
         self._lock = threading.Lock()
-        self.ways: dict[tuple[str, int], Way] = {}
+        self.routes: dict[tuple[str, int], Way] = {}
 
     async def choose(self, seen: Mapping[str, Seen], ports: Sequence[int] | Mapping[str, Sequence[int]], patient: bool = True) -> None:
         """Find a route to each port of each node. If `patient`, wait for services that are starting; otherwise a refusal is final."""
@@ -120,45 +120,45 @@ class Endpoints:
         probes = (self._probe(seen[node].address, seen[node].published.get(port), port, patient) for node, port in wanted)
         found = await asyncio.gather(*probes)
         closed = []
-        for key, way in zip(wanted, found, strict=True):
-            if way is None:
+        for key, route in zip(wanted, found, strict=True):
+            if route is None:
                 closed.append(key)
             else:
-                self.ways[key] = way
+                self.routes[key] = route
         if closed:
             await self._forward(closed, seen)
 
     def endpoint(self, node: str, port: int, seen: Seen) -> tuple[str, int]:
         """Return where clients reach this port: by the probed route, or else at the container's address."""
-        way = self.ways.get((node, port))
-        if way is not None and way.fixed is not None:
-            return way.fixed
-        if way is not None and way.how == PUBLISHED:
+        route = self.routes.get((node, port))
+        if route is not None and route.fixed is not None:
+            return route.fixed
+        if route is not None and route.how == PUBLISHED:
             return self._engine.host, seen.published.get(port, port)
         return seen.address, port
 
     def describe(self, seen: Mapping[str, Seen]) -> dict[str, str]:
         """Return node -> a description of how its ports are reached."""
         shown: dict[str, list[str]] = {}
-        for (node, port), way in self.ways.items():
+        for (node, port), route in self.routes.items():
             host, number = self.endpoint(node, port, seen[node])
-            shown.setdefault(node, []).append(f"{way.how} {host}:{number}")
-        return {node: "; ".join(ways) for node, ways in shown.items()}
+            shown.setdefault(node, []).append(f"{route.how} {host}:{number}")
+        return {node: "; ".join(routes) for node, routes in shown.items()}
 
-    async def listens(self, node: str, port: int, seen: Seen) -> bool:
+    async def is_listening(self, node: str, port: int, seen: Seen) -> bool:
         """Return True if something in the container listens on this port.
 
         A forwarder, like Docker's proxy for published ports, accepts every connection and closes it some time later. On a busy machine no
         wait is long enough to tell that from a silent server, so for those routes the container itself is checked.
         """
-        how = self.ways.get((node, port), Way(ADDRESS)).how
+        how = self.routes.get((node, port), Way(ADDRESS)).how
         if how == ADDRESS:
             return await _reach_container(seen.address, port) == "open"
-        with self._engine.asking(f"looking at {node}'s ports"):
+        with self._engine.translate_errors(f"looking at {node}'s ports"):
             if how == PUBLISHED:
                 shown = {node: await asyncio.to_thread(self._engine.api.inspect_container, seen.container)}
                 return port in (await asyncio.to_thread(read_listening_ports, self._engine, shown))[node]
-            forwarder = next(each for each in self._forwarders if (node, port) in each.listens)
+            forwarder = next(each for each in self._forwarders if (node, port) in each.addresses)
             try:
                 return await asyncio.to_thread(forwarder.accepts, seen.container, port)
             except OSError as error:
@@ -181,24 +181,30 @@ class Endpoints:
 
     async def _forward(self, closed: Sequence[tuple[str, int]], seen: Mapping[str, Seen]) -> None:
         """Use a forwarder for ports that only it can reach, and for containers whose address does not answer at all."""
-        self.ways |= dict.fromkeys(closed, Way(ADDRESS))
-        asked = [(node, seen[node].container, port) for node, port in closed]
+        self.routes |= dict.fromkeys(closed, Way(ADDRESS))
+        ports_to_forward = [(node, seen[node].container, port) for node, port in closed]
         for published in (False, True):
             forwarder = Forwarder(self._engine, self._run_id, self._owner_pid)
             with self._lock:
                 self._forwarders.append(forwarder)  # at once, so that it is removed even if this task is cancelled
             try:
-                await asyncio.to_thread(forwarder.open, asked, published)
-                usable = await reach(*forwarder.listens[closed[0]]) == "open"
-                inside = [await asyncio.to_thread(forwarder.accepts, container, port) for _, container, port in asked] if usable else []
+                await asyncio.to_thread(forwarder.open, ports_to_forward, published)
+                usable = await reach(*forwarder.addresses[closed[0]]) == "open"
+                accepted_inside = (
+                    [await asyncio.to_thread(forwarder.accepts, container, port) for _, container, port in ports_to_forward]
+                    if usable
+                    else []
+                )
             except (APIError, OSError, ValueError, KeyError):
                 usable = False
             if usable:
                 # Asked after the forwarder: a slow service may have begun to listen since the first probe.
                 direct = await asyncio.gather(*(_reach_container(seen[node].address, port) for node, port in closed))
-                shut = [(key, answer, accepts) for key, answer, accepts in zip(closed, direct, inside, strict=True) if answer != "open"]
-                if any(accepts or (answer == "silent" and seen[node].running) for (node, _), answer, accepts in shut):
-                    self.ways |= {key: Way(FORWARDER, forwarder.listens[key]) for key, _, _ in shut}
+                unreachable = [
+                    (key, answer, accepts) for key, answer, accepts in zip(closed, direct, accepted_inside, strict=True) if answer != "open"
+                ]
+                if any(accepts or (answer == "silent" and seen[node].running) for (node, _), answer, accepts in unreachable):
+                    self.routes |= {key: Way(FORWARDER, forwarder.addresses[key]) for key, _, _ in unreachable}
                     return
             await asyncio.to_thread(forwarder.close)
             if usable:

@@ -37,18 +37,18 @@ class Others:
         self._engine, self._run_id, self._node = engine, run_id, node
         self._signalled: set[str] = set()
 
-    def signalled(self, name: str) -> None:
+    def on_signal(self, name: str) -> None:
         """Note that this node is about to get a signal from outside the run."""
         self._signalled.discard(name)
         with contextlib.suppress(APIError, requests.RequestException):
-            if self._hold(self._node(name).label):
+            if self._is_attached(self._node(name).label):
                 self._signalled.add(name)
 
-    def may_have_ended(self, node: Node) -> bool:
+    def may_have_killed(self, node: Node) -> bool:
         """Return True if another run is attached to the node, or was at its last signal. Docker's exceptions propagate."""
-        return node.name in self._signalled or self._hold(node.label)
+        return node.name in self._signalled or self._is_attached(node.label)
 
-    def _hold(self, label: str) -> bool:
+    def _is_attached(self, label: str) -> bool:
         from splitbrain.harness.clusters.docker.leftovers import held_by_others
 
         return bool(label) and label in held_by_others(self._engine, self._run_id)
@@ -56,21 +56,21 @@ class Others:
 
 def judge_end(engine: Engine, others: Others, node: Node, code: int, last: str, apart: Container[str], known: bool) -> End:
     """Classify a container's exit. `apart` holds the nodes that are not members of the target; `known` is False if that is unknown."""
-    said = f"; it said last: {last}" if last else ""
-    beside = node.name in apart
+    last_output = f"; it said last: {last}" if last else ""
+    is_non_member = node.name in apart
     try:
         if not node.label:  # created by the run
-            return End("unexpected-exit", f"{node.name} ended unexpectedly with code {code}{said}")
-        if code == 0 and (beside or not known) and _is_done(engine, node.label):
+            return End("unexpected-exit", f"{node.name} ended unexpectedly with code {code}{last_output}")
+        if code == 0 and (is_non_member or not known) and _is_done(engine, node.label):
             return End("job-finished", f"{node.name} has finished with code 0, so it counts as a completed job", True)
-        if others.may_have_ended(node):  # not a finding: `splitbrain fault kill` during a run, for example
+        if others.may_have_killed(node):  # not a finding: `splitbrain fault kill` during a run, for example
             why = "which another run may have done: it is attached to the same container"
-            return End("exit-by-others", f"{node.name} ended with code {code}, {why}{said}")
+            return End("exit-by-others", f"{node.name} ended with code {code}, {why}{last_output}")
     except (APIError, requests.RequestException):
         pass
-    if beside:
-        return End("exit-apart", f"{node.name} ended with code {code}; no client talks to it, so this is not a finding{said}")
-    return End("unexpected-exit", f"{node.name} ended unexpectedly with code {code}{said}")
+    if is_non_member:
+        return End("exit-apart", f"{node.name} ended with code {code}; no client talks to it, so this is not a finding{last_output}")
+    return End("unexpected-exit", f"{node.name} ended unexpectedly with code {code}{last_output}")
 
 
 def _is_done(engine: Engine, name: str) -> bool:
@@ -78,7 +78,7 @@ def _is_done(engine: Engine, name: str) -> bool:
     deadline = time.monotonic() + stretch(NOTICED_S)
     while True:
         listed = engine.api.containers(all=True)
-        mine = next((each for each in listed if f"/{name}" in (each.get("Names") or ())), None)
-        if mine is None or mine["State"] != "running" or time.monotonic() > deadline:
-            return mine is not None and standing(engine, mine, listed).finished
+        entry = next((each for each in listed if f"/{name}" in (each.get("Names") or ())), None)
+        if entry is None or entry["State"] != "running" or time.monotonic() > deadline:
+            return entry is not None and standing(engine, entry, listed).finished
         time.sleep(LOOK_EVERY_S)

@@ -42,59 +42,61 @@ class Engine:
     _timeout_s = TIMEOUT_S
 
     def __init__(self, timeout_s: float = TIMEOUT_S) -> None:
-        self.lost_is: type[SplitbrainError] = SetupError
-        self.left = "nothing was started"
+        self.error_class: type[SplitbrainError] = SetupError
+        self.leftovers_note = "nothing was started"
         self._timeout_s, timeout_s = timeout_s, stretch(timeout_s)
-        self.at = endpoint()
-        self._road: EngineTunnel | None = None
+        self.endpoint = endpoint()
+        self._tunnel: EngineTunnel | None = None
         try:
-            if not self.at.url.startswith("unix:"):
-                self._road = EngineTunnel(self.at)
-            socket = f"unix://{self._road.path}" if self._road is not None else self.at.url
+            if not self.endpoint.url.startswith("unix:"):
+                self._tunnel = EngineTunnel(self.endpoint)
+            socket = f"unix://{self._tunnel.path}" if self._tunnel is not None else self.endpoint.url
             self.api: Any = docker.DockerClient(base_url=socket, timeout=timeout_s, max_pool_size=CONNECTIONS).api
-            if self._road is not None:
+            if self._tunnel is not None:
                 self.api.get_adapter("http+docker://localhost").close()
                 self.api.mount("http+docker://", OnePool(f"http+{socket}", timeout_s, max_pool_size=CONNECTIONS))
         except (DockerException, requests.RequestException, OSError, ValueError) as error:
             reason = self._reason(error)
-            if self._road is not None:
-                self._road.close()
-            raise SetupError(f"no Docker Engine answers: {reason}", "nothing was started", self._way_out(reason)) from error
+            if self._tunnel is not None:
+                self._tunnel.close()
+            raise SetupError(f"no Docker Engine answers: {reason}", "nothing was started", self._hint(reason)) from error
 
     @property
     def host(self) -> str:
         """The host on which ports are published: this machine, or that of a remote Engine."""
-        return self.at.machine
+        return self.endpoint.machine
 
     @contextlib.contextmanager
-    def asking(self, doing: str) -> Iterator[None]:
+    def translate_errors(self, doing: str) -> Iterator[None]:
         """Turn Docker's exceptions in the block into the message "<doing> failed: <why>", and scale timeouts to the current load."""
         self.api.timeout = stretch(self._timeout_s)
         try:
             yield
         except NotFound as error:
-            raise self.lost_is(
+            raise self.error_class(
                 f"{doing} failed: {explanation(error)}", "", "splitbrain heal removes what the run created; then run again"
             ) from error
         except APIError as error:
-            raise self.lost_is(f"{doing} failed: {explanation(error)}", "", "splitbrain doctor; docker info") from error
+            raise self.error_class(f"{doing} failed: {explanation(error)}", "", "splitbrain doctor; docker info") from error
         except (DockerException, requests.RequestException, urllib3.exceptions.HTTPError, ConnectionError, TimeoutError) as error:
             reason = self._reason(error)
-            raise self.lost_is(f"the Docker Engine was lost while {doing}: {reason}", self.left, self._way_out(reason)) from error
+            raise self.error_class(
+                f"the Docker Engine was lost while {doing}: {reason}", self.leftovers_note, self._hint(reason)
+            ) from error
 
     def _reason(self, error: BaseException) -> str:
         """Return the Engine's address with the tunnel's error, or else with the root cause of the SDK's exception."""
-        said = self._road.trouble() if self._road is not None else ""
-        return f"{self.at}: {said or plain_reason(error)}"
+        tunnel_error = self._tunnel.recent_error() if self._tunnel is not None else ""
+        return f"{self.endpoint}: {tunnel_error or plain_reason(error)}"
 
-    def _way_out(self, reason: str) -> str:
+    def _hint(self, reason: str) -> str:
         """Return the hint for an Engine that does not answer."""
-        if not self.at.url.startswith("unix:") or self.at.context:
+        if not self.endpoint.url.startswith("unix:") or self.endpoint.context:
             return "see whether `docker info` reaches it; DOCKER_HOST, else `docker context ls`, says which one is meant"
         if "Permission denied" in reason:
             return "join the group docker (usermod -aG docker $USER, then log in again), or run as root"
         rootless = f"{os.environ.get('XDG_RUNTIME_DIR') or f'/run/user/{os.getuid()}'}/docker.sock"
-        if os.path.exists(rootless) and rootless not in self.at.url:
+        if os.path.exists(rootless) and rootless not in self.endpoint.url:
             return f"a rootless Docker is there: DOCKER_HOST=unix://{rootless}"
         return "start Docker (systemctl start docker, or Docker Desktop), or set DOCKER_HOST; without Docker: --cluster local"
 
@@ -113,7 +115,7 @@ class Engine:
         """True if containers can have CPU weights."""
         return bool(self.api.info().get("CPUShares"))
 
-    def image(self, tag: str) -> str:
+    def image_id(self, tag: str) -> str:
         """Return an image's id, or "" if it is missing."""
         try:
             return str(self.api.inspect_image(tag)["Id"])
@@ -123,8 +125,8 @@ class Engine:
     def close(self) -> None:
         """Close the connection."""
         self.api.close()
-        if self._road is not None:
-            self._road.close()
+        if self._tunnel is not None:
+            self._tunnel.close()
 
 
 def explanation(error: APIError) -> str:
@@ -175,7 +177,7 @@ def start_time(pid: int) -> str:
 
 def host_identity() -> str:
     """Return a string that identifies this machine and its pid namespace."""
-    space = ""
+    namespace = ""
     with contextlib.suppress(OSError):
-        space = os.readlink("/proc/self/ns/pid")
-    return f"{platform.node()}/{space}"
+        namespace = os.readlink("/proc/self/ns/pid")
+    return f"{platform.node()}/{namespace}"

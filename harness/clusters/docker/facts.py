@@ -34,7 +34,7 @@ print(json.dumps({p: [open(path).read() for t in ('tcp', 'tcp6') for path in glo
 
 def containers(engine: Engine, nodes: Sequence[Node]) -> dict[str, Container]:
     """Return node -> the facts about its container."""
-    with engine.asking("looking at the containers"):
+    with engine.translate_errors("looking at the containers"):
         shown = {node.name: engine.api.inspect_container(node.label) for node in nodes}
         listed = {name: _processes(engine, each) for name, each in shown.items()}
         ports = _ports(engine, listed)
@@ -58,8 +58,8 @@ def _in_files(engine: Engine, container: str, env: Mapping[str, str]) -> dict[st
         if not name.endswith(IN_FILE) or not path.startswith("/") or name.removesuffix(IN_FILE) in env:
             continue
         try:
-            stream, about = engine.api.get_archive(container, path)
-            if about["size"] > LONGEST:
+            stream, stat = engine.api.get_archive(container, path)
+            if stat["size"] > LONGEST:
                 continue
             with tarfile.open(fileobj=io.BytesIO(b"".join(stream))) as tar:
                 content = tar.extractfile(tar.next() or "")
@@ -69,20 +69,20 @@ def _in_files(engine: Engine, container: str, env: Mapping[str, str]) -> dict[st
     return found
 
 
-def _container(node: Node, shown: Mapping[str, Any], processes: Sequence[tuple[str, ...]], ports: Sequence[int]) -> Container:
-    config, state = shown["Config"], shown["State"]
-    networks = (shown.get("NetworkSettings") or {}).get("Networks") or {}
-    risks = assess_restart(node.label, shown)
+def _container(node: Node, inspected: Mapping[str, Any], processes: Sequence[tuple[str, ...]], ports: Sequence[int]) -> Container:
+    config, state = inspected["Config"], inspected["State"]
+    networks = (inspected.get("NetworkSettings") or {}).get("Networks") or {}
+    risks = assess_restart(node.label, inspected)
     return Container(
         name=node.label,
         service=node.role,
         image=str(config.get("Image") or ""),
-        command=(str(shown.get("Path") or ""), *map(str, shown.get("Args") or ())),
+        command=(str(inspected.get("Path") or ""), *map(str, inspected.get("Args") or ())),
         processes=tuple(processes),
         ports=tuple(ports),
         env=dict(text.partition("=")[::2] for text in config.get("Env") or ()),
         networks={name: str(each.get("IPAddress") or each.get("GlobalIPv6Address") or "") for name, each in networks.items()},
-        volumes=tuple(str(each["Destination"]) for each in shown.get("Mounts") or ()),
+        volumes=tuple(str(each["Destination"]) for each in inspected.get("Mounts") or ()),
         state=str(state["Status"]),
         health=str((state.get("Health") or {}).get("Status") or ""),
         no_restart=risks.breaks,
@@ -90,17 +90,17 @@ def _container(node: Node, shown: Mapping[str, Any], processes: Sequence[tuple[s
     )
 
 
-def _processes(engine: Engine, shown: Mapping[str, Any]) -> dict[int, tuple[str, ...]]:
+def _processes(engine: Engine, inspected: Mapping[str, Any]) -> dict[int, tuple[str, ...]]:
     """Return pid (on the Engine's host) -> argv for a container's processes."""
-    if not shown["State"]["Running"]:
+    if not inspected["State"]["Running"]:
         return {}
-    asked, title = ("hpid,args", "HPID") if engine.is_podman else ("-eo pid,args", "PID")
+    ps_args, title = ("hpid,args", "HPID") if engine.is_podman else ("-eo pid,args", "PID")
     try:
-        listed = engine.api.top(shown["Id"], ps_args=asked)
+        listed = engine.api.top(inspected["Id"], ps_args=ps_args)
     except APIError:  # it has ended, or there is no `ps`
         return {}
-    place = listed["Titles"].index(title)
-    return {int(row[place]): _argv(int(row[place]), str(row[1 - place])) for row in listed["Processes"] or ()}
+    pid_column = listed["Titles"].index(title)
+    return {int(row[pid_column]): _argv(int(row[pid_column]), str(row[1 - pid_column])) for row in listed["Processes"] or ()}
 
 
 def _argv(pid: int, text: str) -> tuple[str, ...]:
@@ -119,7 +119,7 @@ def _ports(engine: Engine, listed: Mapping[str, Mapping[int, tuple[str, ...]]]) 
 
 def socket_tables(engine: Engine, nodes: Sequence[Node]) -> dict[str, str]:
     """Return node -> the text of /proc/net/tcp and tcp6 in its network namespace, or "" if that cannot be read."""
-    with engine.asking("looking at the containers' connections"):
+    with engine.translate_errors("looking at the containers' connections"):
         return _read_tables(engine, {node.name: _processes(engine, engine.api.inspect_container(node.label)) for node in nodes})
 
 
@@ -129,7 +129,7 @@ def _read_tables(engine: Engine, listed: Mapping[str, Mapping[int, tuple[str, ..
     tables: dict[str, list[str]] = {}
     if all(_is_here(pid, listed[name].get(pid, ())) for name, pid in first.items() if pid):
         tables = {str(pid): [_read(f"/proc/{pid}/net/{table}") for table in TABLES] for pid in first.values() if pid}
-    elif engine.image(helper_tag()):
+    elif engine.image_id(helper_tag()):
         pids = [str(pid) for pid in first.values() if pid]
         done = run_once(engine, ["python3", "-I", "-c", READ, *pids], own_labels(f"once{os.getpid()}", 0, "once"))
         tables = json.loads(done.out) if done.code == 0 else {}

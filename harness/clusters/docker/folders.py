@@ -40,8 +40,8 @@ def whose(engine: Engine, containers: Mapping[str, str]) -> dict[str, dict[str, 
                   "why": why it is not for data}],
      "others": {running container: [pid, where it mounts the Engine's whole file system]}}
     """
-    with engine.asking("finding the owners of the nodes' folders"):
-        return _Containers(engine).all_of(containers)
+    with engine.translate_errors("finding the owners of the nodes' folders"):
+        return _Containers(engine).describe_all(containers)
 
 
 class _Containers:
@@ -49,87 +49,100 @@ class _Containers:
 
     def __init__(self, engine: Engine) -> None:
         self._api = api = engine.api
-        self._top = str(api.info()["DockerRootDir"])
+        self._docker_root = str(api.info()["DockerRootDir"])
         volumes = {str(each["Name"]): each for each in api.volumes()["Volumes"] or ()}
         listed = [each for each in api.containers(all=True) if (each.get("Labels") or {}).get(ROLE) in (None, "node")]
         self._mounts = {str(each["Id"]): _mounts(each, volumes) for each in listed}
-        self._seen = {ident: found for ident in self._mounts if (found := self._inspect(ident))}
+        self._inspected = {container_id: found for container_id in self._mounts if (found := self._inspect(container_id))}
 
-    def all_of(self, containers: Mapping[str, str]) -> dict[str, dict[str, Any]]:
+    def describe_all(self, containers: Mapping[str, str]) -> dict[str, dict[str, Any]]:
         """Return the result of `describe_folders` for these containers."""
-        named = {_name(found): ident for ident, found in self._seen.items()}
+        named = {_name(found): container_id for container_id, found in self._inspected.items()}
         nothing: dict[str, Any] = {"folders": [], "others": {}}  # for a container that was just removed
-        return {node: self._of(named[name]) if name in named else nothing for node, name in containers.items()}
+        return {node: self._describe(named[name]) if name in named else nothing for node, name in containers.items()}
 
-    def _of(self, mine: str) -> dict[str, Any]:
-        others = [ident for ident in self._seen if ident != mine]
+    def _describe(self, node_id: str) -> dict[str, Any]:
+        others = [container_id for container_id in self._inspected if container_id != node_id]
         running = {
-            _name(self._seen[ident]): [pid, [str(each["Destination"]) for each in self._mounts[ident] if self._is_whole_host(each)]]
-            for ident in others
-            if (pid := int(self._seen[ident]["State"].get("Pid") or 0))
+            _name(self._inspected[container_id]): [
+                pid,
+                [str(each["Destination"]) for each in self._mounts[container_id] if self._is_whole_host(each)],
+            ]
+            for container_id in others
+            if (pid := int(self._inspected[container_id]["State"].get("Pid") or 0))
         }
         folders = []
-        for mount in self._mounts[mine]:
+        for mount in self._mounts[node_id]:
             if mount["RW"]:
-                names = [_name(self._seen[ident]) for ident in others if self._shares(ident, mount) and not self._was_done(ident, mine)]
-                what, why = self._what(mount), self._no_data(mine, mount)
-                of_host = self._is_hosts(mount)
+                names = [
+                    _name(self._inspected[container_id])
+                    for container_id in others
+                    if self._shares(container_id, mount) and not self._is_init_container(container_id, node_id)
+                ]
+                what, why = self._describe_mount(mount), self._why_not_data(node_id, mount)
+                of_host = self._is_host_folder(mount)
                 folders.append({"path": str(mount["Destination"]), "what": what, "host": of_host, "names": sorted(names), "why": why})
         return {"folders": folders, "others": running}
 
-    def _inspect(self, ident: str) -> dict[str, Any]:
+    def _inspect(self, container_id: str) -> dict[str, Any]:
         try:
-            found: dict[str, Any] = self._api.inspect_container(ident)
+            found: dict[str, Any] = self._api.inspect_container(container_id)
         except APIError:  # removed since
             return {}
         return found
 
     def _is_whole_host(self, mount: Mapping[str, Any]) -> bool:
         """Return True if the mount contains all volumes. Such a container manages the host; it does not share one folder."""
-        return any(_under(f"{self._top}/volumes", place) for place in mount["at"])
+        return any(_under(f"{self._docker_root}/volumes", host_path) for host_path in mount["at"])
 
-    def _shares(self, ident: str, mount: Mapping[str, Any]) -> bool:
+    def _shares(self, container_id: str, mount: Mapping[str, Any]) -> bool:
         """Return True if the container mounts this folder, a part of it or a parent, even read-only."""
-        theirs = [place for each in self._mounts[ident] if not self._is_whole_host(each) for place in each["at"]]
+        theirs = [host_path for each in self._mounts[container_id] if not self._is_whole_host(each) for host_path in each["at"]]
         return any(_under(one, other) or _under(other, one) for one in mount["at"] for other in theirs)
 
-    def _was_done(self, ident: str, mine: str) -> bool:
+    def _is_init_container(self, container_id: str, node_id: str) -> bool:
         """Return True for an init container: it ran briefly and exited before the node's container started."""
-        state, policy = self._seen[ident]["State"], (self._seen[ident]["HostConfig"].get("RestartPolicy") or {}).get("Name")
+        state, policy = (
+            self._inspected[container_id]["State"],
+            (self._inspected[container_id]["HostConfig"].get("RestartPolicy") or {}).get("Name"),
+        )
         if state["Status"] != "exited" or state["ExitCode"] != 0 or policy not in (None, "", "no"):
             return False
         began, ended, start = (
-            datetime.fromisoformat(when) for when in (state["StartedAt"], state["FinishedAt"], self._seen[mine]["State"]["StartedAt"])
+            datetime.fromisoformat(when)
+            for when in (state["StartedAt"], state["FinishedAt"], self._inspected[node_id]["State"]["StartedAt"])
         )
         return ended <= start and ended - began < SHORT
 
-    def _is_hosts(self, mount: Mapping[str, Any]) -> bool:
+    def _is_host_folder(self, mount: Mapping[str, Any]) -> bool:
         """Return True if the mount is a folder of the host, even if it is declared as a volume."""
-        return mount["Type"] == "bind" or (mount["at"][0].startswith("/") and not _under(mount["at"][0], self._top))
+        return mount["Type"] == "bind" or (mount["at"][0].startswith("/") and not _under(mount["at"][0], self._docker_root))
 
-    def _what(self, mount: Mapping[str, Any]) -> str:
+    def _describe_mount(self, mount: Mapping[str, Any]) -> str:
         name = str(mount.get("Name") or "")
-        if self._is_hosts(mount):
+        if self._is_host_folder(mount):
             return f"the folder {mount['at'][0]} of its host"
         return "an anonymous volume" if NAMELESS.fullmatch(name) else f"the volume {name}"
 
-    def _no_data(self, mine: str, mount: Mapping[str, Any]) -> str:
+    def _why_not_data(self, node_id: str, mount: Mapping[str, Any]) -> str:
         """Return why the mount is not a place for a service's data, as the end of a sentence, or "" if it may be one."""
-        path, project = str(mount["Destination"]), str((self._seen[mine]["Config"].get("Labels") or {}).get(WORKING_DIR, ""))
+        path, project = str(mount["Destination"]), str((self._inspected[node_id]["Config"].get("Labels") or {}).get(WORKING_DIR, ""))
         if NO_DATA.fullmatch(path):
             return "which is not a usual place for data"
-        if not self._is_hosts(mount):
+        if not self._is_host_folder(mount):
             return ""
-        if any(HOSTS.fullmatch(place) or _under(place, self._top) for place in mount["at"]) or self._is_whole_host(mount):
+        if any(HOSTS.fullmatch(host_path) or _under(host_path, self._docker_root) for host_path in mount["at"]) or self._is_whole_host(
+            mount
+        ):
             return "which is a system or home folder of the host"
-        if project and any(_under(project, place) for place in mount["at"]):
+        if project and any(_under(project, host_path) for host_path in mount["at"]):
             return "which holds the whole project"
-        return "" if DATA.fullmatch(path) or path in self._declared(mine) else "and nothing says that it is there for data"
+        return "" if DATA.fullmatch(path) or path in self._declared_volumes(node_id) else "and nothing says that it is there for data"
 
-    def _declared(self, ident: str) -> Mapping[str, Any]:
+    def _declared_volumes(self, container_id: str) -> Mapping[str, Any]:
         """Return the folders that the container's image declares as volumes."""
         try:
-            return (self._api.inspect_image(self._seen[ident]["Image"]).get("Config") or {}).get("Volumes") or {}
+            return (self._api.inspect_image(self._inspected[container_id]["Image"]).get("Config") or {}).get("Volumes") or {}
         except APIError:  # removed since
             return {}
 
@@ -141,14 +154,16 @@ def _mounts(listed: Mapping[str, Any], volumes: Mapping[str, Mapping[str, Any]])
     """
     found = []
     for mount in listed.get("Mounts") or ():
-        place = str(mount.get("Source") or "")
+        host_path = str(mount.get("Source") or "")
         if mount["Type"] == "volume":
             volume = volumes.get(str(mount.get("Name")), {})
             options = volume.get("Options") or {}
             bound = "bind" in str(options.get("o", "")).split(",")
-            place = str((options.get("device") if bound else volume.get("Mountpoint")) or place or f"volume {mount.get('Name')}")
-        if place:  # a tmpfs has none
-            found.append({**mount, "at": list(dict.fromkeys((place, os.path.realpath(place) if place.startswith("/") else place)))})
+            host_path = str((options.get("device") if bound else volume.get("Mountpoint")) or host_path or f"volume {mount.get('Name')}")
+        if host_path:  # a tmpfs has none
+            found.append(
+                {**mount, "at": list(dict.fromkeys((host_path, os.path.realpath(host_path) if host_path.startswith("/") else host_path)))}
+            )
     return found
 
 

@@ -56,18 +56,18 @@ def address_of(pid: int, port: int) -> str:
 
 def socket_inside(pid: int, family: int) -> socket.socket:
     """Create a socket in the process's network namespace. Do not await between the two setns calls: all tasks share the thread."""
-    home, there = os.open("/proc/self/ns/net", os.O_RDONLY), os.open(f"/proc/{pid}/ns/net", os.O_RDONLY)
+    own_namespace, node_namespace = os.open("/proc/self/ns/net", os.O_RDONLY), os.open(f"/proc/{pid}/ns/net", os.O_RDONLY)
     try:
-        if _libc.setns(there, CLONE_NEWNET):
+        if _libc.setns(node_namespace, CLONE_NEWNET):
             raise OSError(ctypes.get_errno(), "setns")
         try:
             return socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         finally:
-            if _libc.setns(home, CLONE_NEWNET):
+            if _libc.setns(own_namespace, CLONE_NEWNET):
                 os._exit(70)
     finally:
-        os.close(home)
-        os.close(there)
+        os.close(own_namespace)
+        os.close(node_namespace)
 
 
 async def connect(container: str, port: int) -> socket.socket:
@@ -94,16 +94,16 @@ async def accepts(container: str, port: int) -> bool:
 
 async def forward(container: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Forward one connection, until either side ends."""
-    far = None
+    upstream = None
     try:
-        far_reader, far = await asyncio.open_connection(sock=await connect(container, port))
-        await asyncio.gather(_copy(reader, far), _copy(far_reader, writer))
+        upstream_reader, upstream = await asyncio.open_connection(sock=await connect(container, port))
+        await asyncio.gather(_copy(reader, upstream), _copy(upstream_reader, writer))
     except OSError:
         pass  # refused, or reset: the client sees its connection end
     finally:
-        for each in (writer, far):
+        for each in (writer, upstream):
             if each is not None:
-                each.transport.abort() if each is writer and far is None else each.close()
+                each.transport.abort() if each is writer and upstream is None else each.close()
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -117,12 +117,12 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 async def serve(bind: str, ways: list[list]) -> None:  # type: ignore[type-arg]
     """Listen on all ports, print the port numbers, and answer queries until stdin closes."""
-    servers, said = [], []
+    servers, listening = [], []
     for node, container, port, listen in ways:
         server = await asyncio.start_server(partial(forward, container, port), bind, listen)
         servers.append(server)
-        said.append([node, port, server.sockets[0].getsockname()[1]])
-    print(json.dumps(said), flush=True)
+        listening.append([node, port, server.sockets[0].getsockname()[1]])
+    print(json.dumps(listening), flush=True)
     while line := await asyncio.to_thread(sys.stdin.readline):
         print(json.dumps(await accepts(*json.loads(line))), flush=True)
 

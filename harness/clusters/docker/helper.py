@@ -48,8 +48,8 @@ class Done(NamedTuple):
 def create(engine: Engine, name: str, command: Sequence[str] | None, labels: Mapping[str, str], **extra: Any) -> str:
     """Create, but do not start, a helper container that removes itself when it exits. Return its id."""
     api = engine.api
-    spaces = dict.fromkeys(("network_mode", "pid_mode", "ipc_mode"), "host")  # ipc: for the undo record shared by all runs
-    settings: dict[str, Any] = {**spaces, "auto_remove": True, **extra.pop("host", {})}
+    namespaces = dict.fromkeys(("network_mode", "pid_mode", "ipc_mode"), "host")  # ipc: for the undo record shared by all runs
+    settings: dict[str, Any] = {**namespaces, "auto_remove": True, **extra.pop("host", {})}
     settings["binds"] = [CGROUPS, *settings.get("binds", ())]
     settings["security_opt"] = [UNCONFINED, *settings.get("security_opt", ())]
     if version_gte(api.api_version, "1.41"):
@@ -61,12 +61,12 @@ def create(engine: Engine, name: str, command: Sequence[str] | None, labels: Map
     host = api.create_host_config(cap_drop=["ALL"], cap_add=list(CAPABILITIES), **settings)
     image, argv = extra.pop("image", helper_tag()), list(command) if command else None
     try:
-        made = api.create_container(image, argv, name=name, labels=dict(labels), stdin_open=True, host_config=host, **extra)
+        created = api.create_container(image, argv, name=name, labels=dict(labels), stdin_open=True, host_config=host, **extra)
     except (requests.Timeout, KeyboardInterrupt):  # the Engine may have created it all the same
         with contextlib.suppress(requests.RequestException):
             remove(engine, name)
         raise
-    return str(made["Id"])
+    return str(created["Id"])
 
 
 def attach(engine: Engine, container: str) -> socket.socket:

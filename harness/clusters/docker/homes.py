@@ -42,26 +42,26 @@ class Home(NamedTuple):
 def homes(found: Mapping[str, Any]) -> tuple[Home, ...]:
     """Return a container's current addresses from its `docker inspect` output; a stopped container has none."""
     networks = (found.get("NetworkSettings") or {}).get("Networks") or {}
-    made = []
+    result = []
     for name, each in networks.items():
-        asked = each.get("IPAMConfig") or {}
-        fixed = tuple(address for address in (asked.get("IPv4Address"), asked.get("IPv6Address")) if address)
+        ipam_config = each.get("IPAMConfig") or {}
+        fixed = tuple(address for address in (ipam_config.get("IPv4Address"), ipam_config.get("IPv6Address")) if address)
         addresses = tuple(address for address in (each.get("IPAddress"), each.get("GlobalIPv6Address")) if address)
         if addresses:
-            made.append(Home(str(each.get("NetworkID") or ""), name, addresses, fixed))
-    return tuple(made)
+            result.append(Home(str(each.get("NetworkID") or ""), name, addresses, fixed))
+    return tuple(result)
 
 
 def moved(before: Sequence[Home], now: Sequence[Home]) -> str:
     """Describe the addresses that changed, or return "" if none did."""
-    there = {home.network: home for home in now}
-    said = []
-    for home in before:
-        new = there.get(home.network)
-        if new is not None and set(new.addresses) != set(home.addresses):
-            gained, lost = (sorted(set(one.addresses) - set(other.addresses)) for one, other in ((new, home), (home, new)))
-            said.append(f"{' and '.join(gained) or 'no address'} now, not {' and '.join(lost)}, on the network {home.name}")
-    return "; ".join(said)
+    by_network = {attachment.network: attachment for attachment in now}
+    changes = []
+    for attachment in before:
+        new = by_network.get(attachment.network)
+        if new is not None and set(new.addresses) != set(attachment.addresses):
+            gained, lost = (sorted(set(one.addresses) - set(other.addresses)) for one, other in ((new, attachment), (attachment, new)))
+            changes.append(f"{' and '.join(gained) or 'no address'} now, not {' and '.join(lost)}, on the network {attachment.name}")
+    return "; ".join(changes)
 
 
 class RestartsInPlace:
@@ -69,8 +69,8 @@ class RestartsInPlace:
 
     def __init__(self, engine: Engine, labels: Mapping[str, str], image: str) -> None:
         self._engine, self._labels, self._image = engine, dict(labels), image
-        self._held: dict[str, tuple[Home, ...]] = {}  # placeholder -> the addresses that it occupies
-        self._kept: set[tuple[str, str]] = set()  # (network, address) that the Engine shows as free but never assigns
+        self._placeholders: dict[str, tuple[Home, ...]] = {}  # placeholder -> the addresses that it occupies
+        self._reserved: set[tuple[str, str]] = set()  # (network, address) that the Engine shows as free but never assigns
 
     def start(self, wanted: Mapping[str, Sequence[Home]], start: Callable[[str], None]) -> dict[str, Exception]:
         """Call `start` for each name so that it gets its wanted addresses. Return name -> exception for those that failed."""
@@ -83,84 +83,95 @@ class RestartsInPlace:
             except (APIError, SplitbrainError) as error:
                 failed[name] = error
 
-        alone = one_at_a_time() if any(wanted.values()) else contextlib.nullcontext()
-        with alone, contextlib.closing(self._turns(wanted)) as turns:
-            for turn in turns:
-                with ThreadPoolExecutor(len(turn)) as pool:
-                    list(pool.map(attempt, turn))
+        lock = one_at_a_time() if any(wanted.values()) else contextlib.nullcontext()
+        with lock, contextlib.closing(self._start_groups(wanted)) as groups:
+            for group in groups:
+                with ThreadPoolExecutor(len(group)) as pool:
+                    list(pool.map(attempt, group))
         for name in list(failed) if len(failed) < len(wanted) else ():
             attempt(name)  # it may have needed another container, for example to join its pid namespace
         return failed
 
-    def _turns(self, wanted: Mapping[str, Sequence[Home]]) -> Generator[list[str], None, None]:
+    def _start_groups(self, wanted: Mapping[str, Sequence[Home]]) -> Generator[list[str], None, None]:
         """Yield groups of names to start together. The caller must start each group before asking for the next."""
-        waiting = {name: own for name, own in wanted.items() if any(_drawn(home) for home in own)}
+        waiting = {name: attachments for name, attachments in wanted.items() if any(_drawn(attachment) for attachment in attachments)}
         try:
-            if at_once := [name for name, own in wanted.items() if own and name not in waiting]:
+            if at_once := [name for name, attachments in wanted.items() if attachments and name not in waiting]:
                 yield at_once  # fixed addresses first, so that no other container gets them
             while waiting:
-                networks = {home.network: self._network(home.network) for own in waiting.values() for home in own}
+                networks = {
+                    attachment.network: self._network(attachment.network) for attachments in waiting.values() for attachment in attachments
+                }
                 # Lowest address first: each started container then fills a gap that would otherwise need a placeholder.
-                name = min(waiting, key=lambda each: sum(_before(home, networks[home.network]) for home in waiting[each]))
-                self._make_way(waiting.pop(name))
+                name = min(waiting, key=lambda each: sum(_before(attachment, networks[attachment.network]) for attachment in waiting[each]))
+                self._fill_lower_addresses(waiting.pop(name))
                 yield [name]
-            if guests := [name for name, own in wanted.items() if not own]:
+            if guests := [name for name, attachments in wanted.items() if not attachments]:
                 yield guests  # containers that share the network of another one, which must be up
         finally:
-            self._let_go(list(self._held))
+            self._remove_placeholders(list(self._placeholders))
 
-    def _make_way(self, own: Sequence[Home]) -> None:
+    def _fill_lower_addresses(self, attachments: Sequence[Home]) -> None:
         """Add and remove placeholders until these addresses are the lowest free ones."""
-        wanted = {(home.network, address) for home in own for address in home.addresses}
-        held = {place: {(home.network, address) for home in there for address in home.addresses} for place, there in self._held.items()}
-        self._let_go([place for place, there in held.items() if there & wanted])
-        for home in own if self._image else ():
-            drawn = next((address for address in home.addresses if address not in home.fixed), "")
+        wanted = {(attachment.network, address) for attachment in attachments for address in attachment.addresses}
+        held = {
+            placeholder: {(attachment.network, address) for attachment in there for address in attachment.addresses}
+            for placeholder, there in self._placeholders.items()
+        }
+        self._remove_placeholders([placeholder for placeholder, there in held.items() if there & wanted])
+        for attachment in attachments if self._image else ():
+            dynamic = next((address for address in attachment.addresses if address not in attachment.fixed), "")
             for _ in range(TRIES):
-                network = self._network(home.network)
-                if not (number := _holders(home, network)):
+                network = self._network(attachment.network)
+                if not (number := _holders(attachment, network)):
                     break
                 with ThreadPoolExecutor(8) as pool:
-                    made = [each for each in pool.map(lambda _, name=network["Name"]: self._hold(name), range(number)) if each]
+                    made = [each for each in pool.map(lambda _, name=network["Name"]: self._start_placeholder(name), range(number)) if each]
                 if len(made) < number:
                     break  # starting is more important than the address
-                got = {address for place in made for there in self._held[place] for address in there.addresses}
-                below = free_below(network, drawn)
+                got = {address for placeholder in made for there in self._placeholders[placeholder] for address in there.addresses}
+                below = free_below(network, dynamic)
                 # An address that no placeholder got is reserved; a placeholder that got no lower address is in the way.
-                self._kept |= {(home.network, address) for address in below if address not in got}
-                self._let_go(
-                    [place for place in made if not any(address in below for there in self._held[place] for address in there.addresses)]
+                self._reserved |= {(attachment.network, address) for address in below if address not in got}
+                self._remove_placeholders(
+                    [
+                        placeholder
+                        for placeholder in made
+                        if not any(address in below for there in self._placeholders[placeholder] for address in there.addresses)
+                    ]
                 )
 
-    def _network(self, ident: str) -> Mapping[str, Any]:
+    def _network(self, network_id: str) -> Mapping[str, Any]:
         """Inspect a network, adding addresses that turned out to be reserved, such as the gateway of Docker's default bridge."""
         try:
-            found: dict[str, Any] = self._engine.api.inspect_network(ident)
+            found: dict[str, Any] = self._engine.api.inspect_network(network_id)
         except APIError:  # perhaps removed by its owner; the container's start will report it
             return {}
-        kept = {address: {"IPv6Address" if ":" in address else "IPv4Address": address} for net, address in self._kept if net == ident}
-        return {**found, "Containers": {**(found.get("Containers") or {}), **kept}}
+        reserved = {
+            address: {"IPv6Address" if ":" in address else "IPv4Address": address} for net, address in self._reserved if net == network_id
+        }
+        return {**found, "Containers": {**(found.get("Containers") or {}), **reserved}}
 
-    def _hold(self, network: str) -> str:
+    def _start_placeholder(self, network: str) -> str:
         """Start a placeholder container, which takes the lowest free address. Return its name, or "" on failure."""
         api = self._engine.api
         host = api.create_host_config(network_mode=network, auto_remove=True, cap_drop=["ALL"])
         name = f"sb-holds-{secrets.token_hex(4)}"
         try:
             api.create_container(self._image, ["sleep", str(HOLDS_S)], name=name, labels=self._labels, host_config=host)
-            self._held[name] = ()
+            self._placeholders[name] = ()
             api.start(name)
-            self._held[name] = homes(api.inspect_container(name))
+            self._placeholders[name] = homes(api.inspect_container(name))
         except APIError:
             return ""
         return name
 
-    def _let_go(self, places: Sequence[str]) -> None:
-        if places:
+    def _remove_placeholders(self, placeholders: Sequence[str]) -> None:
+        if placeholders:
             with ThreadPoolExecutor(8) as pool:
-                list(pool.map(lambda place: remove(self._engine, place), places))
-        for place in places:
-            self._held.pop(place, None)
+                list(pool.map(lambda placeholder: remove(self._engine, placeholder), placeholders))
+        for placeholder in placeholders:
+            self._placeholders.pop(placeholder, None)
 
 
 def free_below(network: Mapping[str, Any], address: str) -> list[str]:
@@ -174,9 +185,9 @@ def free_below(network: Mapping[str, Any], address: str) -> list[str]:
         chosen = ip_network(pool["IPRange"], strict=False) if pool.get("IPRange") else subnet
         if wanted.version != subnet.version or wanted not in chosen:
             continue
-        kept = [pool.get("Gateway"), *(pool.get("AuxiliaryAddresses") or {}).values()]
-        kept += [each.get(key) for each in (network.get("Containers") or {}).values() for key in ("IPv4Address", "IPv6Address")]
-        taken = {ip_address(each.partition("/")[0]) for each in kept if each} | {subnet.network_address}
+        reserved = [pool.get("Gateway"), *(pool.get("AuxiliaryAddresses") or {}).values()]
+        reserved += [each.get(key) for each in (network.get("Containers") or {}).values() for key in ("IPv4Address", "IPv6Address")]
+        taken = {ip_address(each.partition("/")[0]) for each in reserved if each} | {subnet.network_address}
         first, below = int(chosen.network_address), sum(int(chosen.network_address) <= int(each) < int(wanted) for each in taken)
         if int(wanted) - first - below > MOST_HELD:
             return []  # too many to occupy: the new address is reported afterwards
@@ -185,21 +196,21 @@ def free_below(network: Mapping[str, Any], address: str) -> list[str]:
     return []
 
 
-def _drawn(home: Home) -> bool:
+def _drawn(attachment: Home) -> bool:
     """Return True if Docker assigns at least one of the addresses dynamically."""
-    return any(address not in home.fixed for address in home.addresses)
+    return any(address not in attachment.fixed for address in attachment.addresses)
 
 
-def _before(home: Home, network: Mapping[str, Any]) -> int:
+def _before(attachment: Home, network: Mapping[str, Any]) -> int:
     """Count the free IPv4 and IPv6 addresses that would be assigned before the container's own."""
-    return sum(len(free_below(network, address)) for address in home.addresses if address not in home.fixed)
+    return sum(len(free_below(network, address)) for address in attachment.addresses if address not in attachment.fixed)
 
 
-def _holders(home: Home, network: Mapping[str, Any]) -> int:
+def _holders(attachment: Home, network: Mapping[str, Any]) -> int:
     """Return how many placeholders make the container's first dynamic address next, or 0 if they would take one of its fixed ones."""
-    below = {address: len(free_below(network, address)) for address in home.addresses}
-    number = next((below[address] for address in home.addresses if address not in home.fixed), 0)
-    return 0 if any(below[address] < number for address in home.addresses if address in home.fixed) else number
+    below = {address: len(free_below(network, address)) for address in attachment.addresses}
+    number = next((below[address] for address in attachment.addresses if address not in attachment.fixed), 0)
+    return 0 if any(below[address] < number for address in attachment.addresses if address in attachment.fixed) else number
 
 
 @contextlib.contextmanager

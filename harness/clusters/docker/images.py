@@ -66,14 +66,14 @@ def make_ready(engine: Engine, target: Target | None, offline: bool, say: Say) -
     recipe = target.recipe() if target is not None else None
     name = target.name if target is not None else "TARGET"
     missing: list[tuple[str, str]] = []  # tag, base
-    with engine.asking("looking at the images"):
-        if not engine.image(helper_tag()):
+    with engine.translate_errors("looking at the images"):
+        if not engine.image_id(helper_tag()):
             missing.append((helper_tag(), BASE))
-        if target is not None and recipe is not None and not engine.image(recipe_tag(target, recipe)):
+        if target is not None and recipe is not None and not engine.image_id(recipe_tag(target, recipe)):
             missing.append((recipe_tag(target, recipe), recipe.base))
     if missing and offline:
-        seen = f"missing, and --offline forbids building it: {', '.join(tag for tag, _ in missing)}"
-        raise SetupError(seen, "nothing was started", f"splitbrain prepare {name} --cluster docker, once, with a network")
+        problem = f"missing, and --offline forbids building it: {', '.join(tag for tag, _ in missing)}"
+        raise SetupError(problem, "nothing was started", f"splitbrain prepare {name} --cluster docker, once, with a network")
     for tag, base in missing:
         _need_base(engine, base, say)
         say(f"building the image {tag} (once)")
@@ -89,14 +89,14 @@ def make_ready(engine: Engine, target: Target | None, offline: bool, say: Say) -
                 files |= _packages(engine, f"{tag}{UNFINISHED}", recipe, offline, say)
             _build(engine, tag, _recipe_dockerfile(recipe), files)
             if recipe.packages:  # only now, since the image shares its layers
-                with engine.asking(f"removing {tag}{UNFINISHED}"):
+                with engine.translate_errors(f"removing {tag}{UNFINISHED}"):
                     engine.api.remove_image(f"{tag}{UNFINISHED}")
 
 
 def _packages(engine: Engine, tag: str, recipe: Recipe, offline: bool, say: Say) -> dict[str, Path]:
     """Fetch the recipe's Python packages for the image's Python version, which is found by building the image without them."""
     _build(engine, tag, _recipe_dockerfile(Recipe(recipe.apt, python=recipe.python, base=recipe.base)), {})
-    with engine.asking("asking the image for its version of Python"):
+    with engine.translate_errors("asking the image for its version of Python"):
         command = ["python3", "-c", "import sys; print('%d.%d' % sys.version_info[:2])"]
         container = engine.api.create_container(tag, command, labels=own_labels(f"once{os.getpid()}", 0, "once"))
         try:
@@ -173,13 +173,13 @@ def _build(engine: Engine, tag: str, dockerfile: str, files: Mapping[str, Path])
             for name, path in sorted(files.items()):
                 _add(tar, name, path.read_bytes(), 0o755 if name.startswith("bin/") or os.access(path, os.X_OK) else 0o644)
         context.seek(0)
-        said: list[str] = []
-        with engine.asking(f"building the image {tag}"):
+        output: list[str] = []
+        with engine.translate_errors(f"building the image {tag}"):
             arguments = {"fileobj": context, "custom_context": True, "tag": tag, "rm": True, "forcerm": True, "decode": True}
             for line in engine.api.build(**arguments, buildargs=_proxies(), timeout=int(BUILD_LIMIT_S)):
-                said += [part for part in str(line.get("stream", "")).splitlines() if part.strip()]
+                output += [part for part in str(line.get("stream", "")).splitlines() if part.strip()]
                 if "error" in line:
-                    last = "\n  ".join([*said[-LAST_LINES:], str(line["error"])])
+                    last = "\n  ".join([*output[-LAST_LINES:], str(line["error"])])
                     raise SetupError(
                         f"the image {tag} could not be built; the last lines of the build:\n  {last}\n",
                         "nothing was started",
@@ -201,25 +201,25 @@ def _add(tar: tarfile.TarFile, name: str, content: bytes, mode: int) -> None:
 def _need_base(engine: Engine, base: str, say: Say) -> None:
     """Make sure that the base image exists: pull it if it is missing, or else build a Debian base from packages."""
     if base == "scratch":
-        seen = "a recipe's image cannot be based on scratch, which has no shell"
-        raise SetupError(seen, "nothing was started", f"a base with /bin/sh, such as {BASE}")
-    with engine.asking(f"looking for {base}"):
-        if engine.image(base):
+        problem = "a recipe's image cannot be based on scratch, which has no shell"
+        raise SetupError(problem, "nothing was started", f"a base with /bin/sh, such as {BASE}")
+    with engine.translate_errors(f"looking for {base}"):
+        if engine.image_id(base):
             return
     say(f"pulling the image {base}")
-    refused = _pull(engine, base)
-    if not refused:
+    pull_error = _pull(engine, base)
+    if not pull_error:
         return
     debian = DEBIAN.fullmatch(HUB.sub("", base))
     if debian is None:
-        raise SetupError(f"the image {base} is missing and cannot be pulled: {refused}", "nothing was started", f"docker pull {base}")
+        raise SetupError(f"the image {base} is missing and cannot be pulled: {pull_error}", "nothing was started", f"docker pull {base}")
     if shutil.which("mmdebstrap") is None:
         raise SetupError(
-            f"the image {base} is missing and cannot be pulled ({refused}); building it needs mmdebstrap",
+            f"the image {base} is missing and cannot be pulled ({pull_error}); building it needs mmdebstrap",
             "nothing was started",
             f"docker pull {base} where a registry can be reached, or apt-get install mmdebstrap, and run again",
         )
-    say(f"it cannot be pulled ({refused}): building {debian[0]} from Debian's packages (once, about half a minute)")
+    say(f"it cannot be pulled ({pull_error}): building {debian[0]} from Debian's packages (once, about half a minute)")
     _bootstrap(engine, debian[0], debian[1])
 
 
@@ -251,7 +251,7 @@ def _bootstrap(engine: Engine, image: str, suite: str) -> None:
                 "nothing was started",
                 "check the network to Debian's mirrors",
             )
-        with engine.asking(f"importing {image}"):
+        with engine.translate_errors(f"importing {image}"):
             answer: Any = engine.api.import_image_from_file(str(tar), repository=repository, tag=tag)
         if '"error"' in str(answer):
             raise SetupError(

@@ -27,12 +27,12 @@ def run_inside(
 ) -> Completed:
     """Run a command and wait for it. After `limit_s` kill it and report exit code 124. Docker's exceptions propagate."""
     api = engine.api
-    ident = api.exec_create(container, held(argv), stdin=True, environment=dict(env))["Id"]
-    stream = api.exec_start(ident, socket=True)
+    exec_id = api.exec_create(container, held(argv), stdin=True, environment=dict(env))["Id"]
+    stream = api.exec_start(exec_id, socket=True)
     raw: Any = getattr(stream, "_sock", stream)
     raw.settimeout(LOOK_S)
-    said, frames = {1: b"", STDERR: b""}, Frames()
-    end, late, quiet = time.monotonic() + limit_s, False, 0
+    output, frames = {1: b"", STDERR: b""}, Frames()
+    give_up_at, timed_out, quiet = time.monotonic() + limit_s, False, 0
     with contextlib.closing(stream), contextlib.closing(raw):
         while True:
             try:
@@ -40,28 +40,28 @@ def run_inside(
                     break
                 quiet = 0
                 for kind, part in frames.feed(data):
-                    said[kind] = (said[kind] + part)[-MOST:]
+                    output[kind] = (output[kind] + part)[-MOST:]
             except TimeoutError:
-                if not late and not api.exec_inspect(ident)["Running"]:
+                if not timed_out and not api.exec_inspect(exec_id)["Running"]:
                     quiet += 1  # its last output may still be on its way
                 if quiet > QUIET:
                     break  # something in the background keeps its output open
             except OSError:
                 break
-            if not late and (stop.is_set() or time.monotonic() > end):
-                late, end = True, time.monotonic() + END_S
+            if not timed_out and (stop.is_set() or time.monotonic() > give_up_at):
+                timed_out, give_up_at = True, time.monotonic() + END_S
                 raw.shutdown(socket.SHUT_WR)
-            elif late and time.monotonic() > end:  # in a paused node the command dies only when the node resumes
+            elif timed_out and time.monotonic() > give_up_at:  # in a paused node the command dies only when the node resumes
                 break
-    out, err = (said[kind].decode(errors="replace") for kind in (1, STDERR))
-    if late:
+    out, err = (output[kind].decode(errors="replace") for kind in (1, STDERR))
+    if timed_out:
         return Completed(TOO_LATE, out, f"{err}no end within {limit_s:g} s")
-    return Completed(_exit_code(api, ident), out, err)
+    return Completed(_exit_code(api, exec_id), out, err)
 
 
-def _exit_code(api: Any, ident: str) -> int:
+def _exit_code(api: Any, exec_id: str) -> int:
     """Return the command's exit code, which the Engine may learn a moment after the output ends."""
     deadline = time.monotonic() + END_S
-    while (code := api.exec_inspect(ident)["ExitCode"]) is None and time.monotonic() < deadline:
+    while (code := api.exec_inspect(exec_id)["ExitCode"]) is None and time.monotonic() < deadline:
         time.sleep(LOOK_S)
     return 125 if code is None else int(code)

@@ -37,13 +37,13 @@ class Baseline:
 
     def __init__(self, engine: Engine, nodes: Sequence[Node]) -> None:
         self._engine, self._names = engine, {node.name: node.label for node in nodes}
-        with engine.asking("looking at the containers"):
+        with engine.translate_errors("looking at the containers"):
             self._before = {node: engine.api.inspect_container(name) for node, name in self._names.items()}
             self._listened = read_listening_ports(engine, self._before)
 
     def list_warnings(self) -> list[str]:
         """Describe what restarting the containers would break or change."""
-        risks = [assess_restart(self._names[node], shown) for node, shown in self._before.items()]
+        risks = [assess_restart(self._names[node], inspected) for node, inspected in self._before.items()]
         return [text for each in risks for text in (each.breaks, *each.changes) if text]
 
     def refuse_deletion(self, nodes: Sequence[str]) -> None:
@@ -57,25 +57,25 @@ class Baseline:
         `serves` holds the target's answer for the nodes that it checked; other restarted nodes must listen on a port again. `skipped` holds
         finished jobs and containers that their owner stopped.
         """
-        with self._engine.asking("looking at the containers"):
+        with self._engine.translate_errors("looking at the containers"):
             deadline = Deadline(LISTEN_S)
             while True:
-                now = {node: shown for node, shown in self._inspect().items() if node not in skipped}
-                silent = self._find_silent({node: shown for node, shown in now.items() if node not in serves})
+                now = {node: inspected for node, inspected in self._inspect().items() if node not in skipped}
+                silent = self._find_silent({node: inspected for node, inspected in now.items() if node not in serves})
                 if not silent or not deadline.left():
                     break
                 time.sleep(LOOK_EVERY_S)
         down = {node: "does not serve" for node, good in serves.items() if not good} | silent
         found = []
-        for node, shown in now.items():
+        for node, inspected in now.items():
             name, before = self._names[node], self._before[node]
-            why, addresses = down.get(node), moved(homes(before), homes(shown))
+            why, addresses = down.get(node), moved(homes(before), homes(inspected))
             changes = {
-                "down": why and f"{name} is still down (it {why}){quote_log(logs, node)}; to repair it, {suggest_repair(name, shown)}",
-                "port": describe_moved_ports(name, read_host_ports(before), read_host_ports(shown)),
+                "down": why and f"{name} is still down (it {why}){quote_log(logs, node)}; to repair it, {suggest_repair(name, inspected)}",
+                "port": describe_moved_ports(name, read_host_ports(before), read_host_ports(inspected)),
                 "address": addresses and f"{name} has {addresses}; restart the programs that remember its old address",
             }
-            found += [{"node": node, "what": what, "says": says} for what, says in changes.items() if says]
+            found += [{"node": node, "what": what, "says": message} for what, message in changes.items() if message]
         return found
 
     def _inspect(self) -> dict[str, Inspected]:
@@ -88,13 +88,17 @@ class Baseline:
 
     def _find_silent(self, now: Mapping[str, Inspected]) -> dict[str, str]:
         """Return node -> why a restarted container does not seem to work."""
-        restarted = {node: shown for node, shown in now.items() if shown["State"]["StartedAt"] != self._before[node]["State"]["StartedAt"]}
+        restarted = {
+            node: inspected
+            for node, inspected in now.items()
+            if inspected["State"]["StartedAt"] != self._before[node]["State"]["StartedAt"]
+        }
         listening = read_listening_ports(self._engine, restarted)
         found = {}
-        for node, shown in restarted.items():
-            if not shown["State"]["Running"] or shown["State"].get("Restarting"):
-                if shown["State"]["ExitCode"] or self._listened[node]:  # otherwise a job that has finished
-                    found[node] = f"ended with code {shown['State']['ExitCode']} after its restart"
+        for node, inspected in restarted.items():
+            if not inspected["State"]["Running"] or inspected["State"].get("Restarting"):
+                if inspected["State"]["ExitCode"] or self._listened[node]:  # otherwise a job that has finished
+                    found[node] = f"ended with code {inspected['State']['ExitCode']} after its restart"
             elif self._listened[node] and not listening[node]:
                 found[node] = f"no longer listens on port {', '.join(map(str, self._listened[node]))}"
         return found

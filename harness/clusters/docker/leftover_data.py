@@ -27,15 +27,15 @@ from splitbrain.harness.words import counted
 def remove_later(engine: Engine, run_id: str, containers: Sequence[str]) -> tuple[list[str], list[str]]:
     """Remove a killed run's data as its record describes. Return messages about what was removed and what is left."""
     records = engine.api.volumes(filters={"label": [f"{RUN}={run_id}", WROTE]})["Volumes"] or ()
-    noted = [json.loads(volume["Labels"][WROTE]) for volume in records]
-    there = [name for name in containers if _is_there(engine, name)] if noted else []
-    if not there:
+    recorded = [json.loads(volume["Labels"][WROTE]) for volume in records]
+    existing = [name for name in containers if _is_there(engine, name)] if recorded else []
+    if not existing:
         return [], []
     with ThreadPoolExecutor(1) as pool:  # `heal` may be called from an event loop
-        removed, left = pool.submit(lambda: asyncio.run(_remove_later(run_id, noted[0], there))).result()
-    words = f"removed {counted(removed, 'thing')} that run {run_id} had written into {', '.join(there)}"
+        removed, left = pool.submit(lambda: asyncio.run(_remove_later(run_id, recorded[0], existing))).result()
+    message = f"removed {counted(removed, 'thing')} that run {run_id} had written into {', '.join(existing)}"
     forget = f"to forget it instead: docker volume rm {' '.join(volume['Name'] for volume in records)}"
-    return [words] if removed else [], [f"{left}; {forget}"] if left else []
+    return [message] if removed else [], [f"{left}; {forget}"] if left else []
 
 
 def _is_there(engine: Engine, name: str) -> bool:
@@ -44,15 +44,15 @@ def _is_there(engine: Engine, name: str) -> bool:
     return False
 
 
-async def _remove_later(run_id: str, noted: Mapping[str, Any], containers: Sequence[str]) -> tuple[int, str]:
+async def _remove_later(run_id: str, recorded: Mapping[str, Any], containers: Sequence[str]) -> tuple[int, str]:
     try:
-        cls = target_class(noted["target"])
-        target = cls(target_options(cls, noted.get("options", {})))
-        async with project(Attach(containers=tuple(containers))) as there:
-            instances = instances_of(target, there.seen) or find_listening(cls, there.seen)
+        cls = target_class(recorded["target"])
+        target = cls(target_options(cls, recorded.get("options", {})))
+        async with project(Attach(containers=tuple(containers))) as opened:
+            instances = instances_of(target, opened.seen) or find_listening(cls, opened.seen)
             if not instances:
                 raise SetupError(f"nothing of {cls.name} runs in {', '.join(containers)}")
             adopt(target, instances)
-            return await remove(target, await there.site(instances, cls.ports, target.opt), run_id)
+            return await remove(target, await opened.site(instances, cls.ports, target.opt), run_id)
     except SplitbrainError as error:  # a container is gone, or a file
         return 0, f"what it wrote ({prefix(run_id)}…) was not removed: {error.seen}"

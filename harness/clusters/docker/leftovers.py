@@ -43,7 +43,7 @@ def heal(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
     """
     engine = Engine()
     try:
-        with engine.asking("looking for leftovers"):
+        with engine.translate_errors("looking for leftovers"):
             return _heal(engine, everyone, say, only)
     except SplitbrainError as error:  # an error after connecting, for example because of a concurrent heal
         say(f"docker: {error.seen}\nWay out: splitbrain heal, once more")
@@ -58,18 +58,18 @@ def heal_crashed(run_id: str, say: Say) -> tuple[int, int]:
     The run's agent and pipe process are healing on their own at this moment. Wait for them first, because their containers make the run
     look alive.
     """
-    removed, failed, said = 0, 0, list[str]()
-    with contextlib.closing(Engine()) as engine, engine.asking("looking for leftovers"):
+    removed, failed, messages = 0, 0, list[str]()
+    with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for leftovers"):
         for _ in range(ROUNDS):
             _wait_for_healing(engine, run_id)
-            said.clear()
-            gone, failed = heal(False, said.append, only=run_id)
+            messages.clear()
+            gone, failed = heal(False, messages.append, only=run_id)
             removed += gone
             if run_id not in _runs(engine):
                 break
         else:
-            said.append(f"docker, run {run_id}: not everything could be removed.\nWay out: splitbrain heal")
-    for line in said:
+            messages.append(f"docker, run {run_id}: not everything could be removed.\nWay out: splitbrain heal")
+    for line in messages:
         say(line)
     return removed, failed
 
@@ -87,29 +87,29 @@ def _wait_for_healing(engine: Engine, run_id: str) -> None:
 def _heal(engine: Engine, everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
     tables = _tables(engine)  # first: a starting run creates its network before its table, so it cannot look dead
     runs = _runs(engine)
-    living = set() if everyone else {run for run, things in runs.items() if any(owner_lives(labels) for labels in things)}
-    held = _attached(runs, living)
+    living = set() if everyone else {run for run, objects in runs.items() if any(owner_lives(labels) for labels in objects)}
+    in_use = _attached(runs, living)
     # A kept cluster also counts as alive while a live run is attached to it.
-    living |= {run for run in runs if any(name.startswith(f"sb-{run}-") for name in held)}
+    living |= {run for run in runs if any(name.startswith(f"sb-{run}-") for name in in_use)}
     removed = failed = 0
     for run in sorted((set(runs) | tables) - living):
         if only and run != only:
             continue
-        attached = sorted(_attached(runs, {run}) - held)  # a live run restores the containers that it is attached to
+        attached = sorted(_attached(runs, {run}) - in_use)  # a live run restores the containers that it is attached to
         started = 0
         gone, left = remove_run(engine, run)  # first the helper, which heals if it is still alive
         if attached or run in tables or any(labels.get(ROLE) == docker_record.RECORD for labels in runs.get(run, ())):
             started, undone, not_undone, notes = _undo(engine, run, attached)
             gone, left = gone + len(undone), left + not_undone
-            for words in notes:
-                say(f"docker: {words}")
+            for message in notes:
+                say(f"docker: {message}")
         if gone or started:
             counts = [counted(started, "container") + " started"] * bool(started) + [counted(gone, "thing") + " removed"] * bool(gone)
             say(f"docker, run {run}: {', '.join(counts)}")
         if damaged := told(runs.get(run, ())):
             say(f"docker, run {run}: healed, but {damaged}")
-        for words in left:
-            say(f"docker, run {run}: {words}")
+        for message in left:
+            say(f"docker, run {run}: {message}")
         removed, failed = removed + gone, failed + len(left)
     return removed, failed
 
@@ -122,17 +122,17 @@ def _attached(runs: Mapping[str, Sequence[Mapping[str, str]]], chosen: set[str])
 def held_by_others(engine: Engine, run: str) -> set[str]:
     """Return the names of the containers that other live runs are attached to."""
     runs = _runs(engine)
-    return _attached(runs, {other for other, things in runs.items() if other != run and any(owner_lives(labels) for labels in things)})
+    return _attached(runs, {other for other, objects in runs.items() if other != run and any(owner_lives(labels) for labels in objects)})
 
 
 def _runs(engine: Engine) -> dict[str, list[Mapping[str, str]]]:
     """Return run id -> the labels of each object that the run created."""
     api, wanted = engine.api, {"label": [f"{LABEL}=1"]}
-    things: list[Mapping[str, str]] = [each["Labels"] for each in api.containers(all=True, filters=wanted)]
-    things += [each["Labels"] for each in api.networks(filters=wanted)]
-    things += [each["Labels"] for each in api.volumes(filters=wanted)["Volumes"] or ()]
+    objects: list[Mapping[str, str]] = [each["Labels"] for each in api.containers(all=True, filters=wanted)]
+    objects += [each["Labels"] for each in api.networks(filters=wanted)]
+    objects += [each["Labels"] for each in api.volumes(filters=wanted)["Volumes"] or ()]
     found: dict[str, list[Mapping[str, str]]] = {}
-    for labels in things:
+    for labels in objects:
         found.setdefault(labels.get(RUN, ""), []).append(labels)
     found.pop("", None)
     return found
@@ -158,25 +158,25 @@ def _undo(engine: Engine, run: str, attached: Sequence[str]) -> tuple[int, list[
     Return the number of containers started, and messages about what was undone, what is left, and anything else of note.
     """
     image = any_helper(engine)
-    back = docker_record.bring_back(engine, run, attached, image)
-    looker, pids, done, left = Inspector(engine), [], list[str](), back.failed
+    restored = docker_record.bring_back(engine, run, attached, image)
+    inspector, pids, done, left = Inspector(engine), [], list[str](), restored.failed
     for name in attached:
         with contextlib.suppress(NotFound):  # removed by its owner since
-            pids += looker.pids(looker.look(name))
+            pids += inspector.pids(inspector.inspect(name))
     if image:
         command = ["python3", "-I", AGENT, "heal", run, *map(str, pids)]
-        ended = run_once(engine, command, own_labels(f"once{os.getpid()}", 0, "once"), image=image)
+        result = run_once(engine, command, own_labels(f"once{os.getpid()}", 0, "once"), image=image)
         try:
-            answer = json.loads(ended.out)
+            answer = json.loads(result.out)
             done, left = done + answer["removed"], left + answer["left"]
         except ValueError:
-            left.append(f"the agent could not check for its faults: {ended.err.strip()[-200:]}")
-    removed, still = remove_later(engine, run, attached)
-    done, left, notes = done + removed, left + still, [*back.notes, *removed]
+            left.append(f"the agent could not check for its faults: {result.err.strip()[-200:]}")
+    removed, remaining = remove_later(engine, run, attached)
+    done, left, notes = done + removed, left + remaining, [*restored.notes, *removed]
     if not left:
         # The record goes last, and only if nothing is left, so that the next heal can try again.
         done += ["its record"] * docker_record.forget(engine, run)
-    return len(back.started), done, left, notes
+    return len(restored.started), done, left, notes
 
 
 def diagnose() -> list[Diagnosis]:
@@ -186,24 +186,24 @@ def diagnose() -> list[Diagnosis]:
     except SetupError as error:
         return [Diagnosis("Docker Engine", False, error.seen, error.way_out)]
     try:
-        with engine.asking("asking the Engine"):
+        with engine.translate_errors("asking the Engine"):
             version, info = engine.api.version(), engine.api.info()
-            here = {tag: bool(engine.image(tag)) for tag in (BASE, helper_tag())}
+            present = {tag: bool(engine.image_id(tag)) for tag in (BASE, helper_tag())}
     except SetupError as error:
         return [Diagnosis("Docker Engine", False, error.seen, error.way_out)]
     finally:
         engine.close()
-    says = (
+    description = (
         f"{version['Version']} (API {version['ApiVersion']}) on {info.get('OperatingSystem', '?')}, kernel {info.get('KernelVersion', '?')}"
     )
-    lines = [Diagnosis("Docker Engine", True, f"{says}, at {engine.at}")]
-    if here[BASE]:
+    lines = [Diagnosis("Docker Engine", True, f"{description}, at {engine.endpoint}")]
+    if present[BASE]:
         lines.append(Diagnosis("base image", True, BASE))
     elif shutil.which("mmdebstrap"):
         lines.append(Diagnosis("base image", True, f"{BASE} is missing; it will be pulled, or built by mmdebstrap"))
     else:
-        mend = f"docker pull {BASE}; without a registry: apt-get install mmdebstrap"
-        lines.append(Diagnosis("base image", False, f"{BASE} is missing, and so is mmdebstrap, in case it cannot be pulled", mend))
-    made = here[helper_tag()]
-    lines.append(Diagnosis("fault agent's image", True, helper_tag() if made else "not built yet; `run` and `prepare` build it"))
+        fix = f"docker pull {BASE}; without a registry: apt-get install mmdebstrap"
+        lines.append(Diagnosis("base image", False, f"{BASE} is missing, and so is mmdebstrap, in case it cannot be pulled", fix))
+    is_built = present[helper_tag()]
+    lines.append(Diagnosis("fault agent's image", True, helper_tag() if is_built else "not built yet; `run` and `prepare` build it"))
     return lines

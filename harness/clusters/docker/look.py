@@ -51,8 +51,8 @@ class Seen(NamedTuple):
     @property
     def address(self) -> str:
         """The first address, v4 before v6; "" if it has none."""
-        usual = [address for _, address in self.addresses if not address.startswith("fe80")]
-        return next((each for each in usual if ":" not in each), usual[0] if usual else "127.0.0.1" if self.on_host else "")
+        routable = [address for _, address in self.addresses if not address.startswith("fe80")]
+        return next((each for each in routable if ":" not in each), routable[0] if routable else "127.0.0.1" if self.on_host else "")
 
 
 class Inspector:
@@ -63,7 +63,7 @@ class Inspector:
         self._networks: dict[str, tuple[str, bool]] = {}  # id -> (bridge or "", has IPv6)
         self._lock = threading.Lock()
 
-    def look(self, name: str) -> Seen:
+    def inspect(self, name: str) -> Seen:
         """Return a snapshot of a container, given by name or id. Docker's exceptions propagate."""
         found = self._engine.api.inspect_container(name)
         state, networks = found["State"], self._networks_of(found)
@@ -73,14 +73,14 @@ class Inspector:
             network = str(attached.get("NetworkID") or "")
             if not network:
                 continue
-            bridge, has_six = self._network(network)
+            bridge, has_ipv6 = self._network(network)
             fixed = attached.get("IPAMConfig") or {}
-            four = attached.get("IPAddress") or fixed.get("IPv4Address")
-            six = attached.get("GlobalIPv6Address") or fixed.get("IPv6Address")
+            ipv4 = attached.get("IPAddress") or fixed.get("IPv4Address")
+            ipv6 = attached.get("GlobalIPv6Address") or fixed.get("IPv6Address")
             mac = attached.get("MacAddress")
             if bridge:
                 bridges[network[:12]] = bridge
-            for address in (four, six, link_local(mac) if mac and has_six else ""):
+            for address in (ipv4, ipv6, link_local(mac) if mac and has_ipv6 else ""):
                 if address:
                     addresses.append((network[:12], address))
         running = bool(state["Running"])
@@ -108,8 +108,8 @@ class Inspector:
             return []
         try:
             # Podman's PID is the one inside the container
-            asked, title = ("hpid", "HPID") if self._engine.is_podman else ("-eo pid", "PID")
-            listed = self._engine.api.top(seen.container, ps_args=asked)
+            ps_args, title = ("hpid", "HPID") if self._engine.is_podman else ("-eo pid", "PID")
+            listed = self._engine.api.top(seen.container, ps_args=ps_args)
             found = {int(row[listed["Titles"].index(title)]) for row in listed["Processes"] or ()}
             if seen.pid not in found:
                 return []

@@ -51,9 +51,9 @@ class Made:
 
     def make_network(self) -> None:
         """Create a bridge network on a free subnet. Raise SetupError if none is found."""
-        dice = random.Random(self._run_id)
-        said = ""
-        for number in dice.sample(range(SUBNETS), TRIES):
+        rng = random.Random(self._run_id)
+        message = ""
+        for number in rng.sample(range(SUBNETS), TRIES):
             start = f"198.{18 + number // 256}.{number % 256}"
             pool = IPAMPool(subnet=f"{start}.0/24", gateway=f"{start}.1")
             try:
@@ -66,13 +66,13 @@ class Made:
                     check_duplicate=True,
                 )
             except APIError as error:
-                said = explanation(error)
-                if "overlap" not in said.lower():
+                message = explanation(error)
+                if "overlap" not in message.lower():
                     raise
                 continue
             self.subnet = f"{start}.0"
             return
-        raise SetupError(f"no subnet of 198.18.0.0/15 is free: {said}", "nothing was started", "splitbrain heal; docker network prune")
+        raise SetupError(f"no subnet of 198.18.0.0/15 is free: {message}", "nothing was started", "splitbrain heal; docker network prune")
 
     def data(self, node: Node) -> str:
         """Return the node's data folder inside its container."""
@@ -148,30 +148,30 @@ def unpack(data: bytes) -> bytes:
 
 def remove_run(engine: Engine, run_id: str) -> tuple[int, list[str]]:
     """Remove everything with a run's label except its record. Return the number removed and a message for each failure."""
-    api, wanted = engine.api, {"label": [f"{RUN}={run_id}"]}
+    api, filters = engine.api, {"label": [f"{RUN}={run_id}"]}
     done, left = 0, []
     containers = [
-        (each["Id"], (each.get("Names") or [each["Id"][:12]])[0].lstrip("/")) for each in api.containers(all=True, filters=wanted)
+        (each["Id"], (each.get("Names") or [each["Id"][:12]])[0].lstrip("/")) for each in api.containers(all=True, filters=filters)
     ]
-    for ident, name in containers:
+    for container_id, name in containers:
         try:
-            if _is_helper(api, ident):
-                api.stop(ident, timeout=round(stretch(10)))  # its agent heals first
-            done += remove(engine, ident)
+            if _is_helper(api, container_id):
+                api.stop(container_id, timeout=round(stretch(10)))  # its agent heals first
+            done += remove(engine, container_id)
         except APIError as error:
             if error.status_code != 404:
                 left.append(f"container {name}: {explanation(error)}")
-    for network in api.networks(filters=wanted):
+    for network in api.networks(filters=filters):
         try:
             api.remove_network(network["Id"])
             done += 1
         except APIError as error:
             if error.status_code != 404:
                 left.append(f"network {network['Name']}: {explanation(error)}")
-    freed, held = docker_volumes.drop(engine, run_id)
-    done, left = done + freed, left + held
-    for volume in api.volumes(filters=wanted)["Volumes"] or ():
-        if docker_record.is_record(volume) or (held and docker_volumes.is_disks(volume)):
+    freed, not_freed = docker_volumes.drop(engine, run_id)
+    done, left = done + freed, left + not_freed
+    for volume in api.volumes(filters=filters)["Volumes"] or ():
+        if docker_record.is_record(volume) or (not_freed and docker_volumes.is_disks(volume)):
             continue  # kept so that the next heal finds what is still broken or down
         try:
             api.remove_volume(volume["Name"])
@@ -182,6 +182,6 @@ def remove_run(engine: Engine, run_id: str) -> tuple[int, list[str]]:
     return done, left
 
 
-def _is_helper(api: Any, ident: str) -> bool:
-    found = api.inspect_container(ident)
+def _is_helper(api: Any, container_id: str) -> bool:
+    found = api.inspect_container(container_id)
     return bool(found["State"]["Running"]) and bool(found["Config"]["Labels"].get(f"{LABEL}.role") == "helper")

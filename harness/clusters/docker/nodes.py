@@ -48,16 +48,16 @@ class Nodes:
         on_signal: Callable[[str], None] = lambda node: None,  # called in the events thread: before a signal from outside
         secrets: Sequence[str] = (),  # kept out of the services' logs
     ) -> None:
-        self._engine, self._made, self._service, self._on_exit, self._on_start = engine, made, service, on_exit, on_start
+        self._engine, self._created, self._service, self._on_exit, self._on_start = engine, made, service, on_exit, on_start
         self._on_stop = on_stop
-        self._looker = Inspector(engine)
+        self._inspector = Inspector(engine)
         self._by_name = {node.name: node for node in nodes}
         self._logs = {node.name: ServiceLog(engine, logs / node.name / "service.log", secrets) for node in nodes}
         names = {self.container(node): node.name for node in nodes}
-        self._exits = Exits(engine, names, self._started, self._ended, self._stopped, on_signal)
+        self._exits = Exits(engine, names, self._handle_start, self._handle_exit, self._handle_stop, on_signal)
         self._closing = False
-        self._theirs: set[str] = set()  # nodes that were stopped from outside
-        self.seen: dict[str, Seen] = {}  # last seen state; start events update the addresses
+        self._stopped_externally: set[str] = set()  # nodes that were stopped from outside
+        self.snapshots: dict[str, Seen] = {}  # last seen state; start events update the addresses
 
     def watch(self) -> None:
         """Start watching for starts and exits."""
@@ -65,155 +65,155 @@ class Nodes:
 
     def container(self, node: Node) -> str:
         """Return the name of the node's container."""
-        return self._made.container(node) if self._made is not None else node.label
+        return self._created.container(node) if self._created is not None else node.label
 
-    def look(self, node: Node) -> Seen:
+    def inspect(self, node: Node) -> Seen:
         """Return the container's current state. A removed container counts as down, since it may be recreated under the same name."""
-        with self._engine.asking(f"looking at {node.name}"):
+        with self._engine.translate_errors(f"looking at {node.name}"):
             try:
-                seen = self._looker.look(self.container(node))
+                snapshot = self._inspector.inspect(self.container(node))
             except NotFound:
-                if node.name not in self.seen:
+                if node.name not in self.snapshots:
                     raise
-                seen = self.seen[node.name]._replace(running=False, paused=False, pid=0, detail=REMOVED)
-            before = self.seen.get(node.name)
-            known = before.came_from if before is not None and before.container == seen.container else ()
-            seen = self.seen[node.name] = seen._replace(came_from=known or seen.homes)
-        return seen
+                snapshot = self.snapshots[node.name]._replace(running=False, paused=False, pid=0, detail=REMOVED)
+            before = self.snapshots.get(node.name)
+            known = before.came_from if before is not None and before.container == snapshot.container else ()
+            snapshot = self.snapshots[node.name] = snapshot._replace(came_from=known or snapshot.homes)
+        return snapshot
 
-    def look_closely(self, node: Node) -> tuple[Seen, list[int]]:
+    def inspect_with_pids(self, node: Node) -> tuple[Seen, list[int]]:
         """Return the container's current state and pids. Retry while the Engine still shows an exited one as running (about 0.1 s)."""
         deadline = time.monotonic() + stretch(NOTICED_S)
         while True:
-            seen = self.look(node)
-            with self._engine.asking(f"looking at {node.name}'s processes"):
-                pids = self._looker.pids(seen)
-            if pids or not seen.running or time.monotonic() > deadline:
-                return seen, pids
+            snapshot = self.inspect(node)
+            with self._engine.translate_errors(f"looking at {node.name}'s processes"):
+                pids = self._inspector.pids(snapshot)
+            if pids or not snapshot.running or time.monotonic() > deadline:
+                return snapshot, pids
             time.sleep(LOOK_EVERY_S)
 
-    def follow(self, node: Node) -> None:
+    def follow_output(self, node: Node) -> None:
         """Record the output of a running container from now on."""
-        seen = self.look(node)
-        with self._engine.asking(f"reading {node.name}'s output"):
-            self._logs[node.name].follow(seen.container, seen.terminal)
+        snapshot = self.inspect(node)
+        with self._engine.translate_errors(f"reading {node.name}'s output"):
+            self._logs[node.name].follow(snapshot.container, snapshot.terminal)
 
     def start(self, node: Node) -> None:
         """Rewrite the node's configuration files and start it, unless it is running. Raise SetupError if it does not start."""
-        seen = self.look(node)
-        if seen.running and not seen.paused:
+        snapshot = self.inspect(node)
+        if snapshot.running and not snapshot.paused:
             return
-        if seen.detail == REMOVED:
+        if snapshot.detail == REMOVED:
             raise SetupError(f"{node.name} does not start: {REMOVED}", "", f"create {self.container(node)} again")
-        if node.name in self._theirs:
+        if node.name in self._stopped_externally:
             raise SetupError(f"{node.name} does not start: {STOPPED}", "", f"docker start {self.container(node)}")
-        with self._engine.asking(f"starting {node.name}"):
+        with self._engine.translate_errors(f"starting {node.name}"):
             try:
-                if seen.paused:
-                    self._engine.api.unpause(seen.container)
+                if snapshot.paused:
+                    self._engine.api.unpause(snapshot.container)
                 else:
-                    if self._made is not None:
-                        self._made.write_conf(node, self._service(node))
-                    self._logs[node.name].ended(stretch(LAST_WORDS_S))
-                    self._logs[node.name].follow(seen.container, seen.terminal)
-                    self._engine.api.start(seen.container)
+                    if self._created is not None:
+                        self._created.write_conf(node, self._service(node))
+                    self._logs[node.name].wait_for_end(stretch(LAST_WORDS_S))
+                    self._logs[node.name].follow(snapshot.container, snapshot.terminal)
+                    self._engine.api.start(snapshot.container)
             except APIError as error:
-                way_out = f"docker logs {self.container(node)}" + ("; the target's service() has the command" if self._made else "")
-                raise SetupError(f"{node.name} does not start: {explanation(error)}", "", way_out) from error
-        self.look(node)
+                hint = f"docker logs {self.container(node)}" + ("; the target's service() has the command" if self._created else "")
+                raise SetupError(f"{node.name} does not start: {explanation(error)}", "", hint) from error
+        self.inspect(node)
 
     def start_all(self, nodes: Sequence[Node], labels: Mapping[str, str]) -> dict[str, Exception]:
         """Start these nodes, attached ones at their previous addresses. Return node -> error for those that do not start."""
         by_name = {node.name: node for node in nodes}
         wanted: dict[str, Sequence[Home]] = dict.fromkeys(by_name, ())  # created ones have fixed addresses, and running ones keep theirs
-        if self._made is None:
-            wanted |= {node.name: seen.came_from for node in nodes if not (seen := self.look(node)).running}
-        with self._engine.asking("starting containers"):
+        if self._created is None:
+            wanted |= {node.name: snapshot.came_from for node in nodes if not (snapshot := self.inspect(node)).running}
+        with self._engine.translate_errors("starting containers"):
             return RestartsInPlace(self._engine, labels, helper_tag()).start(wanted, lambda name: self.start(by_name[name]))
 
-    def bring_back(self, nodes: Sequence[Node], labels: Mapping[str, str]) -> tuple[list[str], dict[str, str]]:
+    def restore(self, nodes: Sequence[Node], labels: Mapping[str, str]) -> tuple[list[str], dict[str, str]]:
         """Start the nodes that are down, unless their owner removed or stopped them.
 
         Return the error messages, and node -> a description of its changed address.
         """
         try:
-            there = [node for node in nodes if self.look(node).detail != REMOVED and not self.is_stopped(node)]
-            failed = self.start_all(there, labels)
+            restartable = [node for node in nodes if self.inspect(node).detail != REMOVED and not self.is_stopped(node)]
+            failed = self.start_all(restartable, labels)
         except SetupError as error:
             return [f"containers may be down: {error.seen}"], {}
         labelled = {node.name: node.label for node in nodes}
-        left = [f"{labelled[name]} was not started again: {getattr(error, 'seen', error)}" for name, error in failed.items()]
-        return left, {node.name: words for node in there if (words := self.moved(node))}
+        left = [f"{labelled[name]} was not started again: {getattr(error, 'snapshots', error)}" for name, error in failed.items()]
+        return left, {node.name: change for node in restartable if (change := self.describe_new_address(node))}
 
     def explain_shared_links(self, seen: Seen) -> str:
         """Return why a container has no network links of its own, or "" if it has."""
         if seen.on_host:
             return "it uses the network of its host, whose links must not be broken"
-        ours = [*(each.container for each in self.seen.values()), *(node.label for node in self._by_name.values())]
+        ours = [*(each.container for each in self.snapshots.values()), *(node.label for node in self._by_name.values())]
         if seen.guest_of and seen.guest_of not in ours:
             return f"it shares the network of the container {seen.guest_of[:12]}, which is not a node"
         return "it has no network" if seen.running and not seen.addresses and not seen.guest_of else ""
 
     def is_stopped(self, node: Node) -> bool:
         """Return True if the node was stopped from outside the run and has not been started since."""
-        return node.name in self._theirs
+        return node.name in self._stopped_externally
 
-    def moved(self, node: Node) -> str:
+    def describe_new_address(self, node: Node) -> str:
         """Describe a container's new address, or return "" if it is unchanged."""
-        seen = self.seen.get(node.name)
-        words = moved(seen.came_from, seen.homes) if seen is not None and seen.running else ""
-        return f"{self.container(node)} has {words}" if words else ""
+        snapshot = self.snapshots.get(node.name)
+        change = moved(snapshot.came_from, snapshot.homes) if snapshot is not None and snapshot.running else ""
+        return f"{self.container(node)} has {change}" if change else ""
 
     def kill(self, node: Node) -> None:
         """Send SIGKILL to all processes of the container and wait until they are gone. The exit is marked as expected."""
-        seen = self.look(node)
-        if not seen.running:
+        snapshot = self.inspect(node)
+        if not snapshot.running:
             return
-        self._exits.ask(node.name)
-        with self._engine.asking(f"killing {node.name}"):
+        self._exits.expect_exit(node.name)
+        with self._engine.translate_errors(f"killing {node.name}"):
             try:
-                if seen.paused:
-                    self._engine.api.unpause(seen.container)
-                self._engine.api.kill(seen.container, "SIGKILL")
+                if snapshot.paused:
+                    self._engine.api.unpause(snapshot.container)
+                self._engine.api.kill(snapshot.container, "SIGKILL")
             except APIError as error:
-                self._exits.ask(node.name, -1)
+                self._exits.expect_exit(node.name, -1)
                 if error.status_code != 409:  # it ended by itself just before
                     raise
             with contextlib.suppress(NotFound):
-                if self.look(node).running:
-                    self._engine.api.wait(seen.container, timeout=stretch(GONE_S), condition="not-running")
+                if self.inspect(node).running:
+                    self._engine.api.wait(snapshot.container, timeout=stretch(GONE_S), condition="not-running")
 
     def stop(self, node: Node, limit_s: float) -> bool:
         """Send the stop signal, then SIGKILL after `limit_s`. Return True if it exited in time. The exit is marked as expected."""
-        seen = self.look(node)
-        if not seen.running:
+        snapshot = self.inspect(node)
+        if not snapshot.running:
             return True
-        self._exits.ask(node.name)
+        self._exits.expect_exit(node.name)
         api = self._engine.api
-        with self._engine.asking(f"stopping {node.name}"):
-            signal = api.inspect_container(seen.container)["Config"].get("StopSignal") or "SIGTERM"
+        with self._engine.translate_errors(f"stopping {node.name}"):
+            signal = api.inspect_container(snapshot.container)["Config"].get("StopSignal") or "SIGTERM"
             try:
-                api.kill(seen.container, signal)
+                api.kill(snapshot.container, signal)
             except APIError as error:
-                self._exits.ask(node.name, -1)
+                self._exits.expect_exit(node.name, -1)
                 if error.status_code != 409:  # it ended by itself just before
                     raise
                 return True
             deadline = time.monotonic() + limit_s
-            while self.look(node).running:
+            while self.inspect(node).running:
                 if time.monotonic() > deadline:
                     with contextlib.suppress(NotFound, APIError):
-                        api.kill(seen.container, "SIGKILL")
-                        api.wait(seen.container, timeout=stretch(GONE_S), condition="not-running")
+                        api.kill(snapshot.container, "SIGKILL")
+                        api.wait(snapshot.container, timeout=stretch(GONE_S), condition="not-running")
                     return False
                 time.sleep(LOOK_EVERY_S)
             with contextlib.suppress(NotFound, APIError):
-                api.stop(seen.container, timeout=0)  # a restart policy may have restarted it; this keeps it down
+                api.stop(snapshot.container, timeout=0)  # a restart policy may have restarted it; this keeps it down
         return True
 
     def exec(self, node: Node, argv: Sequence[str], timeout_s: float, env: Mapping[str, str], stop: threading.Event) -> Completed:
         """Run a command in the container."""
-        with self._engine.asking(f"running {argv[0]} in {node.name}"):
+        with self._engine.translate_errors(f"running {argv[0]} in {node.name}"):
             try:
                 return run_inside(self._engine, self.container(node), argv, env, timeout_s, stop)
             except APIError as error:  # it is down
@@ -221,19 +221,19 @@ class Nodes:
 
     def put(self, node: Node, path: str, content: bytes) -> None:
         """Write a file."""
-        with self._engine.asking(f"writing {path} on {node.name}"):
+        with self._engine.translate_errors(f"writing {path} on {node.name}"):
             self._engine.api.put_archive(self.container(node), "/", archive({path: content}))
 
     def get(self, node: Node, path: str) -> bytes:
         """Read a file. Raise FileNotFoundError if it does not exist."""
-        with self._engine.asking(f"reading {path} of {node.name}"):
+        with self._engine.translate_errors(f"reading {path} of {node.name}"):
             try:
                 stream, _ = self._engine.api.get_archive(self.container(node), path)
             except NotFound as error:
                 raise FileNotFoundError(2, explanation(error), path) from error
             return unpack(b"".join(stream))
 
-    def ending(self) -> None:
+    def ignore_events(self) -> None:
         """Ignore all starts and exits from now on."""
         self._closing = True
 
@@ -243,19 +243,19 @@ class Nodes:
         for log in self._logs.values():
             log.close()
 
-    def _stopped(self, name: str) -> None:
-        self._theirs.add(name)
+    def _handle_stop(self, name: str) -> None:
+        self._stopped_externally.add(name)
         if not self._closing:
             self._on_stop(name)
 
-    def _started(self, name: str) -> None:
-        self._theirs.discard(name)
+    def _handle_start(self, name: str) -> None:
+        self._stopped_externally.discard(name)
         if not self._closing:
             with contextlib.suppress(SetupError, LostError):
-                self.follow(self._by_name[name])  # restarted automatically or from outside: its address may have changed
+                self.follow_output(self._by_name[name])  # restarted automatically or from outside: its address may have changed
                 self._on_start(name)
 
-    def _ended(self, name: str, code: int, asked: bool) -> None:
-        if not asked and not self._closing:
-            self._logs[name].ended(stretch(LAST_WORDS_S))
+    def _handle_exit(self, name: str, code: int, expected: bool) -> None:
+        if not expected and not self._closing:
+            self._logs[name].wait_for_end(stretch(LAST_WORDS_S))
             self._on_exit(name, code, " | ".join(self._logs[name].last)[-400:])

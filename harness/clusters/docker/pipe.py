@@ -38,7 +38,7 @@ def main(text: str) -> int:
     for number in (signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     engine = Engine()
-    with engine.asking("starting the helper container"):
+    with engine.translate_errors("starting the helper container"):
         container = create(engine, plan["name"], plan["command"], plan["labels"], host=plan["host"])
         try:
             stream = attach(engine, container)

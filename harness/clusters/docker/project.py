@@ -38,19 +38,19 @@ class Project:
 
     async def site(self, instances: Mapping[str, Instance], ports: Mapping[str, int], options: Mapping[str, Any]) -> Reached:
         """Return a site on which these instances are reached as a run's clients would reach them. `ports` are the target's."""
-        carry = {name: carried(instance, self.seen[name]) for name, instance in instances.items()}
-        nodes = [msgspec.structs.replace(node, instance=carry[node.name]) for node in self.nodes if node.name in carry]
-        with self._engine.asking("looking at the containers"):
-            looked = {node.name: await asyncio.to_thread(Inspector(self._engine).look, node.label) for node in nodes}
-        up = {name: each for name, each in looked.items() if each.running}
+        by_name = {name: carried(instance, self.seen[name]) for name, instance in instances.items()}
+        nodes = [msgspec.structs.replace(node, instance=by_name[node.name]) for node in self.nodes if node.name in by_name]
+        with self._engine.translate_errors("looking at the containers"):
+            snapshots = {node.name: await asyncio.to_thread(Inspector(self._engine).inspect, node.label) for node in nodes}
+        up = {name: each for name, each in snapshots.items() if each.running}
         await self._endpoints.choose(up, {node.name: node.own_ports(ports) for node in nodes if node.name in up}, patient=False)
 
-        def way(node: Node, port: int) -> tuple[str, int]:
+        def find_endpoint(node: Node, port: int) -> tuple[str, int]:
             if node.name not in up:
-                raise ConnectionError(f"its container is {looked[node.name].detail}")
+                raise ConnectionError(f"its container is {snapshots[node.name].detail}")
             return self._endpoints.endpoint(node.name, port, up[node.name])
 
-        return Reached(nodes, options, way)
+        return Reached(nodes, options, find_endpoint)
 
     def close(self) -> None:
         """Close the connections."""
@@ -76,13 +76,13 @@ async def project(attach: Attach, must_run: bool = True) -> AsyncIterator[Projec
 @contextlib.asynccontextmanager
 async def recognised(attach: Attach, target: Target) -> AsyncIterator[Reached]:
     """Yield a site with the containers, running or not, that the target detects as its data nodes. Raise UsageError if there are none."""
-    async with project(attach, must_run=False) as there:
-        seen = {name: each if each.processes else _as_started(each) for name, each in there.seen.items()}
+    async with project(attach, must_run=False) as opened:
+        seen = {name: each if each.processes else _as_started(each) for name, each in opened.seen.items()}
         instances = {name: each for name, each in instances_of(target, seen).items() if each.serves}
         if not instances:
             raise UsageError(f"nothing of {target.name} runs there", "nothing was touched", "splitbrain look shows what does")
         adopt(target, instances)
-        yield await there.site(instances, target.ports, target.opt)
+        yield await opened.site(instances, target.ports, target.opt)
 
 
 def _as_started(container: Container) -> Container:

@@ -31,17 +31,17 @@ async def containers(attach: Attach, ports: Sequence[int], options: Mapping[str,
     endpoints = Endpoints(engine, secrets.token_hex(3), os.getpid())
     try:
         nodes = await asyncio.to_thread(find_nodes, engine, attach, False, ours)
-        with engine.asking("looking at the containers"):
-            seen = {node.name: await asyncio.to_thread(Inspector(engine).look, node.label) for node in nodes}
-        await endpoints.choose({name: each for name, each in seen.items() if each.running}, ports, patient=False)
+        with engine.translate_errors("looking at the containers"):
+            snapshots = {node.name: await asyncio.to_thread(Inspector(engine).inspect, node.label) for node in nodes}
+        await endpoints.choose({name: each for name, each in snapshots.items() if each.running}, ports, patient=False)
 
-        def way(node: Node, port: int) -> tuple[str, int]:
-            if not seen[node.name].running:
-                raise ConnectionError(f"its container is {seen[node.name].detail}")
-            return endpoints.endpoint(node.name, port, seen[node.name])
+        def find_endpoint(node: Node, port: int) -> tuple[str, int]:
+            if not snapshots[node.name].running:
+                raise ConnectionError(f"its container is {snapshots[node.name].detail}")
+            return endpoints.endpoint(node.name, port, snapshots[node.name])
 
         run_id = str(attach.label).rpartition("=")[2] if ours else ""
-        yield Reached([Node(node.name, node.index, node.role) for node in nodes] if ours else nodes, options, way, run_id)
+        yield Reached([Node(node.name, node.index, node.role) for node in nodes] if ours else nodes, options, find_endpoint, run_id)
     finally:
         await asyncio.to_thread(endpoints.close)
         engine.close()

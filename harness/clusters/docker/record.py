@@ -48,10 +48,10 @@ def write(engine: Engine, run_id: str, owner_pid: int, names: Sequence[str], mor
     """Record the current state of these containers, with `more` as additional labels. Docker's exceptions propagate."""
     found, ports = {}, {}
     for name in names:
-        shown = engine.api.inspect_container(name)
-        if shown["State"]["Running"]:
-            found[name] = RecordedContainer(shown["Id"], homes(shown))
-            ports[name] = read_host_ports(shown)
+        inspected = engine.api.inspect_container(name)
+        if inspected["State"]["Running"]:
+            found[name] = RecordedContainer(inspected["Id"], homes(inspected))
+            ports[name] = read_host_ports(inspected)
     labels = {**own_labels(run_id, owner_pid, RECORD), ATTACHED: ",".join(names), FOUND: json.dumps(found), **(more or {})}
     engine.api.create_volume(f"sb-{run_id}-{RECORD}", labels={**labels, PORTS: json.dumps(ports)})
 
@@ -62,9 +62,10 @@ def read(labels: Mapping[str, str]) -> dict[str, RecordedContainer]:
         return {name: RecordedContainer() for name in labels.get(ATTACHED, "").split(",") if name}
     return {
         name: RecordedContainer(
-            ident, tuple(Home(network, called, tuple(addresses), tuple(fixed)) for network, called, addresses, fixed in own)
+            ident,
+            tuple(Home(network, network_name, tuple(addresses), tuple(fixed)) for network, network_name, addresses, fixed in attachments),
         )
-        for name, (ident, own) in json.loads(labels[FOUND]).items()
+        for name, (ident, attachments) in json.loads(labels[FOUND]).items()
     }
 
 
@@ -78,20 +79,24 @@ def bring_back(engine: Engine, run_id: str, names: Collection[str], image: str) 
 
     `image` is the helper image, which placeholder containers use.
     """
-    back = RestoreResult([], [], [])
+    result = RestoreResult([], [], [])
     found: dict[str, RecordedContainer] = {}
     ports: dict[str, dict[str, list[str]]] = {}
     for volume in engine.api.volumes(filters={"label": [f"{RUN}={run_id}", f"{ROLE}={RECORD}"]})["Volumes"] or ():
         found |= read(volume["Labels"])
         ports |= json.loads(volume["Labels"].get(PORTS, "{}"))
-    down = {name: was for name, was in found.items() if name in names and _is_down(engine, name, back)}
-    coming = RestartsInPlace(engine, own_labels(run_id, 0, "holds"), image)
-    failed = coming.start({name: was.homes for name, was in down.items()}, lambda name: _start(engine, name, down[name], back))
-    back.failed.extend(f"container {name}: {explanation(error)}" for name, error in failed.items() if isinstance(error, APIError))
+    down = {name: recorded for name, recorded in found.items() if name in names and _is_down(engine, name, result)}
+    restorer = RestartsInPlace(engine, own_labels(run_id, 0, "holds"), image)
+    failed = restorer.start(
+        {name: recorded.homes for name, recorded in down.items()}, lambda name: _start(engine, name, down[name], result)
+    )
+    result.failed.extend(f"container {name}: {explanation(error)}" for name, error in failed.items() if isinstance(error, APIError))
     for name in sorted(ports.keys() & set(names)):  # also of containers that the run itself had restarted
         with contextlib.suppress(NotFound):
-            back.notes.extend(filter(None, [describe_moved_ports(name, ports[name], read_host_ports(engine.api.inspect_container(name)))]))
-    return back
+            result.notes.extend(
+                filter(None, [describe_moved_ports(name, ports[name], read_host_ports(engine.api.inspect_container(name)))])
+            )
+    return result
 
 
 def forget(engine: Engine, run_id: str) -> int:
@@ -103,7 +108,7 @@ def forget(engine: Engine, run_id: str) -> int:
     return len(volumes)
 
 
-def _is_down(engine: Engine, name: str, back: RestoreResult) -> bool:
+def _is_down(engine: Engine, name: str, result: RestoreResult) -> bool:
     try:
         state = engine.api.inspect_container(name)["State"]
     except NotFound:  # removed by its owner since
@@ -111,7 +116,7 @@ def _is_down(engine: Engine, name: str, back: RestoreResult) -> bool:
     if state["Running"]:
         return False
     if stopped_by_hand(engine, name, state):
-        back.notes.append(f"{name} stays down: it was stopped by `docker stop`, not by the run")
+        result.notes.append(f"{name} stays down: it was stopped by `docker stop`, not by the run")
         return False
     return True
 
@@ -128,14 +133,14 @@ def stopped_by_hand(engine: Engine, name: str, state: Mapping[str, Any]) -> bool
     return False
 
 
-def _start(engine: Engine, name: str, was: RecordedContainer, back: RestoreResult) -> None:
+def _start(engine: Engine, name: str, recorded: RecordedContainer, result: RestoreResult) -> None:
     if engine.api.inspect_container(name)["State"]["Running"]:
         return  # another process was first: the helper of a killed harness, or a second `heal`
     engine.api.start(name)
-    back.started.append(f"{name} was down")
-    back.notes.append(f"{name} was down since the run, and is started again")
-    shown = engine.api.inspect_container(name)
-    if breaks := explain_failing_start(name, shown):
-        back.notes.append(f"{breaks}; to repair it, {suggest_repair(name, shown)}")
-    if shown["Id"] == was.ident and (words := moved(was.homes, homes(shown))):
-        back.notes.append(f"{name} has {words}")
+    result.started.append(f"{name} was down")
+    result.notes.append(f"{name} was down since the run, and is started again")
+    inspected = engine.api.inspect_container(name)
+    if breaks := explain_failing_start(name, inspected):
+        result.notes.append(f"{breaks}; to repair it, {suggest_repair(name, inspected)}")
+    if inspected["Id"] == recorded.ident and (change := moved(recorded.homes, homes(inspected))):
+        result.notes.append(f"{name} has {change}")

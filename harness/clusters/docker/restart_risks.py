@@ -55,10 +55,10 @@ def explain_failing_start(name: str, shown: Inspected) -> str:
     return f"{name} would not start again: its command runs {found[1]} at every start, which fails once the data directory is filled"
 
 
-def _find_volatile_data(shown: Inspected) -> str:
+def _find_volatile_data(inspected: Inspected) -> str:
     """Return the path of a tmpfs mounted where servers keep their data, or "" if there is none."""
-    mounted = [str(each["Destination"]) for each in shown.get("Mounts") or () if each.get("Type") == "tmpfs"]
-    return next((path for path in [*((shown.get("HostConfig") or {}).get("Tmpfs") or ()), *mounted] if DATA_PATH.search(path)), "")
+    mounted = [str(each["Destination"]) for each in inspected.get("Mounts") or () if each.get("Type") == "tmpfs"]
+    return next((path for path in [*((inspected.get("HostConfig") or {}).get("Tmpfs") or ()), *mounted] if DATA_PATH.search(path)), "")
 
 
 def is_auto_removed(shown: Inspected) -> bool:
@@ -98,7 +98,7 @@ def suggest_repair(name: str, shown: Inspected) -> str:
     found = _find_initializer(shown)
     if found is None:
         return f"read `docker logs --tail 30 {name}`, remove the cause, then `docker restart {name}`"
-    lasting = f"change its command to skip {found[1]} if the data directory is not empty"
+    permanent_fix = f"change its command to skip {found[1]} if the data directory is not empty"
     container = Container(name=name, env=dict(text.partition("=")[::2] for text in shown["Config"].get("Env") or ()))
     words = container.split(found[2])
     folder = option_of(words, "-D", "--pgdata").rstrip("/")
@@ -106,15 +106,15 @@ def suggest_repair(name: str, shown: Inspected) -> str:
     on_volume = any(f"{folder}/".startswith(f"{mount}/") for mount in mounts)
     creates_slot = {"-C", "--create-slot"} & set(words)  # a second copy would fail on the existing slot
     if found[1] != "pg_basebackup" or not on_volume or creates_slot or not re.fullmatch(r"(/\w[\w.-]*)+", folder):
-        return f"{lasting}, then recreate it"
+        return f"{permanent_fix}, then recreate it"
     empty = ["docker", "run", "--rm", "--user", "0", "--volumes-from", name, "--entrypoint", "find", str(shown["Config"]["Image"]), folder]
     command = f"docker stop {name} && {shlex.join([*empty, '-mindepth', '1', '-delete'])} && docker start {name}"
-    return f"{lasting}; or delete its data, so that it copies the primary again: `{command}`"
+    return f"{permanent_fix}; or delete its data, so that it copies the primary again: `{command}`"
 
 
-def _find_initializer(shown: Inspected) -> re.Match[str] | None:
+def _find_initializer(inspected: Inspected) -> re.Match[str] | None:
     """Find a step of the start command that needs an empty directory, is unguarded, and stops the server if it fails."""
-    script = " ".join([str(shown.get("Path") or ""), *map(str, shown.get("Args") or ())]).replace("\\\n", " ")
+    script = " ".join([str(inspected.get("Path") or ""), *map(str, inspected.get("Args") or ())]).replace("\\\n", " ")
     script = re.sub(r"(?m)(^|\s)#.*$", "", script)
     found = INITIALIZER.search(script)
     if found is None:

@@ -38,8 +38,8 @@ class EngineTunnel:
         self._to, self._tls = to, _trust(to.tls) if to.tls is not None else None
         self._folder = tempfile.TemporaryDirectory(prefix="sb-engine-", ignore_cleanup_errors=True)  # readable only by its owner
         self.path = Path(self._folder.name) / "docker.sock"
-        self._troubles: deque[tuple[float, str]] = deque(maxlen=1)  # when and why the last connection failed
-        self._login = _Login(to.url, Path(self._folder.name)) if to.url.startswith("ssh:") else None
+        self._errors: deque[tuple[float, str]] = deque(maxlen=1)  # when and why the last connection failed
+        self._ssh_master = _Login(to.url, Path(self._folder.name)) if to.url.startswith("ssh:") else None
         self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self._listener.bind(str(self.path))
         self._listener.listen(64)
@@ -50,38 +50,38 @@ class EngineTunnel:
         with contextlib.suppress(OSError):
             self._listener.shutdown(socket.SHUT_RDWR)
         self._listener.close()
-        if self._login is not None:
-            self._login.close()
+        if self._ssh_master is not None:
+            self._ssh_master.close()
         self._folder.cleanup()
 
     def _accept(self) -> None:
         with contextlib.suppress(OSError):
             while True:
                 near, _ = self._listener.accept()
-                threading.Thread(target=self._carry, args=(near,), name="docker-road", daemon=True).start()
+                threading.Thread(target=self._forward, args=(near,), name="docker-road", daemon=True).start()
 
-    def _carry(self, near: socket.socket) -> None:
+    def _forward(self, near: socket.socket) -> None:
         with near:
             try:
-                if self._login is not None:
-                    self._troubles.extend((time.monotonic(), said) for said in self._login.carry(near))
+                if self._ssh_master is not None:
+                    self._errors.extend((time.monotonic(), message) for message in self._ssh_master.forward(near))
                 else:
-                    self._by_tcp(near)
+                    self._forward_tcp(near)
             except OSError as error:  # includes untrusted certificates
-                shows_none = isinstance(error, ssl.SSLError) and self._to.tls is not None and not self._to.tls.cert
-                said = f"{error.strerror or error}{'; no client certificate is configured' if shows_none else ''}"
-                self._troubles.append((time.monotonic(), said))
+                lacks_client_cert = isinstance(error, ssl.SSLError) and self._to.tls is not None and not self._to.tls.cert
+                message = f"{error.strerror or error}{'; no client certificate is configured' if lacks_client_cert else ''}"
+                self._errors.append((time.monotonic(), message))
 
-    def trouble(self) -> str:
+    def recent_error(self) -> str:
         """Return why a connection has just failed, waiting briefly for the reason, or "" if it is unknown."""
         deadline = time.monotonic() + TOLD_S
         while time.monotonic() < deadline:
-            if found := [said for at, said in self._troubles if at > deadline - 2 * TOLD_S]:
+            if found := [message for at, message in self._errors if at > deadline - 2 * TOLD_S]:
                 return found[0]
             time.sleep(LOOK_EVERY_S)
         return ""
 
-    def _by_tcp(self, near: socket.socket) -> None:
+    def _forward_tcp(self, near: socket.socket) -> None:
         parts = urlsplit(self._to.url)
         far = socket.create_connection((parts.hostname or "", parts.port or 0), CONNECT_S)
         far.settimeout(None if self._tls is None else CONNECT_S)  # timeout of the handshake
@@ -101,40 +101,42 @@ class _Login:
     """One ssh master connection shared by all streams, because sshd accepts few logins at a time. It exits with this process."""
 
     def __init__(self, url: str, folder: Path) -> None:
-        parts, shared = urlsplit(url), folder / "ssh"
+        parts, control_socket = urlsplit(url), folder / "ssh"
         user, port = (["-l", parts.username] if parts.username else []), (["-p", str(parts.port)] if parts.port else [])
-        self._ssh = ["ssh", *user, *port, "-T", "-o", f"ConnectTimeout={CONNECT_S}", "-S", str(shared)]
+        self._ssh = ["ssh", *user, *port, "-T", "-o", f"ConnectTimeout={CONNECT_S}", "-S", str(control_socket)]
         self._host = ["--", parts.hostname or ""]
-        behind = ["--host", f"unix://{parts.path}"] if parts.path.strip("/") else []
-        self._dial = shlex.join(["docker", *behind, "system", "dial-stdio"])
+        host_option = ["--host", f"unix://{parts.path}"] if parts.path.strip("/") else []
+        self._dial = shlex.join(["docker", *host_option, "system", "dial-stdio"])
         pipe = subprocess.PIPE
-        first = [*self._ssh, "-M", *self._host, "cat"]  # ends when its stdin closes, which only this process has open
+        master_command = [*self._ssh, "-M", *self._host, "cat"]  # ends when its stdin closes, which only this process has open
         deadline = time.monotonic() + 2 * CONNECT_S
-        with open(folder / "said", "w+", errors="replace") as said:
+        with open(folder / "said", "w+", errors="replace") as stderr_file:
             try:
-                self._first = subprocess.Popen(first, stdin=pipe, stdout=subprocess.DEVNULL, stderr=said, start_new_session=True)
+                self._process = subprocess.Popen(
+                    master_command, stdin=pipe, stdout=subprocess.DEVNULL, stderr=stderr_file, start_new_session=True
+                )
             except FileNotFoundError:
                 raise OSError("the program ssh is not on PATH") from None
-            while not shared.exists():
-                if self._first.poll() is not None or time.monotonic() > deadline:
-                    self._first.kill()
-                    said.seek(0)
-                    raise OSError(f"ssh: {(said.read().strip().splitlines() or ['it did not log in'])[-1]}")
+            while not control_socket.exists():
+                if self._process.poll() is not None or time.monotonic() > deadline:
+                    self._process.kill()
+                    stderr_file.seek(0)
+                    raise OSError(f"ssh: {(stderr_file.read().strip().splitlines() or ['it did not log in'])[-1]}")
                 time.sleep(LOOK_EVERY_S)
 
-    def carry(self, near: socket.socket) -> list[str]:
+    def forward(self, near: socket.socket) -> list[str]:
         """Serve one connection, letting ssh read and write the socket directly. Return ssh's error message, if any."""
         command = [*self._ssh, *self._host, self._dial]
         done = subprocess.run(
             command, stdin=near.fileno(), stdout=near.fileno(), stderr=subprocess.PIPE, start_new_session=True, check=False
         )
-        said = done.stderr.decode(errors="replace").strip().splitlines()
-        return [f"ssh: {said[-1]}"] if done.returncode and said else []
+        message = done.stderr.decode(errors="replace").strip().splitlines()
+        return [f"ssh: {message[-1]}"] if done.returncode and message else []
 
     def close(self) -> None:
         """Log out, which closes all connections."""
-        self._first.terminate()
-        self._first.communicate()
+        self._process.terminate()
+        self._process.communicate()
 
 
 def carry(near: socket.socket, far: socket.socket) -> None:
@@ -144,8 +146,8 @@ def carry(near: socket.socket, far: socket.socket) -> None:
         each.setblocking(False)
     open_ends = [near, far]
     while open_ends:
-        held = isinstance(far, ssl.SSLSocket) and far in open_ends and far.pending()
-        for each in [far] if held else select.select(open_ends, [], [])[0]:
+        buffered = isinstance(far, ssl.SSLSocket) and far in open_ends and far.pending()
+        for each in [far] if buffered else select.select(open_ends, [], [])[0]:
             try:
                 data = each.recv(CHUNK)
             except WAITS:

@@ -68,7 +68,7 @@ def is_disks(volume: Mapping[str, Any]) -> bool:
 
 def any_helper(engine: Engine) -> str:
     """Return this version's helper image, else the newest of another version (which can also heal), else ""."""
-    if engine.image(helper_tag()):
+    if engine.image_id(helper_tag()):
         return helper_tag()
     name = helper_tag().rpartition(":")[0]
     found = sorted(engine.api.images(name=name), key=lambda each: int(each["Created"]), reverse=True)

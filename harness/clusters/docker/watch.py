@@ -56,9 +56,9 @@ class Exits:
         self._on_signal = on_signal
         self._signalled: set[str] = set()  # signalled from outside since the last start
         self._held_back: dict[str, threading.Timer] = {}
-        self._asked: Counter[str] = Counter()  # our own kills whose exits have not been seen yet
+        self._expected: Counter[str] = Counter()  # our own kills whose exits have not been seen yet
         self._lock = threading.Lock()
-        self._ending = threading.Event()
+        self._closing = threading.Event()
         self._stream: Any = None
         self._thread = threading.Thread(target=self._run, name="docker-events", daemon=True)
         self._since = time.time()
@@ -67,31 +67,31 @@ class Exits:
         """Start watching."""
         self._thread.start()
 
-    def ask(self, node: str, number: int = 1) -> None:
+    def expect_exit(self, node: str, number: int = 1) -> None:
         """Expect `number` more exits of the node; -1 withdraws one."""
         with self._lock:
-            self._asked[node] += number
+            self._expected[node] += number
 
     def close(self) -> None:
         """Stop watching."""
-        self._ending.set()
+        self._closing.set()
         with contextlib.suppress(*TROUBLE, AttributeError):
             if self._stream is not None:
                 self._stream.close()
 
     def _run(self) -> None:
-        while not self._ending.is_set():
+        while not self._closing.is_set():
             try:
                 self._stream = self._engine.api.events(since=f"{self._since:.9f}", filters={"type": "container"}, decode=True)
                 for event in self._stream:
-                    if self._ending.is_set():
+                    if self._closing.is_set():
                         return
-                    self._take(event)
+                    self._handle_event(event)
             except TROUBLE:
                 pass
-            self._ending.wait(RETRY_S)  # the stream ended: the Engine restarts or is gone, which its next call reports
+            self._closing.wait(RETRY_S)  # the stream ended: the Engine restarts or is gone, which its next call reports
 
-    def _take(self, event: Mapping[str, Any]) -> None:
+    def _handle_event(self, event: Mapping[str, Any]) -> None:
         node = self._nodes.get(event.get("Actor", {}).get("Attributes", {}).get("name", ""))
         self._since = event.get("timeNano", 0) / 1e9 + 1e-6
         if node is None:
@@ -101,20 +101,20 @@ class Exits:
             self._on_start(node)
         elif event["Action"] == "kill":
             with self._lock:
-                others = self._asked[node] <= 0
-            if others:
+                external = self._expected[node] <= 0
+            if external:
                 self._signalled.add(node)
                 self._on_signal(node)
         elif event["Action"] == "stop":
-            if (exit_by_itself := self._held_back.pop(node, None)) is not None:
-                exit_by_itself.cancel()
+            if (delayed_exit := self._held_back.pop(node, None)) is not None:
+                delayed_exit.cancel()
                 self._on_stop(node)
         elif event["Action"] == "die":
             with self._lock:
-                asked = self._asked[node] > 0
-                self._asked[node] -= asked
-            told = (node, int(event["Actor"]["Attributes"].get("exitCode", -1)), asked)
-            if asked or node not in self._signalled:
+                expected = self._expected[node] > 0
+                self._expected[node] -= expected
+            told = (node, int(event["Actor"]["Attributes"].get("exitCode", -1)), expected)
+            if expected or node not in self._signalled:
                 self._on_exit(*told)
             else:
                 self._held_back[node] = threading.Timer(stretch(STOP_TOLD_S), self._on_exit, told)
@@ -145,10 +145,10 @@ class ServiceLog:
             raw: socket.socket = getattr(stream, "_sock", stream)
             raw.settimeout(None)
             self._socket = raw
-            self._thread = threading.Thread(target=self._take, args=(raw, terminal), name="docker-log", daemon=True)
+            self._thread = threading.Thread(target=self._copy_output, args=(raw, terminal), name="docker-log", daemon=True)
             self._thread.start()
 
-    def ended(self, limit_s: float) -> None:
+    def wait_for_end(self, limit_s: float) -> None:
         """Wait until the last output of an exited container has been written."""
         if self._thread is not None:
             self._thread.join(limit_s)
@@ -158,17 +158,17 @@ class ServiceLog:
         if self._socket is not None:
             with contextlib.suppress(OSError):
                 self._socket.shutdown(socket.SHUT_RDWR)
-        self.ended(1.0)
+        self.wait_for_end(1.0)
 
-    def _take(self, stream: socket.socket, terminal: bool) -> None:
-        frames, rests = Frames(terminal), {1: b"", 2: b""}
+    def _copy_output(self, stream: socket.socket, terminal: bool) -> None:
+        frames, partial_lines = Frames(terminal), {1: b"", 2: b""}
         with open(self._path, "ab", buffering=0) as file, contextlib.suppress(OSError):
             while data := stream.recv(CHUNK):
                 stamp = _stamp()
                 for kind, part in frames.feed(data):
-                    *lines, rests[kind] = (rests.get(kind, b"") + part).split(b"\n")
+                    *lines, partial_lines[kind] = (partial_lines.get(kind, b"") + part).split(b"\n")
                     self._write(file, stamp, lines)
-            self._write(file, _stamp(), [rest for rest in rests.values() if rest])
+            self._write(file, _stamp(), [rest for rest in partial_lines.values() if rest])
         stream.close()
 
     def _write(self, file: Any, stamp: str, lines: list[bytes]) -> None:
@@ -187,9 +187,9 @@ def secrets(env: Sequence[str], also: Sequence[str] = ()) -> list[str]:
     A value that a non-secret variable has too, such as a user name, does not count as a secret.
     """
     named = dict(text.partition("=")[::2] for text in env)
-    told = {*also, *(value for name, value in named.items() if SECRET.search(name))}
+    candidates = {*also, *(value for name, value in named.items() if SECRET.search(name))}
     known = {value for name, value in named.items() if not SECRET.search(name)}
-    return sorted((value for value in told - known if len(value) >= SHORTEST), key=len, reverse=True)
+    return sorted((value for value in candidates - known if len(value) >= SHORTEST), key=len, reverse=True)
 
 
 def read_last_line(engine: Engine, shown: Mapping[str, Any]) -> str:

@@ -30,11 +30,11 @@ def note(target: Target, run_id: str, keep: bool) -> dict[str, str]:
     if keep or cls.tidy is Target.tidy:
         return {}
     file = modules[cls.__module__].__file__ or ""
-    place = str(Path(file).absolute()) if cls.__module__.startswith(USERS) else cls.__module__
+    location = str(Path(file).absolute()) if cls.__module__.startswith(USERS) else cls.__module__
     declared = {name: each for name, each in declared_options(cls).items() if not each.secret}
     options = {name: target.opt[name] for name, each in declared.items() if target.opt.get(name, each.default) != each.default}
     options |= target.variables  # for a secret, store only its variable's name
-    return {WROTE: json.dumps({"target": f"{place}:{cls.__name__}", "prefix": prefix(run_id), "options": options})}
+    return {WROTE: json.dumps({"target": f"{location}:{cls.__name__}", "prefix": prefix(run_id), "options": options})}
 
 
 def prefix(run_id: str) -> str:

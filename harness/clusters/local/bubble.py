@@ -61,28 +61,28 @@ def run_in_bubble(main: Callable[[], int]) -> int:
     """
     sys.stdout.flush()
     sys.stderr.flush()
-    told, tell = os.pipe()
+    error_reader, error_writer = os.pipe()
     parent = os.getpid()
     # Each child inherits this mask and unblocks the signals only once it has handlers for them.
-    blocked = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
-    keeper = os.fork()
-    if keeper == 0:
-        os.close(told)
-        _keep(main, parent, tell)
-    os.close(tell)
-    signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
-    before = _pass_signals_to(keeper)
+    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
+    supervisor = os.fork()
+    if supervisor == 0:
+        os.close(error_reader)
+        _keep(main, parent, error_writer)
+    os.close(error_writer)
+    signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
+    previous_handlers = _pass_signals_to(supervisor)
     try:
-        with os.fdopen(told) as pipe:
+        with os.fdopen(error_reader) as pipe:
             # The children write a setup error here, or close the pipe on success. So it cannot be confused with an exit code
             # of `main`.
-            refused = pipe.read()
-        code = _wait(keeper)
+            setup_error = pipe.read()
+        code = _wait(supervisor)
     finally:
-        for number, handler in before.items():
+        for number, handler in previous_handlers.items():
             signal.signal(number, handler)
-    if refused:
-        raise Forbidden(refused)
+    if setup_error:
+        raise Forbidden(setup_error)
     return code
 
 
@@ -95,26 +95,26 @@ def why_forbidden() -> str:
     return ""
 
 
-def _keep(main: Callable[[], int], parent: int, tell: int) -> NoReturn:
+def _keep(main: Callable[[], int], parent: int, error_writer: int) -> NoReturn:
     """Be the supervisor: create the namespaces, fork their init process, and exit with its exit code."""
     try:
         os.setpgid(0, 0)  # so Ctrl-C reaches only the command, which forwards it once
         die_with_parent(parent)
         _unshare()
         # Inside the pid namespace getppid() is 0, so init learns from this pipe whether its parent is still alive.
-        ready, go = os.pipe()
-        first = os.fork()
-        if first == 0:
-            os.close(go)
-            _first(main, tell, ready)
-        os.close(ready)
-        os.close(tell)
-        _pass_signals_to(first)
+        ready_reader, ready_writer = os.pipe()
+        init = os.fork()
+        if init == 0:
+            os.close(ready_writer)
+            _first(main, error_writer, ready_reader)
+        os.close(ready_reader)
+        os.close(error_writer)
+        _pass_signals_to(init)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, SIGNALS)
-        os.write(go, b"1")
-        os._exit(_wait(first))
+        os.write(ready_writer, b"1")
+        os._exit(_wait(init))
     except BaseException as error:
-        _tell(tell, error)
+        _tell(error_writer, error)
     os._exit(255)
 
 
@@ -131,20 +131,20 @@ def _unshare() -> None:
         call("unshare", CLONE_NEWIPC)  # otherwise the shared memory of killed databases would stay on the machine
 
 
-def _first(main: Callable[[], int], tell: int, ready: int) -> NoReturn:
+def _first(main: Callable[[], int], error_writer: int, ready_reader: int) -> NoReturn:
     """Be the sandbox's init: mount /proc, fork the run, and reap orphans. Exit when the run does, which kills all other processes."""
     try:
         call("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
-        if not os.read(ready, 1):  # the parent died before this process could register to die with it
+        if not os.read(ready_reader, 1):  # the parent died before this process could register to die with it
             os._exit(255)
         call("mount", b"none", b"/", None, MS_REC | MS_SLAVE, None)  # our mounts stay inside; unmounts outside also apply here
         _let_go_of_disks()
         call("mount", b"proc", b"/proc", b"proc", 0, None)
         run = os.fork()
         if run == 0:
-            os.close(tell)
+            os.close(error_writer)
             _run(main)
-        os.close(tell)
+        os.close(error_writer)
         _pass_signals_to(run)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, SIGNALS)
         while True:
@@ -152,7 +152,7 @@ def _first(main: Callable[[], int], tell: int, ready: int) -> NoReturn:
             if pid == run:
                 os._exit(_code(status))
     except BaseException as error:
-        _tell(tell, error)
+        _tell(error_writer, error)
     os._exit(255)
 
 
@@ -185,10 +185,10 @@ def _run(main: Callable[[], int]) -> NoReturn:
         os._exit(code)
 
 
-def _tell(tell: int, error: BaseException) -> None:
+def _tell(error_writer: int, error: BaseException) -> None:
     """Send a setup error to the command through the pipe."""
     with contextlib.suppress(OSError):
-        os.write(tell, (str(error) or type(error).__name__).encode())
+        os.write(error_writer, (str(error) or type(error).__name__).encode())
 
 
 def _pass_signals_to(pid: int) -> dict[int, Any]:

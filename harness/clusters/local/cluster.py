@@ -70,13 +70,13 @@ class LocalCluster:
         self.plane = AgentPlane(self, spec.emit, spec.say)
         self.programs: dict[str, Path] = {}
         self.running: dict[str, ServiceProcess] = {}
-        self.becoming = NodeVersions(spec.target)
-        self.changing: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)  # lock for starts and kills of a node
+        self.versions = NodeVersions(spec.target)
+        self.node_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)  # lock for starts and kills of a node
         self.root = spec.work.resolve()
         self.record = str(self.root / "record")  # this run's own record of original values
         self.volumes: dict[str, Any] | None = None
         self._devices: dict[str, str] = {}
-        self._held: list[int] = []  # open loop devices; each is freed when it is neither mounted nor open
+        self._device_fds: list[int] = []  # open loop devices; each is freed when it is neither mounted nor open
 
     @classmethod
     def enclose(cls, main: Callable[[], int]) -> int:
@@ -138,8 +138,8 @@ class LocalCluster:
     async def _make_volumes(self) -> None:
         """Create a file system for each node, which ends with the sandbox. On failure, the faults that need one are skipped."""
         if self.mode == RELAY:
-            mend = "run as root where namespaces are allowed"
-            self.volumes = {"works": False, "why": "relay mode has no separate file systems for nodes", "mend": mend}
+            fix = "run as root where namespaces are allowed"
+            self.volumes = {"works": False, "why": "relay mode has no separate file systems for nodes", "mend": fix}
             return
         image = {node.name: str(self.root / volumes.image_name(self.run_id, node.name)) for node in self.nodes}
         places = {node.name: {"image": image[node.name], "mount": self._disk(node)} for node in self.nodes}
@@ -147,7 +147,7 @@ class LocalCluster:
         done = await asyncio.to_thread(subprocess.run, argv, capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL)
         self.volumes = volumes.answer(done.returncode, done.stdout, done.stderr)
         self._devices = dict(self.volumes.get("devices", {}))
-        self._held = [os.open(device, os.O_RDONLY | os.O_CLOEXEC) for device in self._devices.values()]
+        self._device_fds = [os.open(device, os.O_RDONLY | os.O_CLOEXEC) for device in self._devices.values()]
 
     async def _make_network(self) -> None:
         (self.root / "net").mkdir(parents=True, exist_ok=True)
@@ -155,9 +155,9 @@ class LocalCluster:
         argv = [sys.executable, "-I", "-m", "splitbrain.harness.clusters.local.net", str(self.root / "net"), BRIDGE, NETWORK, *names]
         done = await asyncio.to_thread(subprocess.run, argv, capture_output=True, text=True, timeout=60)
         if done.returncode:
-            says = (done.stderr or done.stdout).strip().rpartition("\n")[2]
+            message = (done.stderr or done.stdout).strip().rpartition("\n")[2]
             raise SetupError(
-                f"the network of the nodes could not be made: {says}",
+                f"the network of the nodes could not be made: {message}",
                 "nothing was run",
                 f"splitbrain doctor says what is missing; {MODE}={RELAY} works without it",
             )
@@ -169,8 +169,8 @@ class LocalCluster:
 
     async def start(self, nodes: Sequence[str]) -> None:
         """Start services that are down."""
-        for node in self._named(nodes):
-            async with self.changing[node.name]:
+        for node in self._nodes_named(nodes):
+            async with self.node_locks[node.name]:
                 current = self.running.get(node.name)
                 if current is not None:
                     if current.exit_code is None:
@@ -191,9 +191,9 @@ class LocalCluster:
 
         def on_exit(code: int) -> None:
             if not process.expected:
-                says = f"ended by signal {signal.Signals(-code).name}" if code < 0 else f"ended with code {code}"
+                message = f"ended by signal {signal.Signals(-code).name}" if code < 0 else f"ended with code {code}"
                 self.spec.emit(
-                    "unexpected-exit", {"node": node.name, "code": code, "says": f"{node.name} {says} unexpectedly{process.last_said}"}
+                    "unexpected-exit", {"node": node.name, "code": code, "says": f"{node.name} {message} unexpectedly{process.last_output}"}
                 )
 
         try:
@@ -219,14 +219,14 @@ class LocalCluster:
 
     def runs(self, node: str) -> Target:
         """Return the target version that the node runs now, or will run after its next start."""
-        return self.becoming.of(node)
+        return self.versions.of(node)
 
     async def become(self, node: str, target: Target, wiped: bool = False) -> None:
         """Make the node run `target` from its next start on. With `wiped`, also delete its data."""
-        async with self.changing[node]:
-            self.becoming.set(node, target)
+        async with self.node_locks[node]:
+            self.versions.set(node, target)
             if wiped:
-                (found,) = self._named([node])
+                (found,) = self._nodes_named([node])
                 await asyncio.to_thread(_empty, Path(self.data(found)))
 
     def offers(self) -> Sequence[Mechanism]:
@@ -246,7 +246,7 @@ class LocalCluster:
         await asyncio.gather(*(self._kill(name) for name in nodes))
 
     async def _kill(self, name: str) -> None:
-        async with self.changing[name]:  # not during a restart, or it would kill the new process too
+        async with self.node_locks[name]:  # not during a restart, or it would kill the new process too
             if name in self.running:
                 await self.running[name].kill()
 
@@ -256,7 +256,7 @@ class LocalCluster:
         return [name for name, graceful in zip(nodes, ended, strict=True) if not graceful]
 
     async def _stop(self, name: str, limit_s: float) -> bool:
-        async with self.changing[name]:
+        async with self.node_locks[name]:
             return name not in self.running or await self.running[name].stop(limit_s)
 
     async def status(self, node: str) -> Status:
@@ -279,9 +279,9 @@ class LocalCluster:
     async def exec(self, node: str, argv: Sequence[str], timeout_s: float = 30.0, env: Mapping[str, str] = NOTHING) -> Completed:
         """Run a command in the node's namespaces. It is killed on cancellation, and on a timeout, which gives exit code 124."""
         netns = self._netns(node)
-        marks = {**self._packages(node), RUN_MARK: self.run_id, NODE_MARK: node}
-        into = (lambda: enter(netns)) if netns else None
-        return await until_cancelled(lambda stop: run_here(argv, {**env, **marks}, timeout_s, stop, into))
+        node_env = {**self._packages(node), RUN_MARK: self.run_id, NODE_MARK: node}
+        enter_namespace = (lambda: enter(netns)) if netns else None
+        return await until_cancelled(lambda stop: run_here(argv, {**env, **node_env}, timeout_s, stop, enter_namespace))
 
     async def put(self, node: str, path: str, content: bytes) -> None:
         """Write a file of a node (paths below its data or conf folder)."""
@@ -324,15 +324,15 @@ class LocalCluster:
 
     def describe(self) -> Mapping[str, Any]:
         """Describe what was created, for events and the report."""
-        says = "each node in a network namespace" if self.relays is None else f"nodes on loopback behind relays: {self._why_relay}"
+        message = "each node in a network namespace" if self.relays is None else f"nodes on loopback behind relays: {self._why_relay}"
         if self.network is not None:
-            says = f"each node is a process; their network is {self.network.mechanism}"
+            message = f"each node is a process; their network is {self.network.mechanism}"
         addresses = {node.name: self.listen(node) for node in self.nodes}
         endpoints = {name: f"its own address {address}" for name, address in addresses.items()}
         return {
             "cluster": self.name,
             "mode": self.mode,
-            "says": says,
+            "says": message,
             "endpoints": endpoints,
             "addresses": addresses,
             "networks": [NETWORK],
@@ -358,8 +358,8 @@ class LocalCluster:
         for node in self.nodes if self._devices else ():
             with contextlib.suppress(OSError):
                 bubble.call("umount2", os.fsencode(self._disk(node)), 2)
-        while self._held:
-            os.close(self._held.pop())
+        while self._device_fds:
+            os.close(self._device_fds.pop())
         shutil.rmtree(self.root, ignore_errors=True)
 
     def _disk(self, node: Node) -> str:
@@ -369,7 +369,7 @@ class LocalCluster:
     def _netns(self, node: str) -> str:
         return str(self.root / "net" / node) if self.mode == NAMESPACES else ""
 
-    def _named(self, names: Sequence[str]) -> list[Node]:
+    def _nodes_named(self, names: Sequence[str]) -> list[Node]:
         return [node for node in self.nodes if node.name in names]
 
 

@@ -30,15 +30,15 @@ def join(run_id: str) -> str:
 
 def _conductor(run_id: str) -> int:
     """Return the pid of the process that started the run's nodes, or 0 if there is none."""
-    mark = f"{RUN_MARK}={run_id}".encode()
+    run_variable = f"{RUN_MARK}={run_id}".encode()
     for name in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError):
             with open(f"/proc/{name}/environ", "rb") as file:
-                marks = file.read().split(b"\0")
-            if mark in marks and any(each.startswith(NODE_MARK.encode()) for each in marks):
+                environ = file.read().split(b"\0")
+            if run_variable in environ and any(each.startswith(NODE_MARK.encode()) for each in environ):
                 with open(f"/proc/{name}/status") as file:
                     parent = next(int(line.split()[1]) for line in file if line.startswith("PPid:"))
                 with open(f"/proc/{parent}/environ", "rb") as file:
-                    if mark not in file.read().split(b"\0"):  # otherwise it is a child of a node's service
+                    if run_variable not in file.read().split(b"\0"):  # otherwise it is a child of a node's service
                         return parent
     return 0

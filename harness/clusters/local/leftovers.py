@@ -34,16 +34,16 @@ def end_leftovers(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
 
     Return the counts (removed, failed). `only` restricts this to one run id.
     """
-    ended = failed = 0
-    for pid, marks in _marked():
-        owner = marks.get(OWNER_MARK, "")
+    killed = failed = 0
+    for pid, environ in _marked():
+        owner = environ.get(OWNER_MARK, "")
         alive = bool(owner) and owner_mark(int(owner.partition(":")[0])) == owner
-        if (alive and not everyone) or (only and marks[RUN_MARK] != only):
+        if (alive and not everyone) or (only and environ[RUN_MARK] != only):
             continue
-        who = f"{marks.get(NODE_MARK)} of run {marks[RUN_MARK]}"
+        who = f"{environ.get(NODE_MARK)} of run {environ[RUN_MARK]}"
         try:
             os.kill(pid, signal.SIGKILL)
-            ended += 1
+            killed += 1
             say(f"ended {who} (process {pid})")
         except ProcessLookupError:
             continue
@@ -51,7 +51,7 @@ def end_leftovers(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
             failed += 1
             say(f"{who} (process {pid}) belongs to another user.\nWay out: sudo splitbrain heal")
     removed, kept = remove_groups(everyone, say, only)
-    return ended + removed, failed + kept
+    return killed + removed, failed + kept
 
 
 def remove_groups(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
@@ -115,21 +115,21 @@ def _marked() -> Iterator[tuple[int, dict[str, str]]]:
                 continue
             with open(f"/proc/{name}/environ", "rb") as file:
                 pairs = (item.partition(b"=") for item in file.read().split(b"\0"))
-                marks = {key.decode(): value.decode(errors="replace") for key, _, value in pairs if key.startswith(b"SPLITBRAIN_")}
-            if RUN_MARK in marks and NODE_MARK in marks:
-                yield int(name), marks
+                environ = {key.decode(): value.decode(errors="replace") for key, _, value in pairs if key.startswith(b"SPLITBRAIN_")}
+            if RUN_MARK in environ and NODE_MARK in environ:
+                yield int(name), environ
 
 
 def diagnose(why_forbidden: str) -> Sequence[Diagnosis]:
     """Return the lines for `splitbrain doctor`. On Linux the cluster always works in one of its modes."""
-    mend = "allow user namespaces (sysctl kernel.unprivileged_userns_clone=1), run as root, or leave the container's seccomp profile"
+    fix = "allow user namespaces (sysctl kernel.unprivileged_userns_clone=1), run as root, or leave the container's seccomp profile"
     return [
         Diagnosis("local nodes", sys.platform == "linux", "Linux" if sys.platform == "linux" else sys.platform, "use --cluster docker"),
         Diagnosis(
             "network namespaces",
             not why_forbidden,
             f"no: {why_forbidden}; nodes run behind relays on loopback, cuts hold TCP alone" if why_forbidden else "each node gets one",
-            mend if why_forbidden else "",
+            fix if why_forbidden else "",
         ),
         Diagnosis(
             "nft",

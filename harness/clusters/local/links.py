@@ -36,11 +36,11 @@ class RelayLinks:
         argv = [sys.executable, "-I", "-m", "splitbrain.harness.clusters.relay", self.run_id]
         self._process = await asyncio.create_subprocess_exec(*argv, stdin=pipe, stdout=pipe, start_new_session=True)
         try:
-            await self._ask("open", nodes=nodes)
+            await self._request("open", nodes=nodes)
         except OSError as error:
             raise SetupError(f"the relays did not start: {error}", "nothing was run", "free that port, or run again") from error
 
-    async def _ask(self, do: str, **fields: Any) -> Any:
+    async def _request(self, do: str, **fields: Any) -> Any:
         """Send one command and return its result. Raise OSError if it fails, and LostError if the relay process is gone."""
         async with self._lock:
             assert self._process is not None and self._process.stdin is not None and self._process.stdout is not None
@@ -58,11 +58,11 @@ class RelayLinks:
 
     async def set_cut(self, pairs: Sequence[tuple[str, str]]) -> None:
         """Replace the set of blocked (source, destination) pairs."""
-        await self._ask("cut", pairs=[list(pair) for pair in pairs])
+        await self._request("cut", pairs=[list(pair) for pair in pairs])
 
     async def dropped(self) -> Mapping[tuple[str, str], int]:
         """Return (source, destination) -> the bytes and connections held back so far."""
-        return {(source, destination): count for source, destination, count in await self._ask("dropped")}
+        return {(source, destination): count for source, destination, count in await self._request("dropped")}
 
     async def probe(self, src: str, dst: str) -> bool:
         """Return True if a message from `src` reaches `dst`."""
@@ -70,20 +70,22 @@ class RelayLinks:
 
     async def measure(self, src: str, dst: str, size: int, limit_s: float) -> float | None:
         """Return the seconds that a message of this size takes from `src` to `dst`, or None if it does not arrive within `limit_s`."""
-        found: float | None = await self._ask("probe", src=src, dst=dst, size=size, limit_s=limit_s)
+        found: float | None = await self._request("probe", src=src, dst=dst, size=size, limit_s=limit_s)
         return found
 
     async def worsen(self, pairs: Mapping[tuple[str, str], Mapping[str, float]]) -> None:
         """Replace the set of degraded pairs, each with its delay_ms, jitter_ms and rate_kbit."""
-        await self._ask("worsen", pairs=[[source, destination, dict(bad)] for (source, destination), bad in pairs.items()])
+        await self._request(
+            "worsen", pairs=[[source, destination, dict(impairment)] for (source, destination), impairment in pairs.items()]
+        )
 
     async def worsened(self) -> Mapping[tuple[str, str], int]:
         """Return (source, destination) -> the bytes that were delayed or throttled so far."""
-        return {(source, destination): count for source, destination, count in await self._ask("worsened")}
+        return {(source, destination): count for source, destination, count in await self._request("worsened")}
 
     async def reset(self, pairs: Sequence[tuple[str, str]]) -> int:
         """Reset all open connections between these nodes, and return how many there were."""
-        return int(await self._ask("reset", pairs=[list(pair) for pair in pairs]))
+        return int(await self._request("reset", pairs=[list(pair) for pair in pairs]))
 
     async def close(self) -> None:
         """Stop the relay process."""

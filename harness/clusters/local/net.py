@@ -31,35 +31,35 @@ def make_network(folder: Path, bridge: str, network: str, nodes: list[str]) -> N
     """Create the network in the caller's network namespace. Raise OSError if Linux refuses."""
     from pyroute2 import IPRoute
 
-    home = os.open("/proc/self/ns/net", os.O_RDONLY)
+    own_namespace = os.open("/proc/self/ns/net", os.O_RDONLY)
     call("mount", b"tmpfs", os.fsencode(folder), b"tmpfs", 0, b"size=64k")
     prefix = ipaddress.ip_network(network).prefixlen
-    with IPRoute() as here:
-        here.link("set", index=1, state="up")
-        here.link("add", ifname=bridge, kind="bridge", br_mcast_snooping=0)
-        bridge_index = here.link_lookup(ifname=bridge)[0]
-        here.addr("add", index=bridge_index, address=str(ipaddress.ip_network(network)[1]), prefixlen=prefix)
-        here.link("set", index=bridge_index, state="up")
+    with IPRoute() as outer:
+        outer.link("set", index=1, state="up")
+        outer.link("add", ifname=bridge, kind="bridge", br_mcast_snooping=0)
+        bridge_index = outer.link_lookup(ifname=bridge)[0]
+        outer.addr("add", index=bridge_index, address=str(ipaddress.ip_network(network)[1]), prefixlen=prefix)
+        outer.link("set", index=bridge_index, state="up")
         for number, node in enumerate(nodes):
-            place = folder / node
-            place.touch()
+            namespace_file = folder / node
+            namespace_file.touch()
             # Create a namespace, keep it alive by bind-mounting it on a file, and go back.
             call("unshare", CLONE_NEWNET)
-            call("mount", b"/proc/self/ns/net", os.fsencode(place), None, MS_BIND, None)
-            call("setns", home, CLONE_NEWNET)
-            inside = os.open(place, os.O_RDONLY)
-            here.link("add", ifname=f"sb-{node}", kind="veth", peer={"ifname": "eth0", "net_ns_fd": inside})
-            port = here.link_lookup(ifname=f"sb-{node}")[0]
-            here.link("set", index=port, master=bridge_index, state="up")
-            call("setns", inside, CLONE_NEWNET)
+            call("mount", b"/proc/self/ns/net", os.fsencode(namespace_file), None, MS_BIND, None)
+            call("setns", own_namespace, CLONE_NEWNET)
+            node_namespace = os.open(namespace_file, os.O_RDONLY)
+            outer.link("add", ifname=f"sb-{node}", kind="veth", peer={"ifname": "eth0", "net_ns_fd": node_namespace})
+            port = outer.link_lookup(ifname=f"sb-{node}")[0]
+            outer.link("set", index=port, master=bridge_index, state="up")
+            call("setns", node_namespace, CLONE_NEWNET)
             Path("/proc/sys/net/ipv6/conf/all/disable_ipv6").write_text("1")  # leave only the address that partitions block
-            with IPRoute() as there:
-                there.link("set", index=1, state="up")
-                eth0 = there.link_lookup(ifname="eth0")[0]
-                there.addr("add", index=eth0, address=address_of(number, network), prefixlen=prefix)
-                there.link("set", index=eth0, state="up")
-            call("setns", home, CLONE_NEWNET)
-            os.close(inside)
+            with IPRoute() as inner:
+                inner.link("set", index=1, state="up")
+                eth0 = inner.link_lookup(ifname="eth0")[0]
+                inner.addr("add", index=eth0, address=address_of(number, network), prefixlen=prefix)
+                inner.link("set", index=eth0, state="up")
+            call("setns", own_namespace, CLONE_NEWNET)
+            os.close(node_namespace)
 
 
 if __name__ == "__main__":

@@ -64,20 +64,20 @@ class SshCluster:
             )
         self.nodes: Sequence[Node] = [Node(node.name, node.index, node.role, str(host)) for node, host in zip(spec.nodes, named)]
         self._hosts = {
-            node.name: NodeHost(host, spec.ssh, spec.run_id, spec.logs / node.name / "service.log", *self._news(node.name))
+            node.name: NodeHost(host, spec.ssh, spec.run_id, spec.logs / node.name / "service.log", *self._host_callbacks(node.name))
             for node, host in zip(spec.nodes, named)
         }
         self._disks: dict[str, HostDisk] = {}  # separate disks for nodes, if the run needs them
         self.plane = AgentPlane(self, spec.emit, spec.say)
         self._pool = ThreadPoolExecutor(THREADS, "ssh")
         self._forwards: dict[tuple[str, int], Forward] = {}
-        self._kits = Kits(directory_of(spec.run_id), spec.say)
-        self._there: set[str] = set()  # folders of the bundles already copied to the hosts
+        self._bundles = Kits(directory_of(spec.run_id), spec.say)
+        self._copied: set[str] = set()  # folders of the bundles already copied to the hosts
         self._copying = asyncio.Lock()
-        self._becoming = NodeVersions(spec.target)
+        self._versions = NodeVersions(spec.target)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._started = self._ended = False
-        self._changing = {node.name: threading.Lock() for node in self.nodes}  # locks for starts and kills of a node
+        self._node_locks = {node.name: threading.Lock() for node in self.nodes}  # locks for starts and kills of a node
 
     @classmethod
     def enclose(cls, main: Callable[[], int]) -> int:
@@ -104,26 +104,26 @@ class SshCluster:
     async def up(self) -> None:
         """Connect to all hosts concurrently, copy the files, and start the supervisors and fault agents."""
         self._loop = asyncio.get_running_loop()
-        first, machine = self._kits.of(self.spec.target), platform.machine()
-        await self._all(lambda host: host.open(first, machine), self._hosts)
-        self._there.add(first.folder)
+        first, machine = self._bundles.of(self.spec.target), platform.machine()
+        await self._for_each_host(lambda host: host.open(first, machine), self._hosts)
+        self._copied.add(first.folder)
         for host in self._hosts.values():
             if host.connection.accepted:
                 self.spec.say(host.connection.accepted)
-        twice = [address for address, times in Counter(host.address for host in self._hosts.values()).items() if times > 1]
-        if twice:
-            names = ", ".join(host.host.name for host in self._hosts.values() if host.address == twice[0])
+        duplicates = [address for address, times in Counter(host.address for host in self._hosts.values()).items() if times > 1]
+        if duplicates:
+            names = ", ".join(host.host.name for host in self._hosts.values() if host.address == duplicates[0])
             raise SetupError(
-                f"{names} have the same address {twice[0]}",
+                f"{names} have the same address {duplicates[0]}",
                 "nothing was started",
                 "give each host's own: --ssh-hosts h1=ADDRESS,h2=ADDRESS",
             )
         if self.spec.needs & OWN_VOLUME:
-            made = await asyncio.gather(*(self._do(HostDisk, host, self.run_id, name) for name, host in self._hosts.items()))
-            self._disks = dict(zip(self._hosts, made, strict=True))
+            disks = await asyncio.gather(*(self._in_thread(HostDisk, host, self.run_id, name) for name, host in self._hosts.items()))
+            self._disks = dict(zip(self._hosts, disks, strict=True))
         # Copy other versions now, so that a later start need not wait for them.
         for version in self.spec.target.versions if "version" in self.spec.needs else ():
-            if self._kits.prepared(other := self.spec.target.at(version)):
+            if self._bundles.is_prepared(other := self.spec.target.at(version)):
                 await self._copy(other)
         await self.plane.open()
 
@@ -134,7 +134,7 @@ class SshCluster:
 
     async def start(self, nodes: Sequence[str]) -> None:
         """Start the services that are down. A failure raises on the first start; later it emits a `start-failed` event."""
-        found = await asyncio.gather(*(self._do(self._start, self._node(name)) for name in nodes), return_exceptions=True)
+        found = await asyncio.gather(*(self._in_thread(self._start, self._node(name)) for name in nodes), return_exceptions=True)
         for name, result in zip(nodes, found, strict=True):
             if isinstance(result, SetupError) and self._started:
                 self.spec.emit("start-failed", {"node": name, "says": result.seen})
@@ -145,23 +145,23 @@ class SshCluster:
 
     async def kill(self, nodes: Sequence[str]) -> None:
         """SIGKILL all processes of these nodes at once."""
-        await self._all(lambda host: host.ask("kill"), nodes)
+        await self._for_each_host(lambda host: host.request("kill"), nodes)
 
     async def stop(self, nodes: Sequence[str], limit_s: float) -> Sequence[str]:
         """Send SIGTERM to the services, and return the nodes that had to be killed after `limit_s`."""
         within = limit_s + ANSWER_S
-        asked = (self._do(partial(self._hosts[name].ask, "stop", within, limit_s=limit_s)) for name in nodes)
-        answers = await asyncio.gather(*asked)
+        requests = (self._in_thread(partial(self._hosts[name].request, "stop", within, limit_s=limit_s)) for name in nodes)
+        answers = await asyncio.gather(*requests)
         return [name for name, answer in zip(nodes, answers, strict=True) if answer["late"]]
 
     async def status(self, node: str) -> Status:
         """Return the state of a node's service."""
-        found = await self._do(self._hosts[node].ask, "status")
+        found = await self._in_thread(self._hosts[node].request, "status")
         return Status(found["running"], found["pids"], found["code"])
 
     async def place(self, node: str) -> Place:
         """Return the node's current processes, and those addresses of its host that no other host has."""
-        found = await self._do(self._hosts[node].ask, "status")
+        found = await self._in_thread(self._hosts[node].request, "status")
         place = Place(found["pids"], "", self.addresses(node), data=self._data(node))
         disk = self._disks.get(node)
         return place if disk is None or not disk.device else place._replace(disk=disk.mount, device=disk.device)
@@ -179,22 +179,22 @@ class SshCluster:
     async def exec(self, node: str, argv: Sequence[str], timeout_s: float = 30.0, env: Mapping[str, str] = NOTHING) -> Completed:
         """Run a command on the node's host as the ssh user. It is killed on cancellation, and on a timeout, which gives code 124."""
         host, name = self._hosts[node], secrets.token_hex(4)
-        marked = {**self._kits.of(self.runs(node)).env, **env, RUN_MARK: self.run_id, NODE_MARK: node}
-        asked = {"name": name, "argv": held(argv), "env": marked, "cwd": self._data(node), "timeout_s": timeout_s}
+        node_env = {**self._bundles.of(self.runs(node)).env, **env, RUN_MARK: self.run_id, NODE_MARK: node}
+        request = {"name": name, "argv": held(argv), "env": node_env, "cwd": self._data(node), "timeout_s": timeout_s}
         try:
-            found = await self._do(lambda: host.ask("exec", timeout_s + LISTEN_S, **asked))
+            found = await self._in_thread(lambda: host.request("exec", timeout_s + LISTEN_S, **request))
         except asyncio.CancelledError:
-            await self._do(lambda: host.ask("end_exec", name=name))
+            await self._in_thread(lambda: host.request("end_exec", name=name))
             raise
         return Completed(found["code"], found["out"], found["err"])
 
     async def put(self, node: str, path: str, content: bytes) -> None:
         """Write a file, and create its folders."""
-        await self._files(node, lambda: self._hosts[node].put(path, content, ""))
+        await self._file_operation(node, lambda: self._hosts[node].put(path, content, ""))
 
     async def get(self, node: str, path: str) -> bytes:
         """Read a file. Raise FileNotFoundError if it does not exist."""
-        return await self._files(node, lambda: self._hosts[node].get(path))
+        return await self._file_operation(node, lambda: self._hosts[node].get(path))
 
     def address(self, node: Node) -> str:
         """Return the address that the node's peers use."""
@@ -216,33 +216,33 @@ class SshCluster:
         return f"{self._hosts[node.name].directory}/conf"
 
     def program(self, name: str) -> str:
-        return self._kits.of(self.spec.target).program(name)
+        return self._bundles.of(self.spec.target).program(name)
 
     def file(self, name: str) -> str:
-        return self._kits.of(self.spec.target).file(name)
+        return self._bundles.of(self.spec.target).file(name)
 
     def runs(self, node: str) -> Target:
         """Return the target version that the node runs now, or will run after its next start."""
-        return self._becoming.of(node)
+        return self._versions.of(node)
 
     async def become(self, node: str, target: Target, wiped: bool = False) -> None:
         """Make the node run `target` from its next start on. With `wiped`, also delete its data."""
         await self._copy(target)
-        self._becoming.set(node, target)
+        self._versions.set(node, target)
         if wiped:
-            await self._do(lambda: self._hosts[node].ask("empty", path=self._data(node)))
+            await self._in_thread(lambda: self._hosts[node].request("empty", path=self._data(node)))
 
     async def _copy(self, target: Target) -> None:
         """Copy this version's files to all hosts. A second call does nothing."""
         async with self._copying:
-            kit = self._kits.of(target)
-            if kit.folder not in self._there:
-                await self._all(lambda host: host.copy(kit), self._hosts)
-                self._there.add(kit.folder)
+            bundle = self._bundles.of(target)
+            if bundle.folder not in self._copied:
+                await self._for_each_host(lambda host: host.copy(bundle), self._hosts)
+                self._copied.add(bundle.folder)
 
     def offers(self) -> Sequence[Mechanism]:
         """Return the available version and membership changes."""
-        return offers(self.spec.target, False, "another program on the same data", self._kits.prepared)
+        return offers(self.spec.target, False, "another program on the same data", self._bundles.is_prepared)
 
     def agent_argv(self) -> Sequence[str]:
         """Return no command: `agent_link` has one for each host."""
@@ -251,8 +251,8 @@ class SshCluster:
     def describe(self) -> Mapping[str, Any]:
         """Describe the hosts and how they are reached."""
         hosts = {name: {"host": str(host.host), "address": host.address, "kernel": host.facts.kernel} for name, host in self._hosts.items()}
-        ways = {node.name: self._way(node) for node in self.nodes}
-        return {"cluster": self.name, "mode": "hosts", "says": "a node on each host", "endpoints": ways, "networks": [], "hosts": hosts}
+        routes = {node.name: self._describe_route(node) for node in self.nodes}
+        return {"cluster": self.name, "mode": "hosts", "says": "a node on each host", "endpoints": routes, "networks": [], "hosts": hosts}
 
     async def down(self, keep: bool = False) -> None:
         """Heal, stop all services, remove the run's directories and disconnect. A second call does nothing."""
@@ -262,12 +262,12 @@ class SshCluster:
         await self.plane.close()
         for forward in self._forwards.values():
             forward.close()
-        left = await asyncio.gather(*(self._do(host.close) for host in self._hosts.values()), return_exceptions=True)
+        left = await asyncio.gather(*(self._in_thread(host.close) for host in self._hosts.values()), return_exceptions=True)
         self._pool.shutdown(wait=False)
-        says = [str(words) for words in left if words]
-        if says:
+        failures = [str(failure) for failure in left if failure]
+        if failures:
             raise SetupError(
-                "; ".join(says), "the rest is removed", f"splitbrain heal --ssh-hosts {shlex.quote(','.join(self.spec.ssh.hosts))}"
+                "; ".join(failures), "the rest is removed", f"splitbrain heal --ssh-hosts {shlex.quote(','.join(self.spec.ssh.hosts))}"
             )
 
     def agent_link(self) -> AgentFleet:
@@ -277,14 +277,14 @@ class SshCluster:
         argv = {name: ssh_pipe.argv(host.host, self.spec.ssh, host.agent_command(name in inside)) for name, host in hosts.items()}
         return AgentFleet(list(hosts), argv.__getitem__, lambda name: hosts[name].facts.connection)
 
-    def _news(self, name: str) -> tuple[Callable[[int, bool, str], None], Callable[[str], None]]:
+    def _host_callbacks(self, name: str) -> tuple[Callable[[int, bool, str], None], Callable[[str], None]]:
         """Return a host's `on_exit` and `on_lost` callbacks, which are called in its reader thread."""
 
         def on_exit(code: int, asked: bool, last: str) -> None:
             if not asked:
                 how = f"by signal {-code}" if code < 0 else f"with code {code}"
-                said = f"; it said last: {last}" if last else ""
-                self._emit("unexpected-exit", {"node": name, "code": code, "says": f"{name} ended unexpectedly {how}{said}"})
+                last_output = f"; it said last: {last}" if last else ""
+                self._emit("unexpected-exit", {"node": name, "code": code, "says": f"{name} ended unexpectedly {how}{last_output}"})
 
         def on_lost(why: str) -> None:
             self._emit("host-lost", {"node": name, "says": f"the connection to {name} was lost: {why}"})
@@ -298,43 +298,43 @@ class SshCluster:
 
     def _start(self, node: Node) -> None:
         target = self.runs(node.name)
-        kit = self._kits.of(target)
-        service: Service = target.service(node, other_site(self, kit.program, kit.file))
-        host, marks = self._hosts[node.name], {RUN_MARK: self.run_id, NODE_MARK: node.name}
+        bundle = self._bundles.of(target)
+        service: Service = target.service(node, other_site(self, bundle.program, bundle.file))
+        host, node_env = self._hosts[node.name], {RUN_MARK: self.run_id, NODE_MARK: node.name}
         argv = [host.facts.python if word == "python3" else word for word in service.argv]
         fields: dict[str, Any] = {
             "argv": argv,
-            "env": {**kit.env, **service.env, **marks},
+            "env": {**bundle.env, **service.env, **node_env},
             "files": dict(service.files),
             "user": service.user or "",
         }
-        with self._changing[node.name]:
+        with self._node_locks[node.name]:
             try:
-                host.ask("start", data=self.data(node), conf=self.conf(node), **fields)
+                host.request("start", data=self.data(node), conf=self.conf(node), **fields)
             except KeeperRefused as error:
-                seen = f"{node.name} could not be started on {host.host}: {error}"
-                raise SetupError(seen, "the other nodes are ended", f"check whether {service.argv[0]} runs there by hand") from error
+                problem = f"{node.name} could not be started on {host.host}: {error}"
+                raise SetupError(problem, "the other nodes are ended", f"check whether {service.argv[0]} runs there by hand") from error
 
     async def _first_start(self) -> None:
         """Choose a route to each node after the services first start. From here on, failures count as part of the run."""
         ports = sorted(set(self.spec.target.ports.values()))
-        closed = await asyncio.gather(*(self._closed(node, port) for node in self.nodes for port in ports))
+        closed = await asyncio.gather(*(self._is_unreachable(node, port) for node in self.nodes for port in ports))
         for (node, port), is_closed in zip([(node, port) for node in self.nodes for port in ports], closed, strict=True):
             if is_closed:
                 self._forwards[node.name, port] = Forward(self._hosts[node.name].connection.transport, self.address(node), port)
-        self.spec.emit("endpoints", {node.name: self._way(node) for node in self.nodes})
+        self.spec.emit("endpoints", {node.name: self._describe_route(node) for node in self.nodes})
         if self._forwards:
             names = sorted({name for name, _ in self._forwards})
             self.spec.say(f"{', '.join(names)} cannot be reached from here directly: clients go through ssh")
         self._started = True
         for host in self._hosts.values():
-            host.lost_is = LostError
+            host.error_class = LostError
 
-    async def _closed(self, node: Node, port: int) -> bool:
+    async def _is_unreachable(self, node: Node, port: int) -> bool:
         """Return True if the port does not answer from here. A refusal counts as reachable: the service is still starting."""
         return await reach(self.address(node), port) == "silent"
 
-    def _way(self, node: Node) -> str:
+    def _describe_route(self, node: Node) -> str:
         ports = sorted(set(self.spec.target.ports.values()))
         shown = []
         for port in ports:
@@ -342,20 +342,20 @@ class SshCluster:
             shown.append(f"{'through ssh' if (node.name, port) in self._forwards else 'host address'} {host}:{number}")
         return "; ".join(shown)
 
-    async def _files(self, node: str, step: Callable[[], T]) -> T:
+    async def _file_operation(self, node: str, step: Callable[[], T]) -> T:
         try:
-            return await self._do(step)
+            return await self._in_thread(step)
         except KeeperRefused as error:
             raise (FileNotFoundError if error.missing else OSError)(f"{node}: {error}") from error
 
-    async def _all(self, step: Callable[[NodeHost], Any], names: Sequence[str] | Mapping[str, Any]) -> None:
+    async def _for_each_host(self, step: Callable[[NodeHost], Any], names: Sequence[str] | Mapping[str, Any]) -> None:
         """Run a blocking step on several hosts concurrently. When all are done, raise the first error."""
-        results = await asyncio.gather(*(self._do(step, self._hosts[name]) for name in names), return_exceptions=True)
+        results = await asyncio.gather(*(self._in_thread(step, self._hosts[name]) for name in names), return_exceptions=True)
         for result in results:
             if isinstance(result, BaseException):
                 raise result
 
-    async def _do(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def _in_thread(self, function: Callable[..., T], *arguments: Any) -> T:
         """Run a blocking step in a thread."""
         return await asyncio.get_running_loop().run_in_executor(self._pool, lambda: function(*arguments))
 

@@ -84,8 +84,8 @@ def settings(host: Host, ssh: Ssh, jumps: int = 0) -> Settings:
 
 def home() -> Path:
     """Return the folder that holds the user's `.ssh`: HOME, or the home in the passwd file if only that has one."""
-    asked, passwd = Path(os.path.expanduser("~")), _passwd_home()
-    return passwd if passwd and not os.path.isdir(asked / ".ssh") and os.path.isdir(passwd / ".ssh") else asked
+    from_env, passwd = Path(os.path.expanduser("~")), _passwd_home()
+    return passwd if passwd and not os.path.isdir(from_env / ".ssh") and os.path.isdir(passwd / ".ssh") else from_env
 
 
 def _own_name() -> str:
@@ -114,19 +114,19 @@ def _asked(host: Host, user: str) -> Found | None:
     if program is None:
         return None
     argv = [program, "-G", *(["-l", user] if user else []), *(["-p", str(host.port)] if host.port else [])]
-    place, said_as = home(), ""
+    home_folder, temporary_config = home(), ""
     try:
         with contextlib.ExitStack() as until_read:
-            if place != _passwd_home():  # ssh would read the files of another home, so it gets them explicitly
+            if home_folder != _passwd_home():  # ssh would read the files of another home, so it gets them explicitly
                 file = until_read.enter_context(tempfile.NamedTemporaryFile("w", prefix="splitbrain-ssh-", errors="surrogateescape"))
-                file.write(_config_text(place))
+                file.write(_config_text(home_folder))
                 file.flush()
-                said_as = file.name
-                argv += ["-F", said_as]
+                temporary_config = file.name
+                argv += ["-F", temporary_config]
             done = _run([*argv, "--", host.name])
     except subprocess.TimeoutExpired:
-        seen = f"`ssh -G {host.name}` did not answer within {ANSWER_S:g} s"
-        raise UsageError(seen, way_out="is there a `Match exec` in your ssh configuration that waits?") from None
+        problem = f"`ssh -G {host.name}` did not answer within {ANSWER_S:g} s"
+        raise UsageError(problem, way_out="is there a `Match exec` in your ssh configuration that waits?") from None
     except OSError:
         return None
     if done.returncode == 0:
@@ -137,9 +137,9 @@ def _asked(host: Host, user: str) -> Found | None:
         return found
     if "No user exists" in done.stderr or "usage" in done.stderr.lower():  # ssh cannot run here, or does not support -G
         return None
-    said = " ".join(done.stderr.replace(said_as or "\0", str(place / ".ssh" / "config")).split())[-400:]
-    way_out = f"correct it; `ssh -G {shlex.quote(host.name)}` shows whether ssh can read it"
-    raise UsageError(f"ssh refuses its own configuration for {host.name}: {said}", way_out=way_out)
+    message = " ".join(done.stderr.replace(temporary_config or "\0", str(home_folder / ".ssh" / "config")).split())[-400:]
+    hint = f"correct it; `ssh -G {shlex.quote(host.name)}` shows whether ssh can read it"
+    raise UsageError(f"ssh refuses its own configuration for {host.name}: {message}", way_out=hint)
 
 
 def _run(argv: Sequence[str]) -> subprocess.CompletedProcess[str]:
@@ -147,13 +147,13 @@ def _run(argv: Sequence[str]) -> subprocess.CompletedProcess[str]:
     return subprocess.run(argv, stdin=quiet, capture_output=True, text=True, errors="surrogateescape", timeout=ANSWER_S, check=False)
 
 
-def _config_text(place: Path) -> str:
+def _config_text(home_folder: Path) -> str:
     """Return the user's config followed by the system's. As in ssh, the first value of an option wins."""
     try:
-        own = (place / ".ssh" / "config").read_text(errors="surrogateescape")
+        own = (home_folder / ".ssh" / "config").read_text(errors="surrogateescape")
     except OSError:
         own = ""
-    known = " ".join(f'"{place}/.ssh/{name}"' for name in ("known_hosts", "known_hosts2"))
+    known = " ".join(f'"{home_folder}/.ssh/{name}"' for name in ("known_hosts", "known_hosts2"))
     system = f"Include {SYSTEM}\nMatch all\n" if os.path.exists(SYSTEM) else ""
     return f"{own}\nMatch all\n{system}UserKnownHostsFile {known}\n"
 
@@ -164,11 +164,11 @@ def _read(host: Host, user: str) -> Found:
     _own_name()  # paramiko needs it too
     try:
         config = paramiko.SSHConfig.from_path(str(path)) if os.path.isfile(path) else paramiko.SSHConfig()
-        looked = dict(config.lookup(host.name))
+        raw = dict(config.lookup(host.name))
     except (OSError, ImportError, ValueError, paramiko.SSHException) as error:  # ImportError: Match exec needs another package
-        way_out = "install the ssh program (Debian: apt-get install openssh-client), which reads all of it"
-        raise UsageError(f"{path} cannot be used without the ssh program: {error}", way_out=way_out) from error
-    found = {name: value if isinstance(value, list) else [str(value)] for name, value in looked.items() if value is not None}
+        hint = "install the ssh program (Debian: apt-get install openssh-client), which reads all of it"
+        raise UsageError(f"{path} cannot be used without the ssh program: {error}", way_out=hint) from error
+    found = {name: value if isinstance(value, list) else [str(value)] for name, value in raw.items() if value is not None}
     if user:
         found["user"] = [user]
     return found
@@ -191,11 +191,11 @@ class _Reader:
     """Builds `Settings` from the raw option values."""
 
     def __init__(self, host: Host, found: Found) -> None:
-        self._found, self._home, self._passwd = found, home(), _passwd_home()
-        self.hostname = self._one("hostname", host.name)
+        self._options, self._home, self._passwd = found, home(), _passwd_home()
+        self.hostname = self._value("hostname", host.name)
         self.port = host.port or self._port()
-        self.user = self._one("user") or _own_name()
-        self._alias = self._one("hostkeyalias").lower()
+        self.user = self._value("user") or _own_name()
+        self._alias = self._value("hostkeyalias").lower()
         own, local = _own_name(), socket.gethostname()
         self._tokens = {
             "%": "%",
@@ -215,64 +215,64 @@ class _Reader:
 
     def settings(self, ssh: Ssh, jumps: int, unread: str) -> Settings:
         """Return all settings. A key given by --ssh-key replaces the configured ones, except for a jump host, where it is added."""
-        named = self._found.get("identityfile") or [f"~/.ssh/{name}" for name in DEFAULT_KEYS]
+        named = self._options.get("identityfile") or [f"~/.ssh/{name}" for name in DEFAULT_KEYS]
         keys = [self._path(value) for value in named if value != "none"]
         if ssh.key:
             keys = [Path(os.path.expanduser(ssh.key)), *(keys if jumps else [])]
-        jump = ssh.jump or self._one("proxyjump")
-        connect = self._one("connecttimeout")
-        algorithms = self._one("hostkeyalgorithms")
+        jump = ssh.jump or self._value("proxyjump")
+        connect = self._value("connecttimeout")
+        algorithms = self._value("hostkeyalgorithms")
         own = self._paths("userknownhostsfile", "~/.ssh/known_hosts ~/.ssh/known_hosts2")
         return Settings(
             hostname=self.hostname,
             port=self.port,
             user=self.user,
             jump=jump,
-            command="" if jump else self._expanded(self._one("proxycommand"), variables=False),
-            pass_socket=self._yes("proxyusefdpass"),
-            family={"inet": socket.AF_INET, "inet6": socket.AF_INET6}.get(self._one("addressfamily"), socket.AF_UNSPEC),
-            bind=self._one("bindaddress"),
+            command="" if jump else self._expanded(self._value("proxycommand"), variables=False),
+            pass_socket=self._is_enabled("proxyusefdpass"),
+            family={"inet": socket.AF_INET, "inet6": socket.AF_INET6}.get(self._value("addressfamily"), socket.AF_UNSPEC),
+            bind=self._value("bindaddress"),
             connect_s=float(connect) if connect.isdigit() else 0.0,
             alias=self._alias,
             record=own[0] if own else None,
             known=[*own, *self._paths("globalknownhostsfile", GLOBAL_KNOWN)],
-            known_command=self._expanded(self._one("knownhostscommand")),
+            known_command=self._expanded(self._value("knownhostscommand")),
             revoked=self._paths("revokedhostkeys"),
             strict=self._strict(),
-            localhost_trusted=self._yes("nohostauthenticationforlocalhost"),
+            localhost_trusted=self._is_enabled("nohostauthenticationforlocalhost"),
             host_algorithms=algorithms.split(",") if algorithms and algorithms[0] not in "+-^" else [],
-            ca_algorithms=(self._one("casignaturealgorithms") or CA_ALGORITHMS).split(","),
+            ca_algorithms=(self._value("casignaturealgorithms") or CA_ALGORITHMS).split(","),
             keys=keys,
-            certificates=[self._path(value) for value in self._found.get("certificatefile", ()) if value != "none"],
-            keys_only=bool(ssh.key and not jumps) or self._yes("identitiesonly"),
+            certificates=[self._path(value) for value in self._options.get("certificatefile", ()) if value != "none"],
+            keys_only=bool(ssh.key and not jumps) or self._is_enabled("identitiesonly"),
             agent=self._agent(),
             methods=self._methods(),
             unread=unread,
         )
 
-    def _one(self, name: str, default: str = "") -> str:
-        value = self._found.get(name, [default])[0].strip()
+    def _value(self, name: str, default: str = "") -> str:
+        value = self._options.get(name, [default])[0].strip()
         return "" if value.lower() == "none" else value
 
-    def _yes(self, name: str) -> bool:
-        return self._one(name).lower() in ("yes", "true")
+    def _is_enabled(self, name: str) -> bool:
+        return self._value(name).lower() in ("yes", "true")
 
     def _port(self) -> int:
-        text = self._one("port", "22")
+        text = self._value("port", "22")
         if not text.isdigit() or not 0 < int(text) < 65536:
             raise UsageError(f"the ssh configuration has the port {text!r}", way_out="give a number from 1 to 65535")
         return int(text)
 
     def _strict(self) -> str:
-        said = self._one("stricthostkeychecking", "ask").lower()
-        return {"true": "yes", "false": "no", "off": "no"}.get(said, said)
+        value = self._value("stricthostkeychecking", "ask").lower()
+        return {"true": "yes", "false": "no", "off": "no"}.get(value, value)
 
     def _methods(self) -> list[str]:
-        asked = (self._one("preferredauthentications") or METHODS).split(",")
-        return [each for each in asked if each != "publickey" or self._one("pubkeyauthentication").lower() not in ("no", "false")]
+        preferred = (self._value("preferredauthentications") or METHODS).split(",")
+        return [each for each in preferred if each != "publickey" or self._value("pubkeyauthentication").lower() not in ("no", "false")]
 
     def _agent(self) -> str:
-        named = self._found.get("identityagent", ["SSH_AUTH_SOCK"])[0].strip()
+        named = self._options.get("identityagent", ["SSH_AUTH_SOCK"])[0].strip()
         if named == "none":
             return ""
         if named == "SSH_AUTH_SOCK" or (named.startswith("$") and "{" not in named):
@@ -304,13 +304,13 @@ class _Reader:
 
         Words belong together if such a file exists, or if the next word does not begin a path.
         """
-        words = self._found.get(name, [default])[0].split()
-        made: list[Path] = []
+        words = self._options.get(name, [default])[0].split()
+        paths: list[Path] = []
         while words:
             best = next((n for n in range(len(words), 1, -1) if os.path.isfile(self._path(" ".join(words[:n])))), 0)
             if not best:
                 best = next((n for n in range(1, len(words)) if words[n][0] in '/~%$"' or os.path.exists(self._path(words[0]))), len(words))
             text, words = " ".join(words[:best]), words[best:]
             if text.lower() != "none":
-                made.append(self._path(text))
-        return made
+                paths.append(self._path(text))
+        return paths

@@ -50,12 +50,12 @@ class Connection:
         self._settings: Settings = settings(host, ssh, jumps)
         self.hostname, self.port, self.user = self._settings.hostname, self._settings.port, self._settings.user
         self._jump: Connection | None = None
-        self._way: Any = None
+        self._socket: Any = None
         self.transport: Any = None  # paramiko's
         keys = ssh_known.HostKeys(self._settings, ssh.accept_new)
         try:
-            self._way = self._way_in()
-            self._shake_hands(keys, password)
+            self._socket = self._open_socket()
+            self._handshake(keys, password)
         except SplitbrainError as error:
             self.close()
             error.way_out += f"; {self._settings.unread}" if self._settings.unread and error.way_out else ""
@@ -65,12 +65,12 @@ class Connection:
             raise
         self.accepted = "; ".join(note for note in (self._jump.accepted if self._jump else "", keys.note) if note)
 
-    def _way_in(self) -> Any:
+    def _open_socket(self) -> Any:
         """Return a socket to the host's sshd: direct, through a jump host, or through the configured ProxyCommand."""
-        if (jump := self._settings.jump) and not self._is(jump):
+        if (jump := self._settings.jump) and not self._is_jump_host(jump):
             if self._jumps >= MAX_JUMPS:
                 raise SetupError(f"{self.host} is behind more than {MAX_JUMPS} jump hosts", NOTHING, "is there a loop in ~/.ssh/config?")
-            return self._through(jump)
+            return self._open_via_jump(jump)
         try:
             if command := self._settings.command:
                 return passed_socket(command) if self._settings.pass_socket else Program(command)
@@ -78,24 +78,24 @@ class Connection:
         except SetupError as error:
             if error.way_out:
                 raise
-            raise self._failed(f"{self.host}: {error.seen}") from error
+            raise self._connection_error(f"{self.host}: {error.seen}") from error
         except OSError as error:
-            raise self._failed(f"the ProxyCommand of {self.host} does not work: {_words(error)}") from error
+            raise self._connection_error(f"the ProxyCommand of {self.host} does not work: {_words(error)}") from error
 
-    def _is(self, jump: str) -> bool:
+    def _is_jump_host(self, jump: str) -> bool:
         """Return True if this host is the jump host itself, and so needs no jump."""
         via = _parsed(jump.rpartition(",")[2])
         return via.name == self.host.name and (via.port or self.port) == self.port
 
-    def _through(self, jump: str) -> Any:
+    def _open_via_jump(self, jump: str) -> Any:
         first, _, last = jump.rpartition(",")
         via = _parsed(last)
         own = self._ssh
         refused: SplitbrainError | None = None
         for user in [via.user] if via.user else dict.fromkeys(["", own.user]):  # first as ssh would, then as --ssh-user
             try:
-                asked = Ssh(own.hosts, "", own.key, first, own.password, own.accept_new)
-                self._jump = Connection(via._replace(user=user), asked, self._jumps + 1)
+                jump_options = Ssh(own.hosts, "", own.key, first, own.password, own.accept_new)
+                self._jump = Connection(via._replace(user=user), jump_options, self._jumps + 1)
                 break
             except _Refused as error:
                 refused = refused or error
@@ -105,12 +105,12 @@ class Connection:
         try:
             return self._jump.transport.open_channel("direct-tcpip", (self.hostname, self.port), ("127.0.0.1", 0), timeout=CONNECT_S)
         except TROUBLE as error:
-            raise self._failed(f"the jump host {via} does not reach {self.hostname} port {self.port}: {_words(error)}") from error
+            raise self._connection_error(f"the jump host {via} does not reach {self.hostname} port {self.port}: {_words(error)}") from error
 
-    def _shake_hands(self, keys: ssh_known.HostKeys, password: str | None) -> None:
+    def _handshake(self, keys: ssh_known.HostKeys, password: str | None) -> None:
         """Check the host's key, then log in. No credentials are sent before the key is checked."""
         try:
-            self.transport = Transport(self._way, keys.algorithms())
+            self.transport = Transport(self._socket, keys.algorithms())
             self.transport.banner_timeout = self._settings.connect_s or CONNECT_S
             self.transport.handshake_timeout = AUTH_S
             self.transport.auth_timeout = AUTH_S
@@ -119,42 +119,46 @@ class Connection:
             Login(self.transport, self._settings, password if trusted else None, password).run()
             self.transport.set_keepalive(KEEPALIVE_S)
         except NotLetIn as error:
-            raise self._not_let_in(error, password) from error
+            raise self._login_error(error, password) from error
         except paramiko.ssh_exception.IncompatiblePeer as error:
-            way_out = "let its sshd_config allow more, such as: Ciphers +aes256-ctr, MACs +hmac-sha2-256, KexAlgorithms +curve25519-sha256"
-            raise SetupError(f"{self.host} has no ssh algorithm that Splitbrain supports: {_words(error)}", NOTHING, way_out) from error
+            hint = "let its sshd_config allow more, such as: Ciphers +aes256-ctr, MACs +hmac-sha2-256, KexAlgorithms +curve25519-sha256"
+            raise SetupError(f"{self.host} has no ssh algorithm that Splitbrain supports: {_words(error)}", NOTHING, hint) from error
         except (*TROUBLE, ValueError) as error:
-            says = f" (its ProxyCommand says: {said})" if isinstance(self._way, Program) and (said := self._way.said) else ""
-            raise self._failed(f"no ssh connection to {self.host}: {_words(error)}{says}") from error
+            proxy_note = (
+                f" (its ProxyCommand says: {message})"
+                if isinstance(self._socket, Program) and (message := self._socket.error_output)
+                else ""
+            )
+            raise self._connection_error(f"no ssh connection to {self.host}: {_words(error)}{proxy_note}") from error
 
     def _is_local(self) -> bool:
         """Return True if the host is known to be this machine. Behind a proxy or jump host that is unknown."""
-        if self._settings.command or not isinstance(self._way, socket.socket):
+        if self._settings.command or not isinstance(self._socket, socket.socket):
             return False
-        return ipaddress.ip_address(self._way.getpeername()[0].partition("%")[0]).is_loopback
+        return ipaddress.ip_address(self._socket.getpeername()[0].partition("%")[0]).is_loopback
 
-    def _not_let_in(self, error: NotLetIn, password: str | None) -> SplitbrainError:
-        seen = f"{self.user} cannot log in to {self.hostname} with any of these keys: {shown(error.tried)}"
-        seen += ", nor with the password" if password else ""
-        seen += "".join(f"; {each}" for each in dict.fromkeys(error.locked))
-        ways = [f"check whether this works: {self.by_hand()}", "give --ssh-user, --ssh-key FILE or --ssh-password env:NAME"]
+    def _login_error(self, error: NotLetIn, password: str | None) -> SplitbrainError:
+        problem = f"{self.user} cannot log in to {self.hostname} with any of these keys: {shown(error.tried)}"
+        problem += ", nor with the password" if password else ""
+        problem += "".join(f"; {each}" for each in dict.fromkeys(error.locked))
+        hints = [f"check whether this works: {self.equivalent_command()}", "give --ssh-user, --ssh-key FILE or --ssh-password env:NAME"]
         if "publickey" not in self._settings.methods:
-            seen += "; your ssh configuration keeps keys from being tried (PubkeyAuthentication, PreferredAuthentications)"
+            problem += "; your ssh configuration keeps keys from being tried (PubkeyAuthentication, PreferredAuthentications)"
         if error.cut_off:
-            seen += "; then it disconnected, as hosts do after about six attempts"
-            ways = ["give only the right key: --ssh-key FILE, or IdentityFile with IdentitiesOnly yes in ~/.ssh/config"]
+            problem += "; then it disconnected, as hosts do after about six attempts"
+            hints = ["give only the right key: --ssh-key FILE, or IdentityFile with IdentitiesOnly yes in ~/.ssh/config"]
         elif "publickey" not in error.takes:
-            seen += f"; it accepts only {' or '.join(error.takes)}"
+            problem += f"; it accepts only {' or '.join(error.takes)}"
         if any("passphrase" in each for each in error.locked):
-            ways.insert(0, "ssh-add the key, or give --ssh-password env:NAME with its passphrase")
+            hints.insert(0, "ssh-add the key, or give --ssh-password env:NAME with its passphrase")
         elif any("only the ssh agent" in each for each in error.locked):
-            ways.insert(0, "ssh-add the key")
-        return _Refused(seen, NOTHING, "; ".join(ways))
+            hints.insert(0, "ssh-add the key")
+        return _Refused(problem, NOTHING, "; ".join(hints))
 
-    def _failed(self, seen: str) -> SplitbrainError:
-        return SetupError(seen, NOTHING, f"see whether this works: {self.by_hand()}")
+    def _connection_error(self, problem: str) -> SplitbrainError:
+        return SetupError(problem, NOTHING, f"see whether this works: {self.equivalent_command()}")
 
-    def by_hand(self) -> str:
+    def equivalent_command(self) -> str:
         """Return the equivalent ssh command, for the user to try."""
         options = {"-F": own_config(), "-i": self._ssh.key, "-J": self._ssh.jump, "-p": str(self.port)}
         words = [word for option, value in options.items() if value for word in (option, value)]
@@ -167,9 +171,9 @@ class Connection:
 
     def channel(self, argv: Sequence[str]) -> Any:
         """Start a command and return its channel. paramiko's exceptions and OSError propagate."""
-        made = self.transport.open_session(timeout=CONNECT_S)
-        made.exec_command(shlex.join(argv))
-        return made
+        session = self.transport.open_session(timeout=CONNECT_S)
+        session.exec_command(shlex.join(argv))
+        return session
 
     def run(self, argv: Sequence[str], stdin: bytes = b"", timeout_s: float = 30.0) -> Completed:
         """Run a command and wait for it; a timeout gives exit code 124. Raise SetupError if the connection breaks."""
@@ -178,15 +182,15 @@ class Connection:
                 return _finish(channel, stdin, timeout_s)
         except TROUBLE as error:
             raise SetupError(
-                f"the connection to {self.host} broke: {_words(error)}", "", f"see whether this works: {self.by_hand()}"
+                f"the connection to {self.host} broke: {_words(error)}", "", f"see whether this works: {self.equivalent_command()}"
             ) from error
 
     def close(self) -> None:
         """Disconnect. A second call does nothing."""
         if self.transport is not None:
             self.transport.close()
-        if self._way is not None:
-            self._way.close()
+        if self._socket is not None:
+            self._socket.close()
         if self._jump is not None:
             self._jump.close()
 
@@ -201,12 +205,12 @@ def _finish(channel: Any, stdin: bytes, timeout_s: float) -> Completed:
     while not (channel.exit_status_ready() and not channel.recv_ready() and not channel.recv_stderr_ready()):
         if time.monotonic() > deadline:
             return Completed(124, out.decode(errors="replace"), f"no end within {timeout_s:g} s")
-        moved = False
+        received = False
         if channel.recv_ready():
-            out, moved = out + channel.recv(1 << 16), True
+            out, received = out + channel.recv(1 << 16), True
         if channel.recv_stderr_ready():
-            err, moved = err + channel.recv_stderr(1 << 16), True
-        if not moved:
+            err, received = err + channel.recv_stderr(1 << 16), True
+        if not received:
             time.sleep(0.003)
     channel.settimeout(1.0)
     with contextlib.suppress(OSError):
@@ -226,10 +230,10 @@ def _parsed(jump: str) -> Host:
 
 
 def _words(error: BaseException) -> str:
-    said = " ".join(str(error).split())[:300]
-    if "SSH protocol banner" in said:  # paramiko's message if the other side does not answer like an sshd
+    message = " ".join(str(error).split())[:300]
+    if "SSH protocol banner" in message:  # paramiko's message if the other side does not answer like an sshd
         return "the server there is not an sshd (or has too many connections)"
-    return "it disconnected" if isinstance(error, EOFError | ConnectionResetError) else said or type(error).__name__
+    return "it disconnected" if isinstance(error, EOFError | ConnectionResetError) else message or type(error).__name__
 
 
 def reason(error: BaseException) -> str:

@@ -24,28 +24,28 @@ END_S = 2.0
 
 def dial(settings: Settings) -> socket.socket:
     """Connect to the host directly. A failed connection raises SetupError without a hint, because the caller knows what to suggest."""
-    place, limit = (settings.hostname, settings.port), settings.connect_s or CONNECT_S
+    destination, limit = (settings.hostname, settings.port), settings.connect_s or CONNECT_S
     try:
-        found = socket.getaddrinfo(*place, settings.family, socket.SOCK_STREAM)
+        found = socket.getaddrinfo(*destination, settings.family, socket.SOCK_STREAM)
     except (socket.gaierror, UnicodeError) as error:
         why = error.strerror if isinstance(error, socket.gaierror) else "it is not a host name"
         raise SetupError(f"the name {settings.hostname} does not resolve: {why}", "nothing was started", "check --ssh-hosts") from error
     last: OSError | None = None
     for family, kind, number, _, address in found:
-        made = socket.socket(family, kind, number)
+        sock = socket.socket(family, kind, number)
         try:
-            made.settimeout(limit)
+            sock.settimeout(limit)
             if settings.bind:
-                made.bind((settings.bind, 0))
-            made.connect(address)
+                sock.bind((settings.bind, 0))
+            sock.connect(address)
         except OSError as error:
-            made.close()
+            sock.close()
             last = error
             continue
-        made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if hasattr(socket, "TCP_USER_TIMEOUT"):
-            made.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(DEAD_S * 1e3))
-        return made
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(DEAD_S * 1e3))
+        return sock
     why = "did not answer" if isinstance(last, TimeoutError) else ((last and last.strerror) or str(last)).lower()
     raise SetupError(f"{settings.hostname} port {settings.port}: {why}")
 
@@ -55,30 +55,30 @@ class Program:
 
     def __init__(self, command: str) -> None:
         self._limit: float | None = None
-        self._said: deque[str] = deque(maxlen=3)
+        self._stderr_lines: deque[str] = deque(maxlen=3)
         shell = os.environ.get("SHELL") or "/bin/sh"
         pipe = subprocess.PIPE
         self._process = subprocess.Popen([shell, "-c", f"exec {command}"], stdin=pipe, stdout=pipe, stderr=pipe, bufsize=0)
         assert self._process.stdin is not None and self._process.stdout is not None
         self._to, self._from = self._process.stdin.fileno(), self._process.stdout.fileno()
-        self._heard = select.poll()
-        self._heard.register(self._from, select.POLLIN)
-        self._listener = threading.Thread(target=self._listen, daemon=True)
-        self._listener.start()
+        self._poller = select.poll()
+        self._poller.register(self._from, select.POLLIN)
+        self._stderr_thread = threading.Thread(target=self._read_stderr, daemon=True)
+        self._stderr_thread.start()
 
-    def _listen(self) -> None:
+    def _read_stderr(self) -> None:
         assert self._process.stderr is not None
         with contextlib.suppress(OSError, ValueError):
             for line in self._process.stderr:
-                self._said.append(line.decode(errors="replace").strip())
+                self._stderr_lines.append(line.decode(errors="replace").strip())
 
     @property
-    def said(self) -> str:
+    def error_output(self) -> str:
         """The command's last error output. Reading this waits briefly for the command to exit."""
         with contextlib.suppress(subprocess.TimeoutExpired):
             self._process.wait(END_S)
-            self._listener.join(END_S)
-        return "; ".join(line for line in self._said if line)
+            self._stderr_thread.join(END_S)
+        return "; ".join(line for line in self._stderr_lines if line)
 
     def settimeout(self, limit: float | None) -> None:
         """Set the timeout of recv."""
@@ -90,7 +90,7 @@ class Program:
 
     def recv(self, size: int) -> bytes:
         """Return the next bytes, or b"" at EOF."""
-        if not self._heard.poll(None if self._limit is None else self._limit * 1e3):
+        if not self._poller.poll(None if self._limit is None else self._limit * 1e3):
             raise TimeoutError
         return os.read(self._from, size)
 
@@ -118,8 +118,8 @@ def passed_socket(command: str) -> socket.socket:
         )
         theirs.close()
         ours.settimeout(CONNECT_S)
-        _, handed, _, _ = socket.recv_fds(ours, 1, 1)
+        _, fds, _, _ = socket.recv_fds(ours, 1, 1)
         process.wait(END_S)
-    if not handed:
+    if not fds:
         raise OSError("the ProxyCommand passed no connection")
-    return socket.socket(fileno=handed[0])
+    return socket.socket(fileno=fds[0])

@@ -20,7 +20,7 @@ class HostDisk:
         places = {node: {"image": f"{host.directory}/{volumes.image_name(run_id, node)}", "mount": self.mount}}
         self.volume: dict[str, Any]
         try:
-            done = host.ask("disk", arguments=volumes.make_arguments(run_id, places, autoclear=True, alone=True), mount=self.mount)
+            done = host.request("disk", arguments=volumes.make_arguments(run_id, places, autoclear=True, alone=True), mount=self.mount)
             self.volume = volumes.answer(done["code"], done["out"], done["err"])
         except KeeperRefused as error:
             self.volume = volumes.answer(1, "", str(error))

@@ -51,28 +51,28 @@ class Facts(NamedTuple):
 def look(connection: Connection) -> Facts:
     """Run the script on the host and return its findings. Raise SetupError if it does not run."""
     done = connection.run(["sh", "-c", LOOK])
-    said: dict[str, list[str]] = {}
+    values: dict[str, list[str]] = {}
     for line in done.stdout.splitlines():
         mark, _, rest = line.partition(" ")
         if mark == MARK:
             what, _, value = rest.partition(" ")
-            said.setdefault(what, []).append(value.strip())
-    if "machine" not in said:
+            values.setdefault(what, []).append(value.strip())
+    if "machine" not in values:
         why = (done.stderr or done.stdout).strip()[-200:] or f"code {done.code}"
-        seen = f"{connection.host} does not run commands: {why}"
-        raise SetupError(seen, "nothing was started", f"check whether this works: {connection.by_hand()}")
-    user, _, uid = said.get("user", [""])[0].rpartition(" ")
+        problem = f"{connection.host} does not run commands: {why}"
+        raise SetupError(problem, "nothing was started", f"check whether this works: {connection.equivalent_command()}")
+    user, _, uid = values.get("user", [""])[0].rpartition(" ")
     root = uid == "0"
     return Facts(
-        connection=said.get("connection", [""])[0].split(),
-        machine=said["machine"][0],
-        kernel=said.get("kernel", ["?"])[0],
+        connection=values.get("connection", [""])[0].split(),
+        machine=values["machine"][0],
+        kernel=values.get("kernel", ["?"])[0],
         user=user,
         root=root,
-        python=said.get("python", [""])[0],
-        version=_version(said),
-        has=frozenset(said.get("has", ())),
-        container=said.get("container", [""])[0],
+        python=values.get("python", [""])[0],
+        version=_version(values),
+        has=frozenset(values.get("has", ())),
+        container=values.get("container", [""])[0],
         sudo="" if root else _no_sudo(connection),
     )
 
@@ -88,8 +88,8 @@ def need(connection: Connection, facts: Facts) -> None:
     if facts.sudo:
         raise SetupError(f"{facts.user} is not root on {host}, and {facts.sudo}", "nothing was started", sudo_way_out(facts))
     if len(facts.connection) != 4:
-        seen = f"{host} does not show the addresses of our connection (SSH_CONNECTION is {' '.join(facts.connection)!r})"
-        raise SetupError(seen, "nothing was started", "connect to its sshd directly, not through a wrapper that hides them")
+        problem = f"{host} does not show the addresses of our connection (SSH_CONNECTION is {' '.join(facts.connection)!r})"
+        raise SetupError(problem, "nothing was started", "connect to its sshd directly, not through a wrapper that hides them")
 
 
 def sudo_way_out(facts: Facts) -> str:
@@ -102,14 +102,16 @@ def peer_address(connection: Connection, facts: Facts, own: Sequence[str]) -> st
     host = connection.host
     if host.address:
         if host.address not in own:
-            seen = f"{host} has no address {host.address}; it has {', '.join(own) or 'none'}"
-            raise SetupError(seen, "nothing was started", f"give one of those: --ssh-hosts {host.name}=ADDRESS")
+            problem = f"{host} has no address {host.address}; it has {', '.join(own) or 'none'}"
+            raise SetupError(problem, "nothing was started", f"give one of those: --ssh-hosts {host.name}=ADDRESS")
         return host.address
-    seen_at = str(ipaddress.ip_address(facts.connection[2].partition("%")[0]))
-    if ipaddress.ip_address(seen_at).is_loopback or seen_at not in own:
-        seen = f"{host} is reached at {seen_at}, which its peers cannot use"
-        raise SetupError(seen, "nothing was started", f"choose one of {', '.join(own) or 'its addresses'}: --ssh-hosts {host.name}=ADDRESS")
-    return seen_at
+    reached_at = str(ipaddress.ip_address(facts.connection[2].partition("%")[0]))
+    if ipaddress.ip_address(reached_at).is_loopback or reached_at not in own:
+        problem = f"{host} is reached at {reached_at}, which its peers cannot use"
+        raise SetupError(
+            problem, "nothing was started", f"choose one of {', '.join(own) or 'its addresses'}: --ssh-hosts {host.name}=ADDRESS"
+        )
+    return reached_at
 
 
 def plain(addresses: Sequence[str]) -> list[str]:
@@ -117,8 +119,8 @@ def plain(addresses: Sequence[str]) -> list[str]:
     return [str(ipaddress.ip_address(address)) for address in addresses]
 
 
-def _version(said: Mapping[str, Sequence[str]]) -> tuple[int, ...]:
-    text = said.get("version", [""])[0]
+def _version(values: Mapping[str, Sequence[str]]) -> tuple[int, ...]:
+    text = values.get("version", [""])[0]
     return tuple(int(part) for part in text.split(".")) if text.replace(".", "").isdigit() else ()
 
 
@@ -127,9 +129,9 @@ def _no_sudo(connection: Connection) -> str:
     done = connection.run(["sudo", "-n", "--", "id", "-u"])
     if done.code == 0 and done.stdout.split()[-1:] == ["0"]:
         return ""
-    said = " ".join(done.stderr.split())[-200:]
-    if "password" in said:
+    message = " ".join(done.stderr.split())[-200:]
+    if "password" in message:
         return "sudo asks for a password there"
     if done.code == 127:
         return "there is no sudo"
-    return f"sudo -n refuses: {said or f'code {done.code}'}"
+    return f"sudo -n refuses: {message or f'code {done.code}'}"

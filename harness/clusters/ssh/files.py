@@ -41,11 +41,11 @@ def agent_archive() -> bytes:
 
 def archive(files: Mapping[str, bytes]) -> bytes:
     """Return a zip of these files. The same files always give the same bytes."""
-    made = io.BytesIO()
-    with zipfile.ZipFile(made, "w", zipfile.ZIP_DEFLATED) as packed:
+    buffer = io.BytesIO()
+    with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED) as packed:
         for name, content in files.items():
             packed.writestr(zipfile.ZipInfo(name), content)
-    return made.getvalue()
+    return buffer.getvalue()
 
 
 def there(module: str) -> bytes:
@@ -61,42 +61,42 @@ class Uploads:
         try:
             self._sftp: Any = paramiko.SFTPClient.from_transport(connection.transport)
         except TROUBLE as error:
-            seen = f"{connection.host} offers no sftp: {reason(error)}"
-            raise SetupError(seen, "nothing was started", "add to its sshd_config: Subsystem sftp internal-sftp") from error
+            problem = f"{connection.host} offers no sftp: {reason(error)}"
+            raise SetupError(problem, "nothing was started", "add to its sshd_config: Subsystem sftp internal-sftp") from error
 
     @contextlib.contextmanager
-    def _speaking(self, what: str) -> Iterator[None]:
+    def _translate_errors(self, what: str) -> Iterator[None]:
         try:
             yield
         except TROUBLE as error:
-            seen = f"{what} on {self._connection.host} failed: {reason(error)}"
-            raise SetupError(seen, "nothing was started", "check the free disk space and the permissions of /var/tmp") from error
+            problem = f"{what} on {self._connection.host} failed: {reason(error)}"
+            raise SetupError(problem, "nothing was started", "check the free disk space and the permissions of /var/tmp") from error
 
     def make_directory(self, path: str) -> None:
         """Create a directory. Raise SetupError if it exists."""
-        with self._speaking(f"making {path}"):
+        with self._translate_errors(f"making {path}"):
             try:
                 self._sftp.mkdir(path, 0o755)
             except OSError as error:
                 if self._exists(path):
-                    seen = f"{path} already exists on {self._connection.host}"
+                    problem = f"{path} already exists on {self._connection.host}"
                     raise SetupError(
-                        seen, "nothing was started", "name each machine once: two of --ssh-hosts may be the same machine"
+                        problem, "nothing was started", "name each machine once: two of --ssh-hosts may be the same machine"
                     ) from None
                 raise error
 
     def write(self, path: str, content: bytes, mode: int = 0o644) -> None:
         """Write a file, and create its folders."""
-        with self._speaking(f"writing {path}"):
-            self._folders(posixpath.dirname(path))
+        with self._translate_errors(f"writing {path}"):
+            self._make_folders(posixpath.dirname(path))
             with self._sftp.open(path, "wb") as file:
                 file.set_pipelined(True)
                 file.write(content)
             self._sftp.chmod(path, mode)
 
-    def _folders(self, folder: str) -> None:
+    def _make_folders(self, folder: str) -> None:
         if folder not in ("", "/") and not self._exists(folder):
-            self._folders(posixpath.dirname(folder))
+            self._make_folders(posixpath.dirname(folder))
             self._sftp.mkdir(folder, 0o755)
 
     def _exists(self, path: str) -> bool:

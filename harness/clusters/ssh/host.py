@@ -43,16 +43,16 @@ class NodeHost:
     ) -> None:
         self.host, self.directory = host, directory_of(run_id)
         self._ssh, self._on_exit, self._on_lost = ssh, on_exit, on_lost
-        self.lost_is: type[SplitbrainError] = SetupError
+        self.error_class: type[SplitbrainError] = SetupError
         self.address, self.addresses = "", [""]
         self.lost = ""
-        self._ending = False
-        self._made = False
-        self._numbers = itertools.count(1)
+        self._closing = False
+        self._has_directory = False
+        self._request_ids = itertools.count(1)
         self._waiting: dict[int, Future[dict[str, Any]]] = {}
         self._lock = threading.Lock()
         self._last: deque[str] = deque(maxlen=3)
-        self._says: deque[str] = deque(maxlen=5)
+        self._stderr_lines: deque[str] = deque(maxlen=5)
         log.parent.mkdir(parents=True, exist_ok=True)
         self._log = log.open("ab", buffering=0)
 
@@ -62,27 +62,29 @@ class NodeHost:
         self.facts = facts_of.look(self.connection)
         facts_of.need(self.connection, self.facts)
         if kit.programs and self.facts.machine != machine:
-            seen = f"{self.host} is {self.facts.machine}, and the target's programs here are for {machine}"
-            raise SetupError(seen, "nothing was started", "run splitbrain on a machine like the hosts")
+            problem = f"{self.host} is {self.facts.machine}, and the target's programs here are for {machine}"
+            raise SetupError(problem, "nothing was started", "run splitbrain on a machine like the hosts")
         uploads = Uploads(self.connection)
         try:
             uploads.make_directory(self.directory)
-            self._made = True
+            self._has_directory = True
             uploads.write(f"{self.directory}/agent.zip", agent_archive())
             uploads.write(f"{self.directory}/keeper.py", there("keeper"))
         finally:
             uploads.close()
         self.copy(kit)
-        self._start_keeper()
-        self.addresses = facts_of.plain(self.ask("addresses")["addresses"])
+        self._start_supervisor()
+        self.addresses = facts_of.plain(self.request("addresses")["addresses"])
         self.address = facts_of.peer_address(self.connection, self.facts, self.addresses)
 
     def copy(self, kit: Kit) -> None:
         """Copy a target's programs, files and Python packages to the host. Raise SetupError if they cannot run there."""
-        here, there = (".".join(map(str, version)) for version in (sys.version_info[:2], self.facts.version))
-        if kit.packages and here != there:
-            seen = f"{self.host} has Python {there}, and the target's Python packages here are for {here}"
-            raise SetupError(seen, "nothing was started", f"run splitbrain with Python {there}, or install {here} there as python3")
+        local_python, remote_python = (".".join(map(str, version)) for version in (sys.version_info[:2], self.facts.version))
+        if kit.packages and local_python != remote_python:
+            problem = f"{self.host} has Python {remote_python}, and the target's Python packages here are for {local_python}"
+            raise SetupError(
+                problem, "nothing was started", f"run splitbrain with Python {remote_python}, or install {local_python} there as python3"
+            )
         uploads = Uploads(self.connection)
         try:
             for name, path in kit.files.items():
@@ -97,8 +99,8 @@ class NodeHost:
             done = self.connection.run(["ldd", kit.program(name)])
             missing = [line.split()[0] for line in done.stdout.splitlines() if "not found" in line and line.strip()]
             if missing:
-                seen = f"{name} needs shared libraries that {self.host} lacks: {', '.join(missing)}"
-                raise SetupError(seen, "nothing was started", "install them there")
+                problem = f"{name} needs shared libraries that {self.host} lacks: {', '.join(missing)}"
+                raise SetupError(problem, "nothing was started", "install them there")
 
     def as_root(self, argv: Sequence[str]) -> list[str]:
         """Return the command wrapped so that it runs as root."""
@@ -109,30 +111,30 @@ class NodeHost:
 
         With `inside`, the agent runs in the supervisor's mount namespace, where the node's disk is mounted.
         """
-        place = ["inside", str(self.keeper)] if inside else []
-        start = shlex.join([self.facts.python, "-I", "-u", f"{self.directory}/agent.zip", *place])
+        namespace_arguments = ["inside", str(self.supervisor_pid)] if inside else []
+        start = shlex.join([self.facts.python, "-I", "-u", f"{self.directory}/agent.zip", *namespace_arguments])
         sudo = "" if self.facts.root else "sudo -n -- "
         return f'exec {sudo}env SPLITBRAIN_SSH="$SSH_CONNECTION" {start}'
 
-    def _start_keeper(self) -> None:
+    def _start_supervisor(self) -> None:
         argv = [self.facts.python, "-I", "-u", f"{self.directory}/keeper.py", self.directory, self.facts.user]
         try:
             self._channel = self.connection.channel(self.as_root(argv))
         except TROUBLE as error:
             raise SetupError(f"the keeper of {self.host} did not start: {reason(error)}", "nothing was started", "") from error
         self._ready: Future[dict[str, Any]] = Future()
-        for target in (self._read, self._read_says):
+        for target in (self._read, self._read_stderr):
             threading.Thread(target=target, name=f"ssh {self.host.name}", daemon=True).start()
-        self.keeper = int(self._await(self._ready, "start its keeper", ANSWER_S)["ready"])
+        self.supervisor_pid = int(self._await(self._ready, "start its keeper", ANSWER_S)["ready"])
 
-    def ask(self, do: str, within_s: float = ANSWER_S, **fields: Any) -> dict[str, Any]:
+    def request(self, do: str, within_s: float = ANSWER_S, **fields: Any) -> dict[str, Any]:
         """Send a command to the supervisor and return its result.
 
         Raise SupervisorError if the command fails, and LostError (SetupError before the run) if the host is gone.
         """
         if self.lost:
-            raise self._gone()
-        number = next(self._numbers)
+            raise self._lost_error()
+        number = next(self._request_ids)
         answer: Future[dict[str, Any]] = Future()
         self._waiting[number] = answer
         try:
@@ -140,7 +142,7 @@ class NodeHost:
                 self._channel.sendall(json.dumps({"id": number, "do": do, **fields}).encode() + b"\n")
             reply = self._await(answer, do, within_s)
         except TROUBLE as error:
-            raise self._gone(reason(error)) from error
+            raise self._lost_error(reason(error)) from error
         finally:
             self._waiting.pop(number, None)
         if "error" in reply:
@@ -152,34 +154,36 @@ class NodeHost:
         try:
             return answer.result(limit_s)
         except FutureTimeout:
-            raise self.lost_is(f"{self.host} did not {doing} within {limit_s:g} s", "", "is the machine overloaded?") from None
+            raise self.error_class(f"{self.host} did not {doing} within {limit_s:g} s", "", "is the machine overloaded?") from None
         except ConnectionError as error:
-            raise self._gone(str(error)) from None
+            raise self._lost_error(str(error)) from None
 
-    def _gone(self, why: str = "") -> SplitbrainError:
-        seen = f"the connection to {self.host} was lost: {self.lost or why}"
+    def _lost_error(self, why: str = "") -> SplitbrainError:
+        problem = f"the connection to {self.host} was lost: {self.lost or why}"
         left = "its service and its faults end with the connection"
-        return self.lost_is(seen, left, f"splitbrain heal --ssh-hosts {shlex.quote(str(self.host))} shows whether anything is left there")
+        return self.error_class(
+            problem, left, f"splitbrain heal --ssh-hosts {shlex.quote(str(self.host))} shows whether anything is left there"
+        )
 
     def get(self, path: str) -> bytes:
         """Return the content of a file on the host."""
-        return base64.b64decode(self.ask("get", path=path)["content"])
+        return base64.b64decode(self.request("get", path=path)["content"])
 
     def put(self, path: str, content: bytes, user: str) -> None:
         """Write a file as the service's user."""
-        self.ask("put", path=path, content=base64.b64encode(content).decode(), user=user)
+        self.request("put", path=path, content=base64.b64encode(content).decode(), user=user)
 
     def close(self) -> str:
         """Stop the service, remove the directory and disconnect. Return what failed, or "". A second call does nothing."""
-        if self._ending:
+        if self._closing:
             return ""
-        self._ending = True
+        self._closing = True
         left = ""
         if hasattr(self, "_channel"):
             with contextlib.suppress(*TROUBLE):
                 self._channel.shutdown_write()  # the supervisor exits when its stdin closes
-            left = self._await_end()
-        if self._made and self.connection.alive:  # a supervisor that failed or never started has removed nothing
+            left = self._wait_for_exit()
+        if self._has_directory and self.connection.alive:  # a supervisor that failed or never started has removed nothing
             with contextlib.suppress(SplitbrainError):
                 self.connection.run(self.as_root(["rm", "-rf", "--", self.directory]))
         if hasattr(self, "connection"):
@@ -187,13 +191,17 @@ class NodeHost:
         self._log.close()
         return left
 
-    def _await_end(self) -> str:
+    def _wait_for_exit(self) -> str:
         deadline = time.monotonic() + END_S
         while not self._channel.exit_status_ready() and time.monotonic() < deadline:
             time.sleep(0.005)
         if not self._channel.exit_status_ready():
             return f"the keeper of {self.host} did not end within {END_S:g} s"
-        return "" if self.lost or self._channel.recv_exit_status() == 0 else f"the keeper of {self.host} failed: {'; '.join(self._says)}"
+        return (
+            ""
+            if self.lost or self._channel.recv_exit_status() == 0
+            else f"the keeper of {self.host} failed: {'; '.join(self._stderr_lines)}"
+        )
 
     def _read(self) -> None:
         rest, why = b"", "its keeper ended"
@@ -201,21 +209,21 @@ class NodeHost:
             while data := self._channel.recv(CHUNK):
                 *lines, rest = (rest + data).split(b"\n")
                 for line in lines:
-                    self._take(json.loads(line))
+                    self._handle_line(json.loads(line))
         except TROUBLE as error:
             why = reason(error)
         except ValueError:
             why = f"its keeper said {rest[-100:]!r}"
-        self._end(why if self.connection.alive else "the connection ended")
+        self._handle_disconnect(why if self.connection.alive else "the connection ended")
 
-    def _read_says(self) -> None:
+    def _read_stderr(self) -> None:
         with contextlib.suppress(*TROUBLE):
             while data := self._channel.recv_stderr(CHUNK):
-                self._says.extend(data.decode(errors="replace").splitlines())
+                self._stderr_lines.extend(data.decode(errors="replace").splitlines())
 
-    def _take(self, line: dict[str, Any]) -> None:
+    def _handle_line(self, line: dict[str, Any]) -> None:
         if "log" in line:
-            self._write(line["log"])
+            self._write_log(line["log"])
         elif "exit" in line:
             self._on_exit(line["exit"], line["asked"], self._last[-1] if self._last else "")
         elif "ready" in line:
@@ -223,7 +231,7 @@ class NodeHost:
         elif (answer := self._waiting.get(line["id"])) is not None:
             answer.set_result(line)
 
-    def _write(self, lines: Sequence[str]) -> None:
+    def _write_log(self, lines: Sequence[str]) -> None:
         """Write to logs/<node>/service.log with the controller's time (UTC), like other clusters."""
         now = time.time()
         stamp = time.strftime("%H:%M:%S", time.gmtime(now)) + f".{int(now * 1e3) % 1000:03d} "
@@ -232,14 +240,14 @@ class NodeHost:
         with contextlib.suppress(OSError, ValueError):  # full disk: writing the history fails too, and ends the run
             self._log.write("".join(f"{stamp}{line}\n" for line in lines).encode())
 
-    def _end(self, why: str) -> None:
-        said = "; ".join([why, *self._says])
-        ending, self.lost = self._ending, self.lost if self._ending else said
+    def _handle_disconnect(self, why: str) -> None:
+        message = "; ".join([why, *self._stderr_lines])
+        ending, self.lost = self._closing, self.lost if self._closing else message
         for answer in [self._ready, *self._waiting.values()]:
             if not answer.done():
-                answer.set_exception(ConnectionError(said))
+                answer.set_exception(ConnectionError(message))
         if not ending:
-            self._on_lost(said)
+            self._on_lost(message)
 
 
 class KeeperRefused(Exception):

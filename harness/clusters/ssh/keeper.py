@@ -58,8 +58,8 @@ class Keeper:
         self.commands: dict[str, subprocess.Popen[bytes]] = {}  # started by `exec`; not part of the service
         self.forking = threading.Lock()
         self.disk = ""  # mount point of the node's file system
-        self.held: list[int] = []  # open loop devices; each is freed when it is neither mounted nor open
-        self.rest = b""
+        self.device_fds: list[int] = []  # open loop devices; each is freed when it is neither mounted nor open
+        self.partial_line = b""
         self.out: queue.Queue[dict[str, Any]] = queue.Queue()
         threading.Thread(target=self._write, daemon=True).start()
 
@@ -72,7 +72,7 @@ class Keeper:
             ready = select.select(waiting, [], [], LOOK_S)[0]
             if pipe is not None and pipe in ready:
                 self._read(pipe)
-            self._look()
+            self._check_exit()
             if 0 in ready:
                 try:
                     data = os.read(0, 1 << 16)
@@ -82,38 +82,38 @@ class Keeper:
                     return
                 *lines, rest = (rest + data).split(b"\n")
                 for line in lines:
-                    self._answer(json.loads(line))
+                    self._handle(json.loads(line))
 
     def _pipe(self) -> IO[bytes] | None:
         """Return the service's output pipe, or None if it is closed."""
         pipe = self.service.stdout if self.service is not None else None
         return None if pipe is None or pipe.closed else pipe
 
-    def _answer(self, ask: Ask) -> None:
-        if ask["do"] == "exec":  # may take long, so it runs in a thread
-            threading.Thread(target=self._run, args=(ask,), daemon=True).start()
+    def _handle(self, request: Ask) -> None:
+        if request["do"] == "exec":  # may take long, so it runs in a thread
+            threading.Thread(target=self._exec, args=(request,), daemon=True).start()
             return
         try:
-            self.say({"id": ask["id"], "ok": getattr(self, f"do_{ask['do']}")(ask)})
+            self.send({"id": request["id"], "ok": getattr(self, f"do_{request['do']}")(request)})
         except (OSError, KeyError, ValueError, subprocess.SubprocessError) as error:
-            self.say({"id": ask["id"], "error": str(error), "missing": isinstance(error, FileNotFoundError)})
+            self.send({"id": request["id"], "error": str(error), "missing": isinstance(error, FileNotFoundError)})
 
     def do_start(self, ask: Ask) -> dict[str, Any]:
         """Start the service unless it runs."""
         if self.service is not None and self.code is None:
             return {"started": False}
-        self._end_members()  # remaining processes of the last start
+        self._kill_processes()  # remaining processes of the last start
         owner = pwd.getpwnam(ask["user"] or self.user)
         for folder in (ask["data"], ask["conf"]):
             os.makedirs(folder, exist_ok=True)
             os.chown(folder, owner.pw_uid, owner.pw_gid)
         for name, content in ask["files"].items():
-            self._store(os.path.join(ask["conf"], name), content.encode(), owner)
-        home = {"PATH": PATH, "HOME": owner.pw_dir, "USER": owner.pw_name, "LOGNAME": owner.pw_name}
-        self.code, self.expected, self.rest = None, False, b""
+            self._write_file(os.path.join(ask["conf"], name), content.encode(), owner)
+        base_env = {"PATH": PATH, "HOME": owner.pw_dir, "USER": owner.pw_name, "LOGNAME": owner.pw_name}
+        self.code, self.expected, self.partial_line = None, False, b""
         self.service = subprocess.Popen(
             ask["argv"],
-            env={**home, **ask["env"]},
+            env={**base_env, **ask["env"]},
             cwd=ask["data"],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
@@ -135,15 +135,15 @@ class Keeper:
 
     def do_kill(self, ask: Ask) -> dict[str, Any]:
         """Send SIGKILL to the node's processes until none is left. An earlier exit of the service is still reported as unexpected."""
-        self._look()
+        self._check_exit()
         if self.service is not None and self.code is None:
             self.expected = True
-        self._end_members()
+        self._kill_processes()
         return {}
 
     def do_stop(self, ask: Ask) -> dict[str, Any]:
         """Send SIGTERM to the service and kill what is left after limit_s. Return {"late": whether the service had to be killed}."""
-        self._look()
+        self._check_exit()
         if self.service is None or self.code is not None:
             return {"late": False}
         self.expected = True
@@ -153,18 +153,18 @@ class Keeper:
             pipe = self._pipe()
             if pipe is not None and select.select([pipe], [], [], 0.01)[0]:
                 self._read(pipe)
-            self._look()
+            self._check_exit()
         late = self.code is None
-        self._end_members()
+        self._kill_processes()
         return {"late": late}
 
     def do_status(self, ask: Ask) -> dict[str, Any]:
         """Return whether the service runs, the pids of all the node's processes, and the exit code."""
-        return {"running": self.service is not None and self.code is None, "pids": self._members(), "code": self.code}
+        return {"running": self.service is not None and self.code is None, "pids": self._node_processes(), "code": self.code}
 
     def do_put(self, ask: Ask) -> dict[str, Any]:
         """Write a file as the service's user."""
-        self._store(ask["path"], base64.b64decode(ask["content"]), pwd.getpwnam(ask["user"] or self.user))
+        self._write_file(ask["path"], base64.b64decode(ask["content"]), pwd.getpwnam(ask["user"] or self.user))
         return {}
 
     def do_get(self, ask: Ask) -> dict[str, Any]:
@@ -203,31 +203,31 @@ class Keeper:
         self.disk = ask["mount"]
         if done.returncode == 0:
             devices = json.loads(done.stdout).get("devices", {})
-            self.held += [os.open(device, os.O_RDONLY | os.O_CLOEXEC) for device in devices.values()]
+            self.device_fds += [os.open(device, os.O_RDONLY | os.O_CLOEXEC) for device in devices.values()]
         return {"code": done.returncode, "out": done.stdout, "err": done.stderr}
 
-    def _store(self, path: str, content: bytes, owner: pwd.struct_passwd) -> None:
+    def _write_file(self, path: str, content: bytes, owner: pwd.struct_passwd) -> None:
         folder = os.path.dirname(path)
-        made: list[str] = []
+        missing: list[str] = []
         while folder and not os.path.isdir(folder):
-            made.append(folder)
+            missing.append(folder)
             folder = os.path.dirname(folder)
-        for folder in reversed(made):
+        for folder in reversed(missing):
             os.mkdir(folder)
             os.chown(folder, owner.pw_uid, owner.pw_gid)
         with open(path, "wb") as file:
             file.write(content)
         os.chown(path, owner.pw_uid, owner.pw_gid)
 
-    def _run(self, ask: Ask) -> None:
-        owner, name = pwd.getpwnam(self.user), ask.get("name") or str(ask["id"])
-        home = {"PATH": PATH, "HOME": owner.pw_dir, "USER": owner.pw_name, "LOGNAME": owner.pw_name}
+    def _exec(self, request: Ask) -> None:
+        owner, name = pwd.getpwnam(self.user), request.get("name") or str(request["id"])
+        base_env = {"PATH": PATH, "HOME": owner.pw_dir, "USER": owner.pw_name, "LOGNAME": owner.pw_name}
         try:
             with self.forking:  # until it is registered, a kill would take it for part of the service
                 done = subprocess.Popen(
-                    ask["argv"],
-                    env={**home, **ask.get("env", {})},
-                    cwd=ask["cwd"] if os.path.isdir(ask["cwd"]) else "/",
+                    request["argv"],
+                    env={**base_env, **request.get("env", {})},
+                    cwd=request["cwd"] if os.path.isdir(request["cwd"]) else "/",
                     stdin=subprocess.PIPE,  # closes if the supervisor is killed; the wrapping shell then kills the command
                     stdout=subprocess.PIPE,
                     stderr=subprocess.PIPE,
@@ -238,13 +238,13 @@ class Keeper:
                 )
                 self.commands[name] = done
         except (OSError, subprocess.SubprocessError) as error:
-            self.say({"id": ask["id"], "ok": {"code": 127, "out": "", "err": str(error)}})
+            self.send({"id": request["id"], "ok": {"code": 127, "out": "", "err": str(error)}})
             return
-        late, out, err = _watched(done, ask["timeout_s"])
+        late, out, err = _watched(done, request["timeout_s"])
         code = 124 if late else done.returncode if done.returncode >= 0 else 128 - done.returncode
-        err += f"no end within {ask['timeout_s']:g} s".encode() if late else b""
+        err += f"no end within {request['timeout_s']:g} s".encode() if late else b""
         self.commands.pop(name)
-        self.say({"id": ask["id"], "ok": {"code": code, "out": out.decode(errors="replace"), "err": err.decode(errors="replace")}})
+        self.send({"id": request["id"], "ok": {"code": code, "out": out.decode(errors="replace"), "err": err.decode(errors="replace")}})
 
     def _read(self, pipe: IO[bytes]) -> None:
         try:
@@ -253,27 +253,27 @@ class Keeper:
             return
         if not data:
             pipe.close()
-        *lines, self.rest = (self.rest + data).split(b"\n")
-        if not data and self.rest:
-            lines, self.rest = [self.rest], b""
+        *lines, self.partial_line = (self.partial_line + data).split(b"\n")
+        if not data and self.partial_line:
+            lines, self.partial_line = [self.partial_line], b""
         if lines and self.out.qsize() < MOST_WAITING:
-            self.say({"log": [line.decode(errors="replace") for line in lines]})
+            self.send({"log": [line.decode(errors="replace") for line in lines]})
 
-    def _look(self) -> None:
+    def _check_exit(self) -> None:
         """Report the service's exit, after its last output, if it has just exited."""
         if self.service is None or self.code is not None or self.service.poll() is None:
             return
         self.code = self.service.returncode
         while (pipe := self._pipe()) is not None and select.select([pipe], [], [], 0)[0]:
             self._read(pipe)  # its last output
-        self.say({"exit": self.code, "asked": self.expected})
+        self.send({"exit": self.code, "asked": self.expected})
 
-    def _members(self) -> list[int]:
+    def _node_processes(self) -> list[int]:
         """Return the node's live processes: all descendants of the supervisor, except commands started by `exec`."""
         with self.forking:
-            return self._below()
+            return self._descendants()
 
-    def _below(self) -> list[int]:
+    def _descendants(self) -> list[int]:
         """Walk /proc for the live descendants, reaping adopted zombies on the way."""
         children: dict[int, list[int]] = {}
         states: dict[int, bytes] = {}
@@ -288,19 +288,19 @@ class Keeper:
                 states[int(name)] = fields[0]
         found: list[int] = []
         commands = {command.pid for command in list(self.commands.values())}
-        todo = [pid for pid in children.get(os.getpid(), ()) if pid not in commands]
-        while todo:
-            pid = todo.pop()
+        pending = [pid for pid in children.get(os.getpid(), ()) if pid not in commands]
+        while pending:
+            pid = pending.pop()
             if states[pid] not in (b"Z", b"X"):
                 found.append(pid)
             elif pid in children.get(os.getpid(), ()) and (self.service is None or pid != self.service.pid):
                 _reap(pid)
-            todo += children.get(pid, ())
+            pending += children.get(pid, ())
         return sorted(found)
 
-    def _end_members(self) -> None:
+    def _kill_processes(self) -> None:
         deadline = time.monotonic() + KILL_LIMIT_S
-        while pids := self._members() or self._members():  # one scan can miss a child whose parent is just exiting
+        while pids := self._node_processes() or self._node_processes():  # one scan can miss a child whose parent is just exiting
             for pid in pids:
                 try:
                     os.kill(pid, signal.SIGKILL)
@@ -311,9 +311,9 @@ class Keeper:
             time.sleep(0.002)
         if self.service is not None:
             self.service.wait(KILL_LIMIT_S)
-            self._look()
+            self._check_exit()
 
-    def say(self, line: dict[str, Any]) -> None:
+    def send(self, line: dict[str, Any]) -> None:
         """Queue a line for the harness. A separate thread writes it, so a harness that does not read cannot block the supervisor."""
         self.out.put(line)
 
@@ -328,18 +328,18 @@ class Keeper:
                 except OSError:
                     return  # the harness is gone, which closes stdin too
 
-    def end(self) -> None:
+    def clean_up(self) -> None:
         """Kill all processes, release the disk and remove the run's directory."""
         for command in list(self.commands.values()):
             _end_group(command)
         try:
-            self._end_members()
+            self._kill_processes()
         except (OSError, subprocess.SubprocessError) as error:
             print(f"the keeper: {error}", file=sys.stderr)
         if self.disk:
             _libc.umount2(os.fsencode(self.disk), DETACH)
-        while self.held:
-            os.close(self.held.pop())
+        while self.device_fds:
+            os.close(self.device_fds.pop())
         if DIRECTORY.fullmatch(self.root) and not os.path.islink(self.root):
             shutil.rmtree(self.root, ignore_errors=True)
 
@@ -362,25 +362,25 @@ def _end_group(command: subprocess.Popen[bytes]) -> None:
 def _watched(command: subprocess.Popen[bytes], limit_s: float) -> tuple[bool, bytes, bytes]:
     """Wait for a command, killing it after `limit_s`. Return whether it timed out, and the tails of its stdout and stderr."""
     assert command.stdout is not None and command.stderr is not None
-    said = {command.stdout.fileno(): b"", command.stderr.fileno(): b""}
-    waiting, deadline, late = list(said), time.monotonic() + limit_s, False
+    output = {command.stdout.fileno(): b"", command.stderr.fileno(): b""}
+    waiting, deadline, late = list(output), time.monotonic() + limit_s, False
     while True:
-        over = command.poll() is not None
+        exited = command.poll() is not None
         ready = select.select(waiting, [], [], LOOK_S)[0]
         for pipe in ready:
             data = os.read(pipe, 1 << 16)
-            said[pipe] = (said[pipe] + data)[-MOST_OUTPUT:]
+            output[pipe] = (output[pipe] + data)[-MOST_OUTPUT:]
             if not data:
                 waiting.remove(pipe)
-        if over and not ready:  # do not wait for EOF: a background process may keep the pipes open
+        if exited and not ready:  # do not wait for EOF: a background process may keep the pipes open
             break
-        if not over and time.monotonic() > deadline:
+        if not exited and time.monotonic() > deadline:
             late = True
             _end_group(command)
     for each in (command.stdin, command.stdout, command.stderr):
         assert each is not None
         each.close()
-    out, err = said.values()
+    out, err = output.values()
     return late, out, err
 
 
@@ -431,13 +431,13 @@ def main(root: str, user: str) -> int:
         started = file.read().rpartition(b")")[2].split()[19].decode()
     with open(os.path.join(root, "keeper"), "w") as file:
         file.write(f"{os.getpid()} {started}\n")  # tells `heal` that the run is past its start-up
-    keeper = Keeper(root, user)
-    keeper.say({"ready": os.getpid()})
+    supervisor = Keeper(root, user)
+    supervisor.send({"ready": os.getpid()})
     try:
-        keeper.serve()
+        supervisor.serve()
     except _Terminated:
         pass
-    keeper.end()
+    supervisor.clean_up()
     return 0
 
 

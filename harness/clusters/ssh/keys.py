@@ -68,13 +68,13 @@ class Agent(AgentSSH):  # type: ignore[misc]
         super().__init__()
         if not path:
             return
-        talk = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        talk.settimeout(AGENT_S)
+        sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        sock.settimeout(AGENT_S)
         try:
-            talk.connect(path)
-            self._connect(talk)
+            sock.connect(path)
+            self._connect(sock)
         except Exception:  # on any error, ssh continues with the files
-            talk.close()
+            sock.close()
 
     def close(self) -> None:
         """Close the connection to the agent."""
@@ -124,29 +124,29 @@ class _File:
 def offers(settings: Settings, agent: Agent, passphrase: str | None, locked: list[str]) -> Iterator[Offer]:
     """Yield the keys in ssh's order, and append the reasons for unusable ones to `locked`."""
     files = [_File(path, passphrase) for path in dict.fromkeys(settings.keys)]
-    held = {PublicKey(key.name, key.blob): key for key in agent.get_keys()}
+    agent_keys = {PublicKey(key.name, key.blob): key for key in agent.get_keys()}
 
     def signer(public: PublicKey) -> Callable[[], Any]:
         """Return a function that gets the private key from the agent or a file."""
-        if public in held:
-            return lambda: held[public]
+        if public in agent_keys:
+            return lambda: agent_keys[public]
         return next((file.private for file in files if file.public == public), _nobody)
 
     for path in settings.certificates:
         if (public := read_public(path)) is not None and public.key_type.endswith(MARK):
             yield Offer(str(path), public, signer(certified_key(public)))
-    named = {}
+    configured = {}
     for file in files:
         locked.extend([file.locked] if file.locked else [])
         if file.public is not None:
-            named[file.public] = Offer(str(file.path), file.public, signer(file.public))
-        beside = file.path.with_name(f"{file.path.name}-cert.pub")
-        if not settings.certificates and (public := read_public(beside)) is not None and public.key_type.endswith(MARK):
-            named[public] = Offer(str(beside), public, signer(certified_key(public)))
-    yield from (named[public] for public in held if public in named)
+            configured[file.public] = Offer(str(file.path), file.public, signer(file.public))
+        certificate_path = file.path.with_name(f"{file.path.name}-cert.pub")
+        if not settings.certificates and (public := read_public(certificate_path)) is not None and public.key_type.endswith(MARK):
+            configured[public] = Offer(str(certificate_path), public, signer(certified_key(public)))
+    yield from (configured[public] for public in agent_keys if public in configured)
     if not settings.keys_only:
-        yield from (Offer(AGENTS, public, signer(public)) for public in held if public not in named)
-    yield from (offer for public, offer in named.items() if public not in held)
+        yield from (Offer(AGENTS, public, signer(public)) for public in agent_keys if public not in configured)
+    yield from (offer for public, offer in configured.items() if public not in agent_keys)
 
 
 def _nobody() -> Any:
@@ -157,12 +157,12 @@ def certified_key(certificate: PublicKey) -> PublicKey:
     """Return the plain key inside a certificate."""
     message = paramiko.Message(certificate.key_blob)
     plain = message.get_text().removesuffix(MARK)
-    made = paramiko.Message()
-    made.add_string(plain)
+    encoded = paramiko.Message()
+    encoded.add_string(plain)
     message.get_binary()  # a nonce
     for _ in range({"ssh-ed25519": 1}.get(plain, 2)):
-        made.add_string(message.get_binary())
-    return PublicKey(plain, made.asbytes())
+        encoded.add_string(message.get_binary())
+    return PublicKey(plain, encoded.asbytes())
 
 
 def read_public(path: Path) -> PublicKey | None:

@@ -55,17 +55,22 @@ class Kits:
     def of(self, target: Target) -> Kit:
         """Return the bundle for this instance of the target. Raise SetupError if it was not prepared."""
         recipe = recipe_of(target)
-        for known, kit in self._known:
+        for known, bundle in self._known:
             if known == recipe:
-                return kit
+                return bundle
         folder = f"{self._directory}/{recipe_hash(recipe)}" if self._known else self._directory
-        packages = [Path(place) for place in python_packages(recipe, True, self._say).values()]
-        libraries = {str(path.relative_to(place)): path for place in packages for path in place.rglob("*") if path.is_file()}
-        kit = Kit(folder, local_programs(copied(recipe), True, self._say, here=False), recipe.files, libraries)
-        self._known.append((recipe, kit))
-        return kit
+        packages = [Path(package_folder) for package_folder in python_packages(recipe, True, self._say).values()]
+        libraries = {
+            str(path.relative_to(package_folder)): path
+            for package_folder in packages
+            for path in package_folder.rglob("*")
+            if path.is_file()
+        }
+        bundle = Kit(folder, local_programs(copied(recipe), True, self._say, here=False), recipe.files, libraries)
+        self._known.append((recipe, bundle))
+        return bundle
 
-    def prepared(self, target: Target) -> bool:
+    def is_prepared(self, target: Target) -> bool:
         """Return True if the target's bundle is in the cache and could be copied now."""
         try:
             self.of(target)

@@ -94,20 +94,20 @@ class HostKeys:
             return True
         if why := self._revoked(seen):
             raise SetupError(f"the host key of {self.name} ({fingerprint(seen.key)}) is revoked: {why}", LEFT, "do not trust that host")
-        doubt = ""
+        certificate_note = ""
         for lines in (self._known, self._portless):
-            fault = self._certificate_fault(seen, lines)
-            if fault == "" or any(line.key == seen.key for line in lines if not line.mark):
+            problem = self._certificate_problem(seen, lines)
+            if problem == "" or any(line.key == seen.key for line in lines if not line.mark):
                 return True
-            doubt = doubt or (f"; it has a certificate, but {fault}" if fault else "")
+            certificate_note = certificate_note or (f"; it has a certificate, but {problem}" if problem else "")
         if others := [line for line in self._known if not line.mark]:
-            return self._changed(seen, others, doubt)
+            return self._handle_changed_key(seen, others, certificate_note)
         if self._strict in ("yes", "ask"):
-            raise self._unknown(seen, doubt)
+            raise self._unknown_key_error(seen, certificate_note)
         self._write(seen)
         return True
 
-    def _certificate_fault(self, seen: Seen, lines: Sequence[Known]) -> str | None:
+    def _certificate_problem(self, seen: Seen, lines: Sequence[Known]) -> str | None:
         """Return why the host's certificate is invalid, "" if it is valid, or None if no authority in these lines signed it."""
         found = seen.certificate
         if found is None or not any(line.mark == AUTHORITY and line.key == found.authority for line in lines):
@@ -124,9 +124,9 @@ class HostKeys:
                 return why
         return ""
 
-    def _changed(self, seen: Seen, others: Sequence[Known], doubt: str) -> bool:
+    def _handle_changed_key(self, seen: Seen, others: Sequence[Known], certificate_note: str) -> bool:
         line = next((line for line in others if line.kind == seen.kind), others[0])
-        what = f"the host key of {self.name} is {fingerprint(seen.key)}, but known_hosts has {fingerprint(line.key)} ({line.place}){doubt}"
+        what = f"the host key of {self.name} is {fingerprint(seen.key)}, but known_hosts has {fingerprint(line.key)} ({line.place}){certificate_note}"
         if self._strict == "no":
             self.note = f"{what}: accepted, because your ssh configuration has StrictHostKeyChecking no"
             return False
@@ -134,19 +134,19 @@ class HostKeys:
         raise SetupError(
             f"{what}: it was reinstalled, or the connection is intercepted",
             LEFT,
-            f"if it was reinstalled: ssh-keygen -f {shlex.quote(file)} -R {shlex.quote(self.name)}, then {self._learn(seen)}",
+            f"if it was reinstalled: ssh-keygen -f {shlex.quote(file)} -R {shlex.quote(self.name)}, then {self._record_command(seen)}",
         )
 
-    def _unknown(self, seen: Seen, doubt: str) -> SplitbrainError:
+    def _unknown_key_error(self, seen: Seen, certificate_note: str) -> SplitbrainError:
         where = self._settings.record or "any file of known hosts"
         return SetupError(
-            f"the host key of {self.name} ({seen.kind} {fingerprint(seen.key)}) is not in {where}{doubt}",
+            f"the host key of {self.name} ({seen.kind} {fingerprint(seen.key)}) is not in {where}{certificate_note}",
             LEFT,
-            f"compare it with the host's own (ssh-keygen -lf /etc/ssh/ssh_host_*_key.pub there), then: {self._learn(seen)}; "
+            f"compare it with the host's own (ssh-keygen -lf /etc/ssh/ssh_host_*_key.pub there), then: {self._record_command(seen)}; "
             "or give --ssh-accept-new",
         )
 
-    def _learn(self, seen: Seen) -> str:
+    def _record_command(self, seen: Seen) -> str:
         """Return the command that would record the key. ssh-keyscan supports neither jump hosts nor aliases."""
         settings = self._settings
         if settings.record is None or settings.record == Path(os.devnull):
@@ -167,9 +167,9 @@ class HostKeys:
             return
         try:
             path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            torn = path.is_file() and path.stat().st_size and not path.read_bytes().endswith(b"\n")
+            lacks_newline = path.is_file() and path.stat().st_size and not path.read_bytes().endswith(b"\n")
             with path.open("a") as file:
-                file.write("\n" * bool(torn) + self._line(seen) + "\n")
+                file.write("\n" * bool(lacks_newline) + self._line(seen) + "\n")
         except OSError as error:  # ssh continues too
             self.note = f"{self.name} was not known, and its key {fingerprint(seen.key)} cannot be recorded: {error}"
 
@@ -182,9 +182,9 @@ class HostKeys:
                 continue
             yield from read(text, name, str(path))
         if self._settings.known_command:
-            yield from read(self._commanded(name), name, "KnownHostsCommand")
+            yield from read(self._run_known_hosts_command(name), name, "KnownHostsCommand")
 
-    def _commanded(self, name: str) -> str:
+    def _run_known_hosts_command(self, name: str) -> str:
         command = re.sub("%[tfK]", "NONE", self._settings.known_command)  # tokens for the key, which is not known yet
         try:
             argv = [word.replace("%H", name).replace("%I", "HOSTNAME") for word in shlex.split(command)]
@@ -248,10 +248,10 @@ def _in_revoked_file(path: Path, keys: Sequence[bytes]) -> str:
             kind = key[4 : 4 + int.from_bytes(key[:4])].decode(errors="replace")
             Path(file).write_text(f"{kind} {base64.b64encode(key).decode()}\n")
         try:
-            asked = subprocess.run(["ssh-keygen", "-Q", "-f", str(path), *files], capture_output=True, timeout=COMMAND_S, check=False)
+            result = subprocess.run(["ssh-keygen", "-Q", "-f", str(path), *files], capture_output=True, timeout=COMMAND_S, check=False)
         except (OSError, subprocess.SubprocessError) as error:
             return f"{path} cannot be read without ssh-keygen: {error}"
-    return f"it is in {path}" if asked.returncode else ""
+    return f"it is in {path}" if result.returncode else ""
 
 
 def fingerprint(key: Any) -> str:

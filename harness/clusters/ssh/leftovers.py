@@ -30,16 +30,16 @@ def heal_hosts(ssh: Ssh, everyone: bool, say: Say) -> tuple[int, int]:
     hosts = parse_hosts(ssh.hosts)
     with ThreadPoolExecutor(AT_ONCE) as pool:
         for host, (done, left) in zip(hosts, pool.map(lambda host: _heal(host, ssh, everyone), hosts), strict=True):
-            for words in [*done, *left]:
-                say(f"ssh, {host}: {words}")
+            for message in [*done, *left]:
+                say(f"ssh, {host}: {message}")
             removed, failed = removed + len(done), failed + len(left)
     return removed, failed
 
 
 def _heal(host: Host, ssh: Ssh, everyone: bool) -> tuple[list[str], list[str]]:
     try:
-        with _visit(host, ssh) as visit:
-            done = visit.run("sweep.py", f"{visit.directory}/agent.zip", *(["all"] if everyone else []), limit_s=SWEEP_S)
+        with _visit(host, ssh) as session:
+            done = session.run("sweep.py", f"{session.directory}/agent.zip", *(["all"] if everyone else []), limit_s=SWEEP_S)
     except SplitbrainError as error:
         return [], [f"not checked: {error.seen}"]
     try:
@@ -55,25 +55,25 @@ def diagnose_hosts(ssh: Ssh) -> Sequence[Diagnosis]:
     with ThreadPoolExecutor(AT_ONCE) as pool:
         found = list(pool.map(lambda host: _diagnose(host, ssh), hosts))
     bad = [str(host) for host, lines in zip(hosts, found, strict=True) if not lines[0].good]
-    says = f"{len(hosts)} can be used" if not bad else f"{', '.join(bad)} cannot be used"
-    return [Diagnosis("hosts", not bad, says, "see below"), *(line for lines in found for line in lines)]
+    description = f"{len(hosts)} can be used" if not bad else f"{', '.join(bad)} cannot be used"
+    return [Diagnosis("hosts", not bad, description, "see below"), *(line for lines in found for line in lines)]
 
 
 def _diagnose(host: Host, ssh: Ssh) -> list[Diagnosis]:
     try:
-        with _visit(host, ssh) as visit:
-            facts = visit.facts
+        with _visit(host, ssh) as session:
+            facts = session.facts
             kind = f"a container ({facts.container}): its clock is its host's" if facts.container else "a separate machine"
             how = "root" if facts.root else f"{facts.user}, root by sudo"
             python = ".".join(map(str, facts.version))
             lines = [Diagnosis(str(host), True, f"{facts.kernel} {facts.machine}, {how}, Python {python}; {kind}")]
-            if note := visit.connection.accepted:
+            if note := session.connection.accepted:
                 lines.append(Diagnosis(f"{host}: host key", True, note))
-            tried = visit.run("agent.zip", "volume", "try", visit.directory, limit_s=PROBE_S)
+            tried = session.run("agent.zip", "volume", "try", session.directory, limit_s=PROBE_S)
             disk = volumes.answer(tried.code, tried.stdout, tried.stderr)
-            ask = {"id": 1, "do": "open", "run": f"doctor{secrets.token_hex(3)}", "links": "receiver", "keep": [list(facts.connection)]}
-            ask["volumes"] = disk
-            done = visit.run("agent.zip", stdin=json.dumps(ask).encode() + b"\n", limit_s=PROBE_S)
+            request = {"id": 1, "do": "open", "run": f"doctor{secrets.token_hex(3)}", "links": "receiver", "keep": [list(facts.connection)]}
+            request["volumes"] = disk
+            done = session.run("agent.zip", stdin=json.dumps(request).encode() + b"\n", limit_s=PROBE_S)
     except SplitbrainError as error:
         return [Diagnosis(str(host), False, error.seen, error.way_out)]
     try:
@@ -85,8 +85,8 @@ def _diagnose(host: Host, ssh: Ssh) -> list[Diagnosis]:
         ]
     for effect, each in sorted(found.items()):
         works, name, why = each.get("works", True), each.get("name", ""), each.get("why", "")
-        says = (name + (f" ({why})" if why else "")) if works else why or name
-        lines.append(Diagnosis(f"{host}: {effect}", works, says, each.get("mend", "")))
+        description = (name + (f" ({why})" if why else "")) if works else why or name
+        lines.append(Diagnosis(f"{host}: {effect}", works, description, each.get("mend", "")))
     return lines
 
 
@@ -116,10 +116,10 @@ class _Visit:
 
 @contextlib.contextmanager
 def _visit(host: Host, ssh: Ssh) -> Iterator[_Visit]:
-    visit = _Visit(host, ssh)
+    session = _Visit(host, ssh)
     try:
-        yield visit
+        yield session
     finally:
         with contextlib.suppress(SetupError):
-            visit.connection.run(["rm", "-rf", "--", visit.directory])
-        visit.connection.close()
+            session.connection.run(["rm", "-rf", "--", session.directory])
+        session.connection.close()

@@ -44,7 +44,7 @@ class Transport(paramiko.Transport):  # type: ignore[misc]
 class _Handler(AuthOnlyHandler):  # type: ignore[misc]
     """paramiko's authentication handler, which can also ask whether a key is acceptable before signing."""
 
-    taken = False
+    key_accepted = False
 
     def send_auth_request(self, username: str, method: str, finish_message: Any = None) -> Any:
         """Send a request as paramiko does, but get ready for the reply before sending it."""
@@ -59,7 +59,7 @@ class _Handler(AuthOnlyHandler):  # type: ignore[misc]
             self.transport._send_message(request)
         return self.wait_for_response(event)
 
-    def takes(self, user: str, offer: Offer) -> bool:
+    def accepts_key(self, user: str, offer: Offer) -> bool:
         """Return True if the host would accept this key."""
         kind, blob = offer.public_blob
         algorithm = self._finalize_pubkey_algorithm(kind)
@@ -69,19 +69,19 @@ class _Handler(AuthOnlyHandler):  # type: ignore[misc]
             request.add_string(algorithm)
             request.add_string(blob)
 
-        self.taken = False
+        self.key_accepted = False
         try:
             self.send_auth_request(user, "publickey", finish)
         except paramiko.AuthenticationException:
             if not self.transport.is_active():
                 raise
-        return self.taken
+        return self.key_accepted
 
     def _parse_userauth_info_request(self, message: Any) -> None:
         if self.auth_method != "publickey":
             super()._parse_userauth_info_request(message)
             return
-        self.taken = True  # in this state the message number means "key acceptable"
+        self.key_accepted = True  # in this state the message number means "key acceptable"
         self.auth_event.set()
 
 
@@ -125,13 +125,13 @@ class Login:
         """Complete one authentication step. Return the methods that the host still requires, which are none once logged in."""
         try:
             for method in dict.fromkeys([*self._settings.methods, *PASSWORDS]):  # a given password must be used
-                done = None
+                remaining_methods = None
                 if method == "publickey" and method in allowed:
-                    done = self._by_key()
+                    remaining_methods = self._by_key()
                 elif method in PASSWORDS and method in allowed and self._password is not None:
-                    done = self._by_password(method, self._password)
-                if done is not None:
-                    return done
+                    remaining_methods = self._by_password(method, self._password)
+                if remaining_methods is not None:
+                    return remaining_methods
         except (paramiko.AuthenticationException, EOFError):
             if self._transport.is_active():
                 raise
@@ -143,9 +143,9 @@ class Login:
         for offer in self._offers:
             self._tried.append(offer.label)
             try:
-                if self._handler.takes(user, offer):
-                    done: Sequence[str] = self._handler.auth_publickey(user, offer)
-                    return done
+                if self._handler.accepts_key(user, offer):
+                    remaining_methods: Sequence[str] = self._handler.auth_publickey(user, offer)
+                    return remaining_methods
             except Locked as error:
                 self._locked.append(str(error))
             except paramiko.SSHException:  # the agent refuses to sign, or the host refuses the key after all: try the next
@@ -157,10 +157,10 @@ class Login:
         user = self._settings.user
         try:
             if method == "password":
-                done: Sequence[str] = self._handler.auth_password(user, password)
+                remaining_methods: Sequence[str] = self._handler.auth_password(user, password)
             else:
-                done = self._handler.auth_interactive(user, lambda title, says, asks: [password] * len(asks))
-            return done
+                remaining_methods = self._handler.auth_interactive(user, lambda title, says, asks: [password] * len(asks))
+            return remaining_methods
         except paramiko.AuthenticationException:
             if not self._transport.is_active():
                 raise

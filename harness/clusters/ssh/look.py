@@ -82,10 +82,10 @@ class Hosts:
         except BaseException:
             self.close()
             raise
-        told = [(host, each) for host, some in zip(self._connections, found, strict=True) for each in some]
-        self.nodes = [Node(f"n{i + 1}", i, label=each.facts.name, also=(host.host.name,)) for i, (host, each) in enumerate(told)]
-        self.seen = {node.name: each.facts for node, (_, each) in zip(self.nodes, told, strict=True)}
-        self._there = {node.name: each for node, each in zip(self.nodes, told, strict=True)}
+        located = [(host, each) for host, on_host in zip(self._connections, found, strict=True) for each in on_host]
+        self.nodes = [Node(f"n{i + 1}", i, label=each.facts.name, also=(host.host.name,)) for i, (host, each) in enumerate(located)]
+        self.seen = {node.name: each.facts for node, (_, each) in zip(self.nodes, located, strict=True)}
+        self._services = {node.name: each for node, each in zip(self.nodes, located, strict=True)}
 
     def _connect(self, opening: Sequence[Future[Connection]]) -> None:
         """Keep every connection that opened, so that it can be closed, and then raise the first error."""
@@ -96,14 +96,14 @@ class Hosts:
 
     async def site(self, instances: Mapping[str, Instance], ports: Mapping[str, int], options: Mapping[str, Any]) -> Reached:
         """Return a site on which these instances are reached through ssh."""
-        carry = {name: carried(instance, self.seen[name]) for name, instance in instances.items()}
-        nodes = [msgspec.structs.replace(node, instance=carry[node.name]) for node in self.nodes if node.name in carry]
-        return Reached(nodes, options, self._way)
+        by_name = {name: carried(instance, self.seen[name]) for name, instance in instances.items()}
+        nodes = [msgspec.structs.replace(node, instance=by_name[node.name]) for node in self.nodes if node.name in by_name]
+        return Reached(nodes, options, self._forwarded_endpoint)
 
-    def _way(self, node: Node, port: int) -> tuple[str, int]:
+    def _forwarded_endpoint(self, node: Node, port: int) -> tuple[str, int]:
         key = (node.name, port)
         if key not in self._forwards:
-            host, service = self._there[node.name]
+            host, service = self._services[node.name]
             self._forwards[key] = Forward(host.transport, service.listens.get(port, "127.0.0.1"), port)
         return self._forwards[key].listens
 
@@ -135,10 +135,12 @@ def services(connection: Connection) -> list[Listening]:
     return [each for each in found if os.path.basename(each.facts.command[0]).rstrip(":") not in OF_THE_HOST]
 
 
-def _service(host: str, said: Mapping[str, Any]) -> Listening:
-    argv = tuple(said["argv"] if len(said["argv"]) > 1 else said["argv"][0].split())  # some processes overwrite their argv with a title
-    listens = {int(port): str(address) for port, address in said["ports"].items()}
-    env = dict(text.partition("=")[::2] for text in said["env"] if "=" in text)
+def _service(host: str, process: Mapping[str, Any]) -> Listening:
+    argv = tuple(
+        process["argv"] if len(process["argv"]) > 1 else process["argv"][0].split()
+    )  # some processes overwrite their argv with a title
+    listens = {int(port): str(address) for port, address in process["ports"].items()}
+    env = dict(text.partition("=")[::2] for text in process["env"] if "=" in text)
     return Listening(
         Container(name=f"{host}:{min(listens)}", command=argv, processes=(argv,), ports=tuple(sorted(listens)), env=env), listens
     )

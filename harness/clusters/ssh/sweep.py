@@ -41,7 +41,7 @@ def processes() -> dict[str, dict[str, list[int]]]:
 def _whose(pid: int) -> list[tuple[str, str]]:
     try:
         with open(f"/proc/{pid}/environ", "rb") as file:
-            marks = [item[len(MARK) :].decode(errors="replace") for item in file.read().split(b"\0") if item.startswith(MARK)]
+            run_ids = [item[len(MARK) :].decode(errors="replace") for item in file.read().split(b"\0") if item.startswith(MARK)]
         with open(f"/proc/{pid}/cmdline", "rb") as file:
             words = file.read().decode(errors="replace").split("\0")
         with open(f"/proc/{pid}/stat", "rb") as file:
@@ -51,7 +51,7 @@ def _whose(pid: int) -> list[tuple[str, str]]:
         return []
     ours = [re.fullmatch(rf"{PLACE}/splitbrain-([a-z0-9]+)/(?:agent\.zip|keeper\.py)", word) for word in words]
     agents = [(match[1], "agents") for match in ours if match]
-    return agents or [(mark, "services") for mark in marks if re.fullmatch(r"[a-z0-9]+", mark)]
+    return agents or [(mark, "services") for mark in run_ids if re.fullmatch(r"[a-z0-9]+", mark)]
 
 
 def runs() -> set[str]:
@@ -94,9 +94,9 @@ def sweep(run: str, found: dict[str, list[int]], archive: str) -> tuple[list[str
     end(found["agents"], signal.SIGTERM)  # alive only with `all`; they heal before they exit
     if found["services"]:
         end(found["services"], signal.SIGKILL)
-        still = [pid for pid in found["services"] if _whose(pid)]
-        removed += [f"process {pid} of its service" for pid in found["services"] if pid not in still]
-        left += [f"process {pid} does not die" for pid in still]
+        survivors = [pid for pid in found["services"] if _whose(pid)]
+        removed += [f"process {pid} of its service" for pid in found["services"] if pid not in survivors]
+        left += [f"process {pid} does not die" for pid in survivors]
     done = subprocess.run([sys.executable, "-I", archive, "heal", run], capture_output=True, text=True, timeout=60)
     try:
         answer = json.loads(done.stdout)
@@ -113,17 +113,17 @@ def sweep(run: str, found: dict[str, list[int]], archive: str) -> tuple[list[str
 def main(archive: str, everyone: bool) -> int:
     """Clean up, and print what was done."""
     seen = processes()
-    nobody: dict[str, list[int]] = {"services": [], "agents": []}
+    no_processes: dict[str, list[int]] = {"services": [], "agents": []}
     removed: list[str] = []
     left: list[str] = []
     living: list[str] = []
     for run in sorted(runs() | set(seen)):
-        if not everyone and (seen.get(run, nobody)["agents"] or young(run)):
+        if not everyone and (seen.get(run, no_processes)["agents"] or young(run)):
             living.append(run)
             continue
-        gone, stays = sweep(run, seen.get(run, nobody), archive)
-        removed += [f"run {run}: {words}" for words in gone]
-        left += [f"run {run}: {words}" for words in stays]
+        gone, remaining = sweep(run, seen.get(run, no_processes), archive)
+        removed += [f"run {run}: {message}" for message in gone]
+        left += [f"run {run}: {message}" for message in remaining]
     print(json.dumps({"removed": removed, "left": left, "living": living}))
     return 1 if left else 0
 

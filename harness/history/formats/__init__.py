@@ -59,8 +59,8 @@ def format_named(name: str) -> Format:
     if name in OF_FILES or name in OF_FOLDERS:
         return cast(Format, import_module(f"splitbrain.harness.history.formats.{(OF_FILES | OF_FOLDERS)[name]}"))
     if ".py" not in name and name not in names("formats"):
-        there = ", ".join(["auto", *format_names()])
-        raise HistoryError(f"there is no format {name!r}", way_out=f"choose one of: {there}; or give a file, ./my.py")
+        available = ", ".join(["auto", *format_names()])
+        raise HistoryError(f"there is no format {name!r}", way_out=f"choose one of: {available}; or give a file, ./my.py")
     found = find("formats", name)
     return cast(Format, found() if isinstance(found, type) else found)
 

@@ -58,6 +58,6 @@ def read_lines(path: Path, data: bytes) -> History:
             if line.startswith(b"=") and txns and txns[-1].session == session:
                 session += 1
         else:
-            seen = f"{path}, line {number}: not a micro-op: {line[:60].decode(errors='replace')!r}"
-            raise HistoryError(seen, way_out="lines look like `w key value` or `r key value`; ----- ends a transaction, ===== a session")
+            message = f"{path}, line {number}: not a micro-op: {line[:60].decode(errors='replace')!r}"
+            raise HistoryError(message, way_out="lines look like `w key value` or `r key value`; ----- ends a transaction, ===== a session")
     return history_of(txns)

@@ -65,7 +65,7 @@ def read(path: Path, data: bytes) -> History:
     if found is None:
         raise HistoryError(f"{path} has no row with the names of its columns", way_out="name them: index,time,process,type,f,value")
     above, delimiter = found
-    whole = _WHOLE["," if delimiter == ";" and not _HAS_POINT.search(text) else "."]
+    integer_pattern = _WHOLE["," if delimiter == ";" and not _HAS_POINT.search(text) else "."]
     import csv  # imported here and below, since this module is loaded for every EDN file
     import io
 
@@ -85,7 +85,7 @@ def read(path: Path, data: bytes) -> History:
                 elif len(row) < len(names) and begin == last:
                     raise csv.Error("it ends too early")
                 else:
-                    raws.append(_operation({name: row[i].strip() for i, name in known if i < len(row)}, whole))
+                    raws.append(_operation({name: row[i].strip() for i, name in known if i < len(row)}, integer_pattern))
             begin = rows.line_num + 1
     except (csv.Error, ValueError, msgspec.ValidationError) as error:
         if begin != last or not raws:
@@ -103,8 +103,8 @@ def _read_times(path: Path, raws: Sequence[Raw], delimiter: str) -> None:
     if comma and point:  # no separator, or always three digits after it
         unclear = next((time for _, time in timed if "," in time), "")
         if unclear and delimiter != ";":  # spreadsheets write semicolons because the comma is their decimal separator
-            seen = f"{path}: the comma in the time {unclear!r} may be a decimal comma, or separate thousands"
-            raise HistoryError(seen, way_out="write times with a decimal point, and without separators of thousands")
+            message = f"{path}: the comma in the time {unclear!r} may be a decimal comma, or separate thousands"
+            raise HistoryError(message, way_out="write times with a decimal point, and without separators of thousands")
         comma = bool(unclear)
     elif not comma and not point:
         return  # dates, or other notations
@@ -114,22 +114,22 @@ def _read_times(path: Path, raws: Sequence[Raw], delimiter: str) -> None:
         raw.time = f"{text}.0" if seconds and "." not in text else text
 
 
-def _operation(given: dict[str, Any], whole: re.Pattern[str]) -> Raw:
+def _operation(cells: dict[str, Any], integer_pattern: re.Pattern[str]) -> Raw:
     """Convert a row's cells into an operation. Raise ValueError or msgspec.ValidationError if it is invalid."""
-    if not given.get("type"):
+    if not cells.get("type"):
         raise ValueError("it has no type")
-    for name, cell in given.items():
-        if name in _NUMBERS and not cell.isdigit() and (number := whole.fullmatch(cell)):
-            given[name] = cell = re.sub(r"[^-\d]", "", number[1])
+    for name, cell in cells.items():
+        if name in _NUMBERS and not cell.isdigit() and (number := integer_pattern.fullmatch(cell)):
+            cells[name] = cell = re.sub(r"[^-\d]", "", number[1])
         if name not in _TEXTS:
-            given[name] = _value(cell)
+            cells[name] = _value(cell)
         elif not cell or (name not in ("type", "f") and cell.lower() in _NOTHING):
-            given[name] = None
-    if isinstance(given.get("index"), str) and re.fullmatch(r"\d+\.0+", given["index"]):
-        given["index"] = given["index"].partition(".")[0]
-    if given.get("key") is None:
-        given.pop("key", None)
-    return msgspec.convert(given, Raw, strict=False)
+            cells[name] = None
+    if isinstance(cells.get("index"), str) and re.fullmatch(r"\d+\.0+", cells["index"]):
+        cells["index"] = cells["index"].partition(".")[0]
+    if cells.get("key") is None:
+        cells.pop("key", None)
+    return msgspec.convert(cells, Raw, strict=False)
 
 
 def _value(cell: str) -> Any:

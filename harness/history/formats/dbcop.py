@@ -38,7 +38,7 @@ def recognises(head: bytes) -> bool:
 def read(path: Path, data: bytes) -> History:
     """Return the history. Sessions are numbered in order."""
     refuse_objects(path, data, SESSIONS)
-    txns = _Cursor(path, data).history()
+    txns = _Cursor(path, data).read_transactions()
     initial_zero(txns)
     return history_of(txns)
 
@@ -49,56 +49,56 @@ class _Cursor:
     def __init__(self, path: Path, data: bytes) -> None:
         self.path, self.data, self.at = path, data, 0
 
-    def history(self) -> list[SessionTxn]:
+    def read_transactions(self) -> list[SessionTxn]:
         self.skip(PARAMS, "five numbers")
         for what in ("info", "start", "end"):
-            self.skip(self.number(f"the length of {what}"), what)
+            self.skip(self.read_u64(f"the length of {what}"), what)
         txns: list[SessionTxn] = []
-        for session in range(self.number("the number of sessions")):
-            for _ in range(self.number(f"the number of transactions of session {session}")):
+        for session in range(self.read_u64("the number of sessions")):
+            for _ in range(self.read_u64(f"the number of transactions of session {session}")):
                 txns += self.transaction(session)
         if self.at != len(self.data):
-            self.refuse(f"the history ends here, {len(self.data) - self.at} bytes before the file does")
+            self.fail(f"the history ends here, {len(self.data) - self.at} bytes before the file does")
         return txns
 
     def transaction(self, session: int) -> list[SessionTxn]:
-        count = self.number("the number of events of a transaction")
+        count = self.read_u64("the number of events of a transaction")
         if count * _EVENT.size > len(self.data) - self.at:
-            self.refuse(f"{count} events of {_EVENT.size} bytes were expected, {len(self.data) - self.at} bytes are left")
+            self.fail(f"{count} events of {_EVENT.size} bytes were expected, {len(self.data) - self.at} bytes are left")
         done, refused = SessionTxn(session, OK, []), SessionTxn(session, FAIL, [], "writes without success")
         for _ in range(count):
-            self.flag(self.at, "whether an event is a write")
-            self.flag(self.at + _EVENT.size - 1, "whether an event succeeded")
+            self.check_flag(self.at, "whether an event is a write")
+            self.check_flag(self.at + _EVENT.size - 1, "whether an event succeeded")
             write, key, value, success = _EVENT.unpack_from(self.data, self.at)
             self.at += _EVENT.size
             if success:
                 done.mops.append(["w" if write else "r", key, value])
             elif write:
                 refused.mops.append(["w", key, value])
-        self.flag(self.at, "whether a transaction succeeded")
+        self.check_flag(self.at, "whether a transaction succeeded")
         self.at += 1
         if not self.data[self.at - 1]:
             mops = [mop for mop in done.mops if mop[0] == "w"] + refused.mops
             return [SessionTxn(session, FAIL, mops, "without success")]
         return [done, refused] if refused.mops else [done]
 
-    def flag(self, at: int, what: str) -> None:
+    def check_flag(self, at: int, what: str) -> None:
         if at >= len(self.data):
-            self.refuse(f"a byte was expected ({what}), and the file ends")
+            self.fail(f"a byte was expected ({what}), and the file ends")
         if self.data[at] > 1:
             self.at = at
-            self.refuse(f"0 or 1 was expected ({what}), not {self.data[at]}")
+            self.fail(f"0 or 1 was expected ({what}), not {self.data[at]}")
 
-    def number(self, what: str) -> int:
+    def read_u64(self, what: str) -> int:
         if self.at + 8 > len(self.data):
-            self.refuse(f"8 bytes were expected ({what}), {len(self.data) - self.at} are left")
+            self.fail(f"8 bytes were expected ({what}), {len(self.data) - self.at} are left")
         self.at += 8
         return int(_U64.unpack_from(self.data, self.at - 8)[0])
 
     def skip(self, length: int, what: str) -> None:
         if self.at + length > len(self.data):
-            self.refuse(f"{length} bytes were expected ({what}), {len(self.data) - self.at} are left")
+            self.fail(f"{length} bytes were expected ({what}), {len(self.data) - self.at} are left")
         self.at += length
 
-    def refuse(self, what: str) -> NoReturn:
+    def fail(self, what: str) -> NoReturn:
         raise HistoryError(f"{self.path}, byte {self.at}: {what}", way_out=_WAY_OUT)

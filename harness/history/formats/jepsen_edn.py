@@ -86,15 +86,15 @@ def read_large(path: Path, data: bytes) -> History | None:
     if len(data) < LARGE or (data[:2] != b"{:" and data[: len(RECORD)] != RECORD):
         return None
 
-    def whole() -> Sequence[Op]:
+    def read_all_ops() -> Sequence[Op]:
         return _read_whole(path, as_text(path, data[:])).ops
 
     complete = _before_torn_line(data)
     end = min(complete, last_line(data)[1])
     if (columns := read_columns(data, 0, end) if len(data) >= LARGE_COLUMNS else None) is not None:
-        history = History(LazyOps(AllLines(columns), whole), columns=columns)
+        history = History(LazyOps(AllLines(columns), read_all_ops), columns=columns)
     elif (txns := read_txn_columns(data, 0, end, edn=True, ours=False)) is not None:
-        history = History(LazyOps(txns, whole))
+        history = History(LazyOps(txns, read_all_ops))
         history.txns = txns
     else:
         return None
@@ -123,20 +123,20 @@ def _read_all(path: Path, data: bytes) -> History:
     notes: list[str] = []
     items = _items(path, data, notes)
     # Some strings equal keywords. Parse again with those quoted, and take only the keys and values from that.
-    if (apart := marked(data)) is not data:
-        for item, other in zip(items, _items(path, apart, []), strict=True):
+    if (quoted := marked(data)) is not data:
+        for item, other in zip(items, _items(path, quoted, []), strict=True):
             if isinstance(item, dict):
                 item.update({name: other[name] for name in ("key", "value") if name in other})
     raws = []
     for i, item in enumerate(items):
         if not isinstance(item, dict):
-            seen = f"{path}, operation {i}: {str(item)[:40]!r} is not an operation, and no other format recognises the file"
-            raise HistoryError(seen, way_out="`splitbrain list formats` shows examples of histories; select one with --format")
+            message = f"{path}, operation {i}: {str(item)[:40]!r} is not an operation, and no other format recognises the file"
+            raise HistoryError(message, way_out="`splitbrain list formats` shows examples of histories; select one with --format")
         try:
             raws.append(raw_of(item))
         except msgspec.ValidationError as error:
-            way_out = "each operation is a map with :type, :f, :value, :process"
-            raise HistoryError(f"{path}, operation {i}: {error}", way_out=way_out) from error
+            hint = "each operation is a map with :type, :f, :value, :process"
+            raise HistoryError(f"{path}, operation {i}: {error}", way_out=hint) from error
     return History(ops_of(path, raws, 0), {}, notes)
 
 
@@ -148,8 +148,8 @@ def _items(path: Path, data: bytes, notes: list[str]) -> list[Any]:
         items, torn = _before_torn_end(data, error.torn)
         if not items:
             line = data.count(NEWLINE, 0, error.offset) + 1
-            way_out = "a history is EDN maps, JSON objects, a table or a log of Jepsen; select the format with --format"
-            raise HistoryError(f"{path}, line {line}: {error}", way_out=way_out) from error
+            hint = "a history is EDN maps, JSON objects, a table or a log of Jepsen; select the format with --format"
+            raise HistoryError(f"{path}, line {line}: {error}", way_out=hint) from error
         notes.append(f"the last operation (line {data.count(NEWLINE, 0, torn) + 1} on) is incomplete and was dropped")
     return items[0] if len(items) == 1 and isinstance(items[0], list) else items
 

@@ -39,8 +39,8 @@ def read(path: Path, data: bytes) -> History:
         try:
             raws.append(raw_of(item))
         except msgspec.ValidationError as error:
-            seen = f"{path} is not a JSON array of operations: element {number}: {error}"
-            raise HistoryError(seen, way_out='each element is an object with "type", "f", "value", "process"') from error
+            message = f"{path} is not a JSON array of operations: element {number}: {error}"
+            raise HistoryError(message, way_out='each element is an object with "type", "f", "value", "process"') from error
     return History(ops_of(path, raws, 0), {}, notes)
 
 
@@ -48,11 +48,11 @@ def _items(path: Path, data: bytes, notes: list[str]) -> list[Any]:
     try:
         items = msgspec.json.decode(data)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        if whole := _without_torn_end(data):
+        if repaired := _without_torn_end(data):
             notes.append("the array is incomplete: everything after its last complete operation was dropped")
-            return list(msgspec.json.decode(whole))
-        way_out = "add a ] after its last operation" if "truncated" in str(error) else "fix the file, or select its format"
-        raise HistoryError(f"{path} is not a JSON array of operations: {error}", way_out=way_out) from error
+            return list(msgspec.json.decode(repaired))
+        hint = "add a ] after its last operation" if "truncated" in str(error) else "fix the file, or select its format"
+        raise HistoryError(f"{path} is not a JSON array of operations: {error}", way_out=hint) from error
     if not isinstance(items, list):
         raise HistoryError(f"{path} is not a JSON array of operations: it has other elements", way_out="select its format")
     return items
@@ -68,6 +68,6 @@ def _without_torn_end(data: bytes) -> bytes:
         if end < 0:
             return b""
         with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):
-            msgspec.json.decode(whole := data[: end + 1] + b"]")
-            return whole
+            msgspec.json.decode(repaired := data[: end + 1] + b"]")
+            return repaired
     return b""

@@ -75,29 +75,29 @@ def read_large(path: Path, data: bytes) -> History | None:
         except msgspec.DecodeError:
             return None
 
-    def whole() -> Sequence[Op]:
+    def read_all_ops() -> Sequence[Op]:
         return _read_lines(path, as_text(path, data[:])).ops
 
     if header.get("workload") == "set" and (lines := _long_run(data, begin, header)) is not None:  # the set checker needs no other columns
-        history = History(LazyOps(lines, whole), header)
+        history = History(LazyOps(lines, read_all_ops), header)
         history.lines = lines
         return history
     last, end = last_line(data)
-    torn = data.find(b"\n", end) < 0 and last > begin and data[last : last + 1] == b"{" and not _is_json(data[last:end].rstrip(b","))
+    truncated = data.find(b"\n", end) < 0 and last > begin and data[last : last + 1] == b"{" and not _is_json(data[last:end].rstrip(b","))
     # in a truncated file, the general reader fills in missing values even if it is ours
-    end, ours = last if torn else end, bool(header) and not torn
+    end, ours = last if truncated else end, bool(header) and not truncated
     if (columns := read_columns(data, begin, end, ours=ours) if len(data) >= LARGE else None) is not None:
         if "run" in header and columns.odd:  # the checkers of a run's faults need every op as an object
             history = _read_lines(path, as_text(path, data[:]))
             history.columns = columns
             return history
-        history = History(LazyOps(AllLines(columns), whole), header, (), columns)
+        history = History(LazyOps(AllLines(columns), read_all_ops), header, (), columns)
     elif (txns := read_txn_columns(data, begin, end, edn=False, ours=ours)) is not None:
-        history = History(LazyOps(txns, whole), header)
+        history = History(LazyOps(txns, read_all_ops), header)
         history.txns, history.lines = txns, _long_run(data, begin, header)
     else:
         return None
-    if torn:
+    if truncated:
         history.notes.append(f"the last line ({len(history) + 1 + bool(header)}) is incomplete and was dropped")
     return history
 
@@ -124,15 +124,15 @@ def _read_lines(path: Path, data: bytes) -> History:
             header = msgspec.json.decode(first, type=dict[str, Any])
         except msgspec.DecodeError as error:
             raise HistoryError(f"{path}, line 1: not a header: {error}", way_out="give a history file") from error
-    behind = len(first) + 1 if header else 0
+    body_start = len(first) + 1 if header else 0
     try:
         # Fast path for our own files, and others with the same fields. Slicing a memoryview copies nothing.
-        ops: list[Op] = STRICT.decode_lines(memoryview(data)[behind:])
+        ops: list[Op] = STRICT.decode_lines(memoryview(data)[body_start:])
         if (header or not has_beside(data)) and regular(ops, bool(header)):
             return History(ops, header, notes)
     except (msgspec.DecodeError, UnicodeDecodeError):
         pass
-    raws = _lines(path, data[behind:], offset + bool(header), bool(header), notes)
+    raws = _lines(path, data[body_start:], offset + bool(header), bool(header), notes)
     return History(ops_of(path, raws, offset), header, notes)
 
 
@@ -153,11 +153,11 @@ def _lines(path: Path, data: bytes, offset: int, ours: bool, notes: list[str]) -
             if i == last and (raws or ours) and not data.endswith(b"\n") and not _is_json(line):
                 notes.append(f"the last line ({i + 1 + offset}) is incomplete and was dropped")
                 break
-            if not raws and not ours and (spread := _spread(path, data, notes)):
-                return spread
-            seen = f"{path}, line {i + 1 + offset}: not an operation: {error}"
-            way_out = 'each line is a JSON object with "type", "f", "value", "process"; or name the format: --format edn'
-            raise HistoryError(seen, way_out=way_out) from error
+            if not raws and not ours and (multiline := _spread(path, data, notes)):
+                return multiline
+            message = f"{path}, line {i + 1 + offset}: not an operation: {error}"
+            hint = 'each line is a JSON object with "type", "f", "value", "process"; or name the format: --format edn'
+            raise HistoryError(message, way_out=hint) from error
     return raws
 
 
@@ -202,8 +202,8 @@ def _spread(path: Path, data: bytes, notes: list[str]) -> list[Raw]:
             if isinstance(error, json.JSONDecodeError) and is_torn(text[at:].encode()):
                 notes.append(f"the last operation (line {line} on) is incomplete and was dropped")
                 return found
-            way_out = "fix that object, or remove it if it is not part of the history"
-            raise HistoryError(f"{path}, line {line}: not an operation: {error}", way_out=way_out) from error
+            hint = "fix that object, or remove it if it is not part of the history"
+            raise HistoryError(f"{path}, line {line}: not an operation: {error}", way_out=hint) from error
         at = end
     return found
 

@@ -49,8 +49,8 @@ def read_lines(path: Path, data: bytes) -> History:
             continue
         match = _LINE.fullmatch(line.strip())
         if match is None:
-            seen = f"{path}, line {number}: not a micro-op: {line.strip()[:60].decode(errors='replace')!r}"
-            raise HistoryError(seen, way_out="lines look like w(key,value,session,txn) or r(key,value,session,txn), with integers only")
+            message = f"{path}, line {number}: not a micro-op: {line.strip()[:60].decode(errors='replace')!r}"
+            raise HistoryError(message, way_out="lines look like w(key,value,session,txn) or r(key,value,session,txn), with integers only")
         f, key, value, session, txn = match[1].decode(), *map(int, match.groups()[1:])
         members = sessions.setdefault(session, {})
         if txn == ABORTED:

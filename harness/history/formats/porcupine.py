@@ -69,8 +69,8 @@ def read(path: Path, data: bytes) -> History:
                 notes.append(f"the last line ({last}) is incomplete and was dropped")
                 break
             if not raws or line.must or raws[-1].error is None:  # the text of an error may have several lines
-                seen = f"{path}, line {line.number}: not an operation: {line.text.strip()[:80]!r}: {error}"
-                raise HistoryError(seen, way_out="fix or remove that line") from error
+                message_text = f"{path}, line {line.number}: not an operation: {line.text.strip()[:80]!r}: {error}"
+                raise HistoryError(message_text, way_out="fix or remove that line") from error
         else:
             if raw is not None:
                 raws.append(raw)

@@ -63,7 +63,10 @@ def raw_of(item: Any) -> Raw:
     if not isinstance(item, dict):
         raise msgspec.ValidationError(f"Expected an object, got {str(item)[:40]!r}")
     if not is_spelled_usually(item):
-        item = {(usual if (usual := _usual(name)) in NAMES and usual not in item else name): value for name, value in item.items()}
+        item = {
+            (normalized if (normalized := _usual(name)) in NAMES and normalized not in item else name): value
+            for name, value in item.items()
+        }
     return msgspec.convert(item, Raw, strict=False)
 
 
@@ -125,8 +128,8 @@ def ops_of(path: Path, raws: Sequence[Raw], offset: int) -> list[Op]:
 
     `offset` is added to operation numbers in error messages.
     """
-    follow = all(raw.process is None for raw in raws)  # as in the example of the Elle paper: completions follow their invocations
-    _spell(path, raws, offset, follow)
+    no_processes = all(raw.process is None for raw in raws)  # as in the example of the Elle paper: completions follow their invocations
+    _spell(path, raws, offset, no_processes)
     times = _times(path, raws, offset)
     if any(raw.index != i for i, raw in enumerate(raws)):
         _refuse_another_order(path, raws, times, offset)
@@ -135,12 +138,12 @@ def ops_of(path: Path, raws: Sequence[Raw], offset: int) -> list[Op]:
     invoked: dict[Any, Raw] = {}
     for i, (raw, time) in enumerate(zip(raws, times, strict=True)):
         value = raw.value if raw.key is msgspec.UNSET else {"key": raw.key, "value": raw.value}
-        f = raw.f if raw.f is not None else ("txn" if follow else "")
+        f = raw.f if raw.f is not None else ("txn" if no_processes else "")
         if raw.type == INVOKE:
             invoked[raw.process] = raw
-        elif (asked := invoked.pop(raw.process, None)) is not None:
-            value = value_of(asked) if raw.type == INFO and raw.value is None else value
-            raw.final = asked.final if raw.final is None else raw.final
+        elif (invocation := invoked.pop(raw.process, None)) is not None:
+            value = value_of(invocation) if raw.type == INFO and raw.value is None else value
+            raw.final = invocation.final if raw.final is None else raw.final
         plain = raw.ext is not None or raw.position is raw.link is raw.rebalance_log is raw.seek is raw.final is None
         ext = raw.ext if plain else _beside(raw)
         ns = time if type(time) is int and 0 <= time < 1 << 63 else _nanoseconds(time, unit)
@@ -148,20 +151,20 @@ def ops_of(path: Path, raws: Sequence[Raw], offset: int) -> list[Op]:
     return ops
 
 
-def _spell(path: Path, raws: Sequence[Raw], offset: int, follow: bool) -> None:
+def _spell(path: Path, raws: Sequence[Raw], offset: int, no_processes: bool) -> None:
     """Normalize types and processes. With `no_processes`, each completion belongs to the invocation before it."""
     client, open_ = 0, False
     for i, raw in enumerate(raws):
         if raw.type not in TYPES:
             if _usual(raw.type) not in TYPES:
-                seen = f"{path}, operation {i + offset}: type {raw.type!r}"
-                raise HistoryError(seen, way_out="the types are invoke, ok, fail, info")
+                message = f"{path}, operation {i + offset}: type {raw.type!r}"
+                raise HistoryError(message, way_out="the types are invoke, ok, fail, info")
             raw.type = _usual(raw.type)
-        if follow:
+        if no_processes:
             client += raw.type == INVOKE and i > 0
             if raw.type != INVOKE and not open_:
-                seen = f"{path}, operation {i + offset}: it does not follow its invocation, and no operation names its process"
-                raise HistoryError(seen, way_out="give each operation the number of its client as process")
+                message = f"{path}, operation {i + offset}: it does not follow its invocation, and no operation names its process"
+                raise HistoryError(message, way_out="give each operation the number of its client as process")
             raw.process, open_ = client, raw.type == INVOKE
         elif type(raw.process) is not int:
             raw.process = _process(path, raw.process, i + offset)
@@ -176,10 +179,10 @@ def _process(path: Path, process: Any, number: int) -> int | str:
     if is_nemesis(process):
         return str(process)
     if process is None:
-        seen = f"{path}, operation {number} has no process, and others have one"
-        raise HistoryError(seen, way_out="give each operation the number of its client as process")
-    way_out = "a client's process is a number; the only allowed name is nemesis"
-    raise HistoryError(f"{path}, operation {number}: process {process!r}", way_out=way_out)
+        message = f"{path}, operation {number} has no process, and others have one"
+        raise HistoryError(message, way_out="give each operation the number of its client as process")
+    hint = "a client's process is a number; the only allowed name is nemesis"
+    raise HistoryError(f"{path}, operation {number}: process {process!r}", way_out=hint)
 
 
 def _times(path: Path, raws: Sequence[Raw], offset: int) -> list[int | float | None]:
@@ -189,8 +192,8 @@ def _times(path: Path, raws: Sequence[Raw], offset: int) -> list[int | float | N
         try:
             times[i] = _number(raw.time.strip()) if isinstance(raw.time, str) else raw.time
         except ValueError as error:
-            way_out = "write times as nanoseconds, as seconds with a decimal point (not a comma), or like 2024-05-31T10:20:30.5"
-            raise HistoryError(f"{path}, operation {i + offset}: time {str(raw.time)[:40]!r}", way_out=way_out) from error
+            hint = "write times as nanoseconds, as seconds with a decimal point (not a comma), or like 2024-05-31T10:20:30.5"
+            raise HistoryError(f"{path}, operation {i + offset}: time {str(raw.time)[:40]!r}", way_out=hint) from error
     return times
 
 
@@ -214,25 +217,25 @@ def _refuse_another_order(path: Path, raws: Sequence[Raw], times: Sequence[float
     if None not in indices:
         back = next((i for i, (index, after) in enumerate(pairwise(indices), 1) if after < index), None)  # type: ignore[operator]
         if back is not None:
-            seen = f"{path}, operation {back + offset}: its index is {indices[back]}, the previous one is {indices[back - 1]}"
-            raise HistoryError(seen, way_out="the file must be in real-time order: sort it, or remove the indices if it already is")
+            message = f"{path}, operation {back + offset}: its index is {indices[back]}, the previous one is {indices[back - 1]}"
+            raise HistoryError(message, way_out="the file must be in real-time order: sort it, or remove the indices if it already is")
     elif (reversed_ := _reversed_by_time(raws, times)) is not None:
         first, second = reversed_
-        seen = f"{path}: operation {second + offset} comes after {first + offset}, but by its times it ended long before"
-        way_out = "the file must be in real-time order: sort it by time, or remove the times if it already is"
-        raise HistoryError(seen, way_out=way_out)
+        message = f"{path}: operation {second + offset} comes after {first + offset}, but by its times it ended long before"
+        hint = "the file must be in real-time order: sort it by time, or remove the times if it already is"
+        raise HistoryError(message, way_out=hint)
 
 
-def _reversed_by_time(raws: Sequence[Raw], told: Sequence[float | None]) -> tuple[int, int] | None:
+def _reversed_by_time(raws: Sequence[Raw], optional_times: Sequence[float | None]) -> tuple[int, int] | None:
     """Find two ops whose times contradict their order. Return (the first's invocation, the second's completion), or None.
 
     By file order the first ended before the second began. By time the second ended before the first began, by more than a tenth of the
     whole history. Smaller differences can come from lines that were written late.
     """
-    times = [time for time in told if time is not None]
+    times = [time for time in optional_times if time is not None]
     if len(times) < len(raws):
         return None
-    least = (max(times, default=0) - min(times, default=0)) / 10
+    tolerance = (max(times, default=0) - min(times, default=0)) / 10
     opened: dict[
         Any, tuple[int, int]
     ] = {}  # process -> its invocation, and the op with the latest start time among those that ended before it
@@ -242,7 +245,7 @@ def _reversed_by_time(raws: Sequence[Raw], told: Sequence[float | None]) -> tupl
             opened[raw.process] = i, latest
         elif (pair := opened.pop(raw.process, None)) is not None:
             begun, before = pair
-            if before >= 0 and times[before] - times[i] > least:
+            if before >= 0 and times[before] - times[i] > tolerance:
                 return before, i
             if latest < 0 or times[begun] > times[latest]:
                 latest = begun

@@ -109,8 +109,8 @@ def _line(path: Path, number: int, text: str, object_: str, process: int) -> _Li
         process, start, end, method, value = int(match[1]), int(match[2]), int(match[3]), match[4], int(match[5])
         result = None if match[6] is None else int(match[6])
     else:
-        way_out = "lines are `method value start end` or `pid start end METHOD value [result]`, all whole numbers"
-        raise HistoryError(f"{path}, line {number}: not an operation: {text[:60]!r}", way_out=way_out)
+        hint = "lines are `method value start end` or `pid start end METHOD value [result]`, all whole numbers"
+        raise HistoryError(f"{path}, line {number}: not an operation: {text[:60]!r}", way_out=hint)
     f = METHODS[object_].get(method.lower())
     if f is None:
         raise HistoryError(f"{path}, line {number}: a {object_} has no method {method}", way_out=f"it has {', '.join(METHODS[object_])}")
@@ -124,9 +124,9 @@ def _line(path: Path, number: int, text: str, object_: str, process: int) -> _Li
 def _values(object_: str, f: str, value: int, result: int | None) -> tuple[str, Any, Any]:
     """Return (f, the invocation's value, the completion's value)."""
     if object_ == "set-object":
-        named, _, told = f.partition("_")
-        known = told == "true" if told else (result != 0 if result is not None else True)
-        return named, value, [value, known]
+        base_name, _, suffix = f.partition("_")
+        outcome = suffix == "true" if suffix else (result != 0 if result is not None else True)
+        return base_name, value, [value, outcome]
     if object_ == "semaphore":
         return f, None, value
     if f in GIVES:
@@ -138,17 +138,17 @@ def _events(path: Path, lines: list[_Line]) -> Iterator[tuple[int, int, str, str
     """Yield (time, process, type, f, value) in order. At equal times, ends come first, then instant operations, then starts."""
     events: list[tuple[int, int, int]] = []
     for number, line in enumerate(lines):
-        moment = line.start == line.end
-        events.append((line.start, 1 if moment else 3, number))
-        events.append((line.end, 2 if moment else 0, number))
+        instant = line.start == line.end
+        events.append((line.start, 1 if instant else 3, number))
+        events.append((line.end, 2 if instant else 0, number))
     events.sort()
     open_: set[int] = set()
     for time, rank, number in events:
         line = lines[number]
         if rank in (1, 3):
             if line.process in open_:
-                seen = f"{path}: process {line.process} starts {line.f} at {time} while its previous operation is pending"
-                raise HistoryError(seen, way_out="a process can have only one operation at a time: use separate pids")
+                message = f"{path}: process {line.process} starts {line.f} at {time} while its previous operation is pending"
+                raise HistoryError(message, way_out="a process can have only one operation at a time: use separate pids")
             open_.add(line.process)
             yield time, line.process, INVOKE, line.f, line.asked
         else:

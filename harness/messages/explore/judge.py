@@ -50,8 +50,8 @@ def play_and_judge(world: World, settle_s: float) -> tuple[Played, Finding | Non
     played = world.play()
     found = judge(world, played)
     limit, pause_s = time.monotonic() + settle_s, PAUSE_S
-    while found is not None and not played.says and world.spreads and world.wait_quietly(limit, pause_s):
+    while found is not None and not played.says and world.is_eventually_consistent and world.let_timers_run(limit, pause_s):
         pause_s *= 2
-        world.read_again()
+        world.run_final_reads()
         found = judge(world, played)
     return played, found

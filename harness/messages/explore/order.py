@@ -56,35 +56,35 @@ class Fates:
 
     def __init__(self, order: Order, nodes: list[str]) -> None:
         self.order, self.calm = order, frozenset(order.calm)
-        self.calm_all = False  # once set, all further messages arrive with the mean latency
-        self._times: dict[str, int] = {}
-        dice = Dice(order.seed, 1)
-        last = order.operations * GAP_MS * MS
-        begins = dice.random() * last
-        self.cut = (int(begins), int(begins + dice.random() * last)) if order.loss and dice.random() < CUTS else (0, 0)
-        self.side = frozenset(dice.shuffled(nodes)[: 1 + dice.below(max(1, len(nodes) - 1))])
+        self.is_reliable = False  # once set, all further messages arrive with the mean latency
+        self._occurrences: dict[str, int] = {}
+        rng = Dice(order.seed, 1)
+        duration = order.operations * GAP_MS * MS
+        begins = rng.random() * duration
+        self.partition_span = (int(begins), int(begins + rng.random() * duration)) if order.loss and rng.random() < CUTS else (0, 0)
+        self.side = frozenset(rng.shuffled(nodes)[: 1 + rng.below(max(1, len(nodes) - 1))])
 
-    def name(self, src: str, dest: str, body: Any) -> str:
+    def name_message(self, src: str, dest: str, body: Any) -> str:
         """Return a stable name for a message being sent: sender, receiver, body and occurrence, as in `n1>n2 {"type":"x"} #2`."""
         if isinstance(body, dict):
             body = {name: value for name, value in body.items() if name not in _OWN}
         text = f"{src}>{dest} {encode(body).decode()}"
-        self._times[text] = self._times.get(text, 0) + 1
-        return f"{text} #{self._times[text]}"
+        self._occurrences[text] = self._occurrences.get(text, 0) + 1
+        return f"{text} #{self._occurrences[text]}"
 
-    def of(self, name: str, src: str, dest: str, now: int, between_nodes: bool) -> tuple[int, str]:
+    def decide_delivery(self, name: str, src: str, dest: str, now: int, between_nodes: bool) -> tuple[int, str]:
         """Return the message's arrival time and the reason why it is lost ("" if it arrives)."""
-        if name in self.calm or self.calm_all:
+        if name in self.calm or self.is_reliable:
             return now + int(LATENCY_MS * MS), ""
-        dice = Dice(self.order.seed, zlib.crc32(name.encode()) + 2)
-        took = LATENCY_MS * MS * (0.1 + 1.8 * dice.random()) * (TIMES if dice.random() < SLOW else 1.0)
-        due = now + int(took)
+        rng = Dice(self.order.seed, zlib.crc32(name.encode()) + 2)
+        latency = LATENCY_MS * MS * (0.1 + 1.8 * rng.random()) * (TIMES if rng.random() < SLOW else 1.0)
+        due = now + int(latency)
         if not between_nodes or not self.order.loss:
             return due, ""
-        if self.cut[0] <= due < self.cut[1] and (src in self.side) != (dest in self.side):
+        if self.partition_span[0] <= due < self.partition_span[1] and (src in self.side) != (dest in self.side):
             return due, "cut"
-        return due, "bad link" if dice.random() < self.order.loss else ""
+        return due, "bad link" if rng.random() < self.order.loss else ""
 
-    def gap(self, number: int) -> int:
+    def sample_gap(self, number: int) -> int:
         """Return the time between operation `number` and the next one, in nanoseconds."""
         return int(GAP_MS * MS * 2 * Dice(self.order.seed, -number - 1).random())

@@ -44,10 +44,10 @@ class Program:
     """The process of one node, with pipes to its stdin and stdout."""
 
     def __init__(self, name: str, starter: Starter, folder: Path) -> None:
-        self.name, self._rest = name, b""
+        self.name, self._partial_line = name, b""
         self._log = folder / f"{name}.log"
-        stdin, self._to = os.pipe()
-        self._from, stdout = os.pipe()
+        stdin, self._stdin_fd = os.pipe()
+        self._stdout_fd, stdout = os.pipe()
         home = folder / name
         home.mkdir(exist_ok=True)
         try:
@@ -56,38 +56,38 @@ class Program:
         finally:
             os.close(stdin)
             os.close(stdout)
-        os.set_blocking(self._to, False)
-        os.set_blocking(self._from, False)
+        os.set_blocking(self._stdin_fd, False)
+        os.set_blocking(self._stdout_fd, False)
         self.ended = False
         self._starter = starter
-        self._family = [self.process.pid]
+        self._pids = [self.process.pid]
 
-    def give(self, line: bytes) -> list[bytes]:
+    def deliver(self, line: bytes) -> list[bytes]:
         """Write one line to the program, and return the lines that it writes until it is idle."""
         data, written = line + b"\n", list[bytes]()
         while data and not self.ended:
             try:
-                data = data[os.write(self._to, data) :]
+                data = data[os.write(self._stdin_fd, data) :]
             except BlockingIOError:
                 # The stdin pipe is full. Drain stdout, or both sides could block on each other.
                 written += self.read()
                 os.sched_yield()
             except OSError:
                 self.ended = True
-        return written + self.finish()
+        return written + self.wait_until_idle()
 
-    def finish(self) -> list[bytes]:
+    def wait_until_idle(self) -> list[bytes]:
         """Wait until the program is idle, and return the lines that it wrote."""
-        written, limit = list[bytes](), time.monotonic() + (RESTLESS_S if self._starter.restless else BUSY_S)
+        written, limit = list[bytes](), time.monotonic() + (RESTLESS_S if self._starter.never_idle else BUSY_S)
         while not self.ended:
             # Test for sleep before reading: then an empty read shows that no output is still to come.
-            asleep = self._asleep()
+            asleep = self._is_idle()
             lines = self.read()
             written += lines
             if asleep and not lines:
                 break
             if time.monotonic() > limit:
-                self._starter.restless = True
+                self._starter.never_idle = True
                 break
             os.sched_yield()
         return written
@@ -95,24 +95,24 @@ class Program:
     def read(self) -> list[bytes]:
         """Return the complete lines that are available, without blocking."""
         try:
-            data = os.read(self._from, CHUNK)
+            data = os.read(self._stdout_fd, CHUNK)
         except BlockingIOError:
             return []
         self.ended = not data
-        *lines, self._rest = (self._rest + data).split(b"\n")
+        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
         return lines
 
-    def _asleep(self) -> bool:
+    def _is_idle(self) -> bool:
         """Return whether the program has read all its input and all its threads are sleeping."""
-        waiting = fcntl.ioctl(self._to, termios.FIONREAD, b"\0\0\0\0")
+        waiting = fcntl.ioctl(self._stdin_fd, termios.FIONREAD, b"\0\0\0\0")
         if struct.unpack("i", waiting)[0]:
             return False
         try:
-            return all(_state(pid, thread) == b"S" for pid in self._family for thread in os.listdir(f"/proc/{pid}/task"))
+            return all(_state(pid, thread) == b"S" for pid in self._pids for thread in os.listdir(f"/proc/{pid}/task"))
         except OSError:  # a thread or the program has just ended
             return self.process.poll() is not None
 
-    def meet_family(self) -> None:
+    def find_descendants(self) -> None:
         """Record the program's descendants, whose threads count too: it may be a wrapper script around the real node."""
         found, left = [self.process.pid], [self.process.pid]
         while left:
@@ -121,40 +121,40 @@ class Program:
                 children = [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
                 found += children
                 left += children
-        self._family = found
+        self._pids = found
 
     def may_wake(self) -> bool:
         """Return whether the program may act without input, because it never idles or a thread sleeps with a timeout."""
-        if TIMED is None or self._starter.restless:
+        if TIMED is None or self._starter.never_idle:
             return True
         try:
-            return any(_timed(pid, thread) for pid in self._family for thread in os.listdir(f"/proc/{pid}/task"))
+            return any(_timed(pid, thread) for pid in self._pids for thread in os.listdir(f"/proc/{pid}/task"))
         except OSError:
             return False
 
-    def said(self) -> str:
+    def read_log_tail(self) -> str:
         """Return the last three lines of the program's stderr."""
-        return " | ".join(self.log().splitlines()[-3:])
+        return " | ".join(self.read_log().splitlines()[-3:])
 
-    def log(self) -> str:
+    def read_log(self) -> str:
         """Return the program's stderr, or its last LOG_BYTES bytes."""
         try:
             return self._log.read_bytes()[-LOG_BYTES:].decode(errors="replace")
         except OSError:
             return ""
 
-    def end(self) -> None:
+    def kill(self) -> None:
         """Kill the program's process group and close its pipes."""
         with contextlib.suppress(OSError):
             os.killpg(self.process.pid, 9)
-        os.close(self._to)
-        os.close(self._from)
+        os.close(self._stdin_fd)
+        os.close(self._stdout_fd)
         self.process.wait()
 
 
 def wait_for_any(programs: Sequence[Program], limit_s: float) -> bool:
     """Wait in real time until a program writes something. Return False on timeout."""
-    alive = [program._from for program in programs if not program.ended]
+    alive = [program._stdout_fd for program in programs if not program.ended]
     return bool(alive) and bool(select.select(alive, [], [], limit_s)[0])
 
 

@@ -36,9 +36,9 @@ def conduct(setup: Setup, folder: Path, text: str) -> int:
     header = {"run": f"{folder.name}-{RUN}", "workload": setup.workload.name, "target": setup.target.name}
     write_history(History(_with_losses(played), header), folder / "history.jsonl")
     journal = MessageJournal(folder / FILE)
-    for n, sent, came, src, dest, lost, body in played.messages:
+    for n, sent, arrived, src, dest, lost, body in played.messages:
         journal.counts["nodes"] += src in setup.nodes and dest in setup.nodes
-        journal.record(n, sent, came, src, dest, lost, body)
+        journal.record(n, sent, arrived, src, dest, lost, body)
     journal.close()
     (folder / "events.jsonl").write_bytes(b"".join(encode(event) + b"\n" for event in _events(setup.nodes, played, journal.counts)))
     return 0
@@ -60,21 +60,29 @@ def _with_losses(played: Played) -> list[Op]:
 
     The fault lasts from the first lost message until the final reads, since nothing makes up for a loss before then.
     """
-    lost = [(sent, came, src, dest) for _, sent, came, src, dest, why, _ in played.messages if why]
+    lost = [(sent, arrived, src, dest) for _, sent, arrived, src, dest, why, _ in played.messages if why]
     if not lost:
         return played.ops
     pairs = [list(pair) for pair in dict.fromkeys((src, dest) for *_, src, dest in lost)]
-    said = {"line": 0, "target": "", "params": {}, "nodes": [], "pairs": pairs, "result": "injected", "mechanism": MessageNetwork.mechanism}
+    details = {
+        "line": 0,
+        "target": "",
+        "params": {},
+        "nodes": [],
+        "pairs": pairs,
+        "result": "injected",
+        "mechanism": MessageNetwork.mechanism,
+    }
     proof = {"in_place": True, "exercised": True}
-    begins, ends = min(sent for sent, *_ in lost), max(came for _, came, *_ in lost)
+    begins, ends = min(sent for sent, *_ in lost), max(arrived for _, arrived, *_ in lost)
     ends = min((op.time for op in played.ops if op.time > played.phases[1].start), default=ends)
     fault = Op(-1, begins, "nemesis:0", INVOKE, "loss", {"line": 0, "target": "", "params": {}})
-    made = Op(-1, begins, "nemesis:0", OK, "loss", {**said, "evidence": proof})
+    injected = Op(-1, begins, "nemesis:0", OK, "loss", {**details, "evidence": proof})
     heal = Op(-1, ends, "nemesis:0", INVOKE, "heal", {})
     healed = Op(-1, ends, "nemesis:0", OK, "heal", {"result": "healed", "evidence": proof})
     first = [op for op in played.ops if op.time < begins]
     last = [op for op in played.ops if op.time > ends]
-    ops = [*first, fault, made, *played.ops[len(first) : len(played.ops) - len(last)], heal, healed, *last]
+    ops = [*first, fault, injected, *played.ops[len(first) : len(played.ops) - len(last)], heal, healed, *last]
     for index, op in enumerate(ops):
         op.index = index
     heal.value["of"] = healed.value["of"] = fault.index
@@ -98,9 +106,9 @@ def _events(nodes: Sequence[str], played: Played, counts: Mapping[str, int]) -> 
             events.append({"time": final.end, "event": kind, "node": node, "code": None, "says": sentence})
         else:
             events.append({"time": final.end, "event": "bad-message", "node": node, "kind": kind, "says": sentence})
-    told = {name: counts.get(name, 0) for name in ("clients", "servers", "nodes", "lost", "not_kept")}
+    totals = {name: counts.get(name, 0) for name in ("clients", "servers", "nodes", "lost", "not_kept")}
     return [
         *events,
-        {"time": final.end, "event": "messages", **told, "problems": []},
+        {"time": final.end, "event": "messages", **totals, "problems": []},
         {"time": final.end, "event": "phase", "phase": "end"},
     ]

@@ -57,7 +57,7 @@ class Player:
             finally:
                 world.close()
         succeeded = sum(op.type == OK for op in played.ops)
-        messages = sum(sent < played.phases[0].end for _, sent, *_ in played.messages) - world.greeted
+        messages = sum(sent < played.phases[0].end for _, sent, *_ in played.messages) - world.init_message_count
         return Outcome(order, found, played, messages, succeeded, undecided=world.undecided)
 
 
@@ -82,8 +82,8 @@ def _begin(setup: Setup, settle_s: float, number: object, place: str) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)  # the pool stops its processes with SIGTERM
     with number.get_lock():  # type: ignore[attr-defined]
-        mine = number.value = number.value + 1  # type: ignore[attr-defined]
-    os.sched_setaffinity(0, {sorted(os.sched_getaffinity(0))[mine % len(os.sched_getaffinity(0))]})
+        worker_number = number.value = number.value + 1  # type: ignore[attr-defined]
+    os.sched_setaffinity(0, {sorted(os.sched_getaffinity(0))[worker_number % len(os.sched_getaffinity(0))]})
     _player[:] = [Player(setup, settle_s)]
 
 
@@ -108,12 +108,12 @@ def search(
     cores = len(os.sched_getaffinity(0))
     fork = get_context("fork")
     played = messages = succeeded = 0
-    all_ = (Order(mix64(base.seed * 1_000_003 + number) >> 2, base.operations, base.loss) for number in range(orders))
+    candidates = (Order(mix64(base.seed * 1_000_003 + number) >> 2, base.operations, base.loss) for number in range(orders))
     with (
         tempfile.TemporaryDirectory(prefix="splitbrain-orders-", ignore_cleanup_errors=True) as place,
         fork.Pool(cores, _begin, (setup, settle_s, fork.Value("i", 0), place)) as pool,
     ):
-        for outcome in pool.imap(_play, all_):
+        for outcome in pool.imap(_play, candidates):
             played, messages, succeeded = played + 1, messages + outcome.messages, succeeded + outcome.succeeded
             tell(played, messages)
             if outcome.undecided and undecided is not None:

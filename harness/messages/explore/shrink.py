@@ -37,11 +37,11 @@ class _Shrinking:
     def __init__(self, player: Player, first: Outcome, patience_s: float) -> None:
         assert first.found is not None
         self.player, self.best, self.type, self.tries = player, first, first.found.type, 0
-        self.end = time.monotonic() + patience_s
+        self.deadline = time.monotonic() + patience_s
 
-    def shows(self, order: Order) -> bool:
+    def reproduces(self, order: Order) -> bool:
         """Play the order and return whether it shows the same type of anomaly. If so, it becomes the best so far."""
-        if time.monotonic() > self.end:
+        if time.monotonic() > self.deadline:
             return False
         self.tries += 1
         outcome = self.player.play(order)
@@ -50,14 +50,14 @@ class _Shrinking:
         self.best = outcome
         return True
 
-    def fewest(self, parts: Sequence[T], order_of: Callable[[list[T]], Order]) -> list[T]:
+    def minimize(self, parts: Sequence[T], order_of: Callable[[list[T]], Order]) -> list[T]:
         """Remove chunks of `parts`, from halves down to single items, while the anomaly remains. Return the remaining parts."""
         kept, size = list(parts), max(1, len(parts) // 2)
-        while size and time.monotonic() < self.end:
+        while size and time.monotonic() < self.deadline:
             at = 0
             while at < len(kept):
                 fewer = kept[:at] + kept[at + size :]
-                if self.shows(order_of(fewer)):
+                if self.reproduces(order_of(fewer)):
                     kept = fewer  # the next chunk now starts at the same position
                 else:
                     at += size
@@ -67,14 +67,14 @@ class _Shrinking:
 
 def shrink(player: Player, first: Outcome, patience_s: float) -> Shrunk:
     """Shrink an order within `patience_s` seconds: first remove operations, then remove the random delays and losses of messages."""
-    shrinking = _Shrinking(player, first, patience_s)
+    shrinker = _Shrinking(player, first, patience_s)
     # Fix the operations as a list, so that removing one does not make the workload generate different ones.
     order = msgspec.structs.replace(first.order, planned=first.played.planned)
-    if not any(shrinking.shows(order) for _ in range(AGAIN)):
-        return Shrunk(first, shrinking.tries, again=False)
-    planned = shrinking.fewest(order.planned or [], lambda some: msgspec.structs.replace(order, planned=some))
+    if not any(shrinker.reproduces(order) for _ in range(AGAIN)):
+        return Shrunk(first, shrinker.tries, again=False)
+    planned = shrinker.minimize(order.planned or [], lambda some: msgspec.structs.replace(order, planned=some))
     order = msgspec.structs.replace(order, planned=planned)
     # Messages cannot be removed, since nodes send them. Instead they are made `calm`: delivered with the mean latency.
-    special = [name for name in dict.fromkeys(shrinking.best.played.names) if name]
-    shrinking.fewest(special, lambda some: msgspec.structs.replace(order, calm=[name for name in special if name not in some]))
-    return Shrunk(shrinking.best, shrinking.tries)
+    irregular = [name for name in dict.fromkeys(shrinker.best.played.names) if name]
+    shrinker.minimize(irregular, lambda some: msgspec.structs.replace(order, calm=[name for name in irregular if name not in some]))
+    return Shrunk(shrinker.best, shrinker.tries)

@@ -58,25 +58,27 @@ class Starter:
 
     def __init__(self, argv: Sequence[str]) -> None:
         self.argv = list(argv)
-        self.restless = False  # set once the program has failed to become idle in time
-        self._door: socket.socket | None = None
-        self._warm: subprocess.Popen[bytes] | None = None
+        self.never_idle = False  # set once the program has failed to become idle in time
+        self._socket: socket.socket | None = None
+        self._fork_server: subprocess.Popen[bytes] | None = None
         if python := interpreter(argv[0]):
-            self._door, theirs = socket.socketpair()
-            self._door.settimeout(ANSWER_S)
+            self._socket, server_end = socket.socketpair()
+            self._socket.settimeout(ANSWER_S)
             command = [python, str(Path(warm.__file__)), argv[0]]
-            nowhere = subprocess.DEVNULL
-            with theirs:
-                self._warm = subprocess.Popen(command, stdin=theirs.fileno(), stdout=nowhere, stderr=nowhere, env=_same_each_time())
+            devnull = subprocess.DEVNULL
+            with server_end:
+                self._fork_server = subprocess.Popen(
+                    command, stdin=server_end.fileno(), stdout=devnull, stderr=devnull, env=_same_each_time()
+                )
 
     def start(self, folder: Path, stdin: int, stdout: int, stderr: int) -> Running:
         """Start a process in this folder with these file descriptors."""
-        if self._door is not None:
-            asked = msgspec.json.encode({"folder": str(folder), "arguments": self.argv[1:]})
+        if self._socket is not None:
+            request = msgspec.json.encode({"folder": str(folder), "arguments": self.argv[1:]})
             with contextlib.suppress(OSError, ValueError):
                 files = array.array("i", [stdin, stdout, stderr])
-                self._door.sendmsg([asked], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, files)])
-                return _Fork(int(self._door.recv(32)))
+                self._socket.sendmsg([request], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, files)])
+                return _Fork(int(self._socket.recv(32)))
             self.close()
         return subprocess.Popen(
             self.argv, stdin=stdin, stdout=stdout, stderr=stderr, cwd=folder, start_new_session=True, env=_same_each_time()
@@ -84,11 +86,11 @@ class Starter:
 
     def close(self) -> None:
         """Stop the fork server."""
-        if self._door is not None and self._warm is not None:
-            self._door.close()
-            self._door = None
-            self._warm.kill()
-            self._warm.wait()
+        if self._socket is not None and self._fork_server is not None:
+            self._socket.close()
+            self._socket = None
+            self._fork_server.kill()
+            self._fork_server.wait()
 
 
 def _same_each_time() -> dict[str, str]:

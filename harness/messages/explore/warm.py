@@ -25,21 +25,21 @@ def main() -> None:
     with open(script, "rb") as text:
         load(text.read())
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # children are reaped automatically
-    door = socket.socket(fileno=os.dup(0))
+    server = socket.socket(fileno=os.dup(0))
     while True:
-        asked, extra, _, _ = door.recvmsg(1 << 16, socket.CMSG_SPACE(12))
-        if not asked:
+        request, extra, _, _ = server.recvmsg(1 << 16, socket.CMSG_SPACE(12))
+        if not request:
             return
         files: array.array[int] = array.array("i")
         for _, _, data in extra:
             files.frombytes(data)
         pid = os.fork()
         if pid == 0:
-            door.close()
-            become(script, json.loads(asked), files)
+            server.close()
+            become(script, json.loads(request), files)
         for file in files:
             os.close(file)
-        door.sendall(b"%d" % pid)
+        server.sendall(b"%d" % pid)
 
 
 def load(text: bytes) -> None:

@@ -65,28 +65,28 @@ class Habits:
     """Tracks across orders whether the programs ever send messages on their own, to avoid waiting for those that never do."""
 
     def __init__(self) -> None:
-        self.vain_s, self.woke = 0.0, 0
+        self.futile_wait_s, self.wakeups = 0.0, 0
 
     @property
     def passive(self) -> bool:
         """Whether enough real time was spent waiting, without any node waking up, to conclude that none will."""
-        return self.vain_s > LEARNED_S and not self.woke
+        return self.futile_wait_s > LEARNED_S and not self.wakeups
 
 
 class _Answer:
     """A minimal future for a client's reply, which needs no event loop."""
 
     def __init__(self) -> None:
-        self._there, self._value = False, b""
+        self._done, self._value = False, b""
 
     def done(self) -> bool:
-        return self._there
+        return self._done
 
     def set_result(self, value: bytes) -> None:
-        self._there, self._value = True, value
+        self._done, self._value = True, value
 
     def __await__(self) -> Any:
-        while not self._there:
+        while not self._done:
             yield self
         return self._value
 
@@ -117,19 +117,19 @@ class World:
     """The simulation of one order. Call `play`, then `close`. It implements the `Net` protocol for its clients."""
 
     def __init__(self, setup: Setup, order: Order, folder: Path, habits: Habits, starter: Starter) -> None:
-        self.setup, self.order, self.habits = setup, order, habits
+        self.setup, self.order, self.wake_statistics = setup, order, habits
         self.names = list(setup.nodes)
-        self.fates = Fates(order, self.names)
+        self.delivery = Fates(order, self.names)
         self.services = services(order.seed, lambda: self.now / 1e9)
         self.clients: dict[str, Callable[[bytes], None]] = {}
         self.played = Played([], [], [], [], [], [], {})
-        self.now = self._number = self._client = self.greeted = 0
+        self.now = self._sequence = self._client_count = self.init_message_count = 0
         self.undecided = ""  # why the last check of this order was unknown
         self._events: list[_Event] = []
-        self._waited_s, self._unready = 0.0, False
+        self._waited_s, self._was_unavailable = 0.0, False
         self._timeout_ns = int(setup.plan.op_timeout * 1e9)
         self._calls: dict[int, _Call] = {}
-        self._open: dict[int, tuple[str, Any]] = {}  # thread -> (node, client connected to it)
+        self._clients_by_thread: dict[int, tuple[str, Any]] = {}  # thread -> (node, client connected to it)
         self.workload = setup.make_workload(self.names, RUN)
         threads: tuple[Thread, ...] = tuple(range(self.workload.context.concurrency))
         self._process_of: dict[Thread, int | str] = {thread: thread for thread in threads}
@@ -140,22 +140,22 @@ class World:
     def close(self) -> None:
         """Kill the programs and save their stderr."""
         for name, program in self.programs.items():
-            program.end()
-            self.played.logs[name] = program.log()
+            program.kill()
+            self.played.logs[name] = program.read_log()
 
     def play(self) -> Played:
         """Play the whole order: initialize the nodes, run the load, deliver what remains without further loss, and do the final reads."""
-        self._greet()
-        self.greeted, began = len(self.played.messages), self.now
-        self._run(self._script() if self.order.planned is not None else self.workload.load(), self.order.operations)
-        self.fates.calm_all = True
+        self._initialize_nodes()
+        self.init_message_count, began = len(self.played.messages), self.now
+        self._run(self._make_script() if self.order.planned is not None else self.workload.load(), self.order.operations)
+        self.delivery.is_reliable = True
         self._run(None, 0)
         ended = self.now
         self.played.phases[:] = [Phase("fault", began, ended)]
-        self.read_again()
+        self.run_final_reads()
         return self.played
 
-    def read_again(self) -> None:
+    def run_final_reads(self) -> None:
         """Do the final reads. If this is called again, the later reads count."""
         start = self.played.phases[0].end
         # Skip ahead, so that seq-kv treats the final reads as late requests, as it would after settling in real time.
@@ -166,11 +166,11 @@ class World:
         self.played.phases[1:] = [Phase("final", start, self.now + 1)]
 
     @property
-    def spreads(self) -> bool:
+    def is_eventually_consistent(self) -> bool:
         """Whether nodes may replicate data after answering, so that only the final reads are checked."""
         return self.setup.target.settle_s > 0
 
-    def wait_quietly(self, limit: float, pause_s: float) -> bool:
+    def let_timers_run(self, limit: float, pause_s: float) -> bool:
         """Let nodes with timers run in real time, and deliver their messages. Return False if none sends anything before `limit`.
 
         Once a node has sent something, stop when `pause_s` has passed since the call.
@@ -179,11 +179,11 @@ class World:
         while time.monotonic() < (until if woke else limit):
             if not any(program.may_wake() for program in self.programs.values() if not program.ended):
                 return woke
-            woke = self.wait((until if woke else limit) - time.monotonic()) or woke
+            woke = self.wait_for_output((until if woke else limit) - time.monotonic()) or woke
             self._run(None, 0)
         return woke
 
-    def _greet(self) -> None:
+    def _initialize_nodes(self) -> None:
         """Send the initialization messages. Each round starts when all nodes have answered the previous one."""
         greetings = [self.setup.target.greetings(name, self.names) for name in self.names]  # type: ignore[attr-defined]
         for turn in zip(*greetings, strict=True):
@@ -197,13 +197,13 @@ class World:
             while any(not caller.answered for _, caller, _, _ in asked):
                 if self._events:
                     self._deliver(heapq.heappop(self._events))
-                elif time.monotonic() > limit or all(program.ended for program in self.programs.values()) or not self._wake(0.2):
+                elif time.monotonic() > limit or all(program.ended for program in self.programs.values()) or not self._wait_for_timers(0.2):
                     name, _, _, body = next(one for one in asked if not one[1].answered)
                     if time.monotonic() < limit and not self.programs[name].ended:
                         continue
-                    said = self.programs[name].said()
-                    seen = f"{name} did not answer {body['type']}{f'; it said last: {said}' if said else ''}"
-                    raise SetupError(seen, "nothing was run", "try it without --explore")
+                    log_tail = self.programs[name].read_log_tail()
+                    message_text = f"{name} did not answer {body['type']}{f'; it said last: {log_tail}' if log_tail else ''}"
+                    raise SetupError(message_text, "nothing was run", "try it without --explore")
             for _, caller, steps, _ in asked:
                 try:
                     next(steps)
@@ -212,16 +212,16 @@ class World:
                 except (Definite, Indefinite) as error:
                     raise SetupError(str(error), "nothing was run", "try it without --explore") from error
         for program in self.programs.values():
-            program.meet_family()
+            program.find_descendants()
 
     def _run(self, load: Any, limit: int) -> None:
         """Take up to `limit` operations from the generator `load`, and process events until nothing is left to do."""
         self._load = lift(load) if load is not None else None
-        taken, next_at, begun = 0, self.now, self._number
+        taken, next_at, first_sequence = 0, self.now, self._sequence
         while True:
-            if self._unready:
-                self._unready = False
-                self._wake(UNREADY_S)
+            if self._was_unavailable:
+                self._was_unavailable = False
+                self._wait_for_timers(UNREADY_S)
             due = self._events[0].at if self._events else None
             # The next operation is due no later than the next event, so it goes first.
             if self._load is not None and taken < limit and (due is None or next_at <= due):
@@ -235,14 +235,14 @@ class World:
                 elif op is not PENDING:
                     self._load, taken = lift(following), taken + 1
                     self._invoke(op)
-                    next_at = self.now + (0 if self.fates.calm_all else self.fates.gap(taken))
+                    next_at = self.now + (0 if self.delivery.is_reliable else self.delivery.sample_gap(taken))
                 elif due is None:
                     return  # the generator is waiting, and no event is left that could unblock it
                 else:
                     # The generator is waiting, for example for a free thread. Ask again after the next event.
                     next_at = due + 1
                 continue
-            if due is None or self._number - begun > MOST_MESSAGES or (limit and self._load is None and not self._calls):
+            if due is None or self._sequence - first_sequence > MOST_MESSAGES or (limit and self._load is None and not self._calls):
                 return
             event = heapq.heappop(self._events)
             if event.call is None:
@@ -250,33 +250,33 @@ class World:
             elif not event.call.ended:
                 # Jumping to a timeout would skip the nodes' own timers, such as retries. Give them real time first. If a node
                 # sends something, put the timeout back and process its messages.
-                if self.now >= event.at or not self._wake(min(PATIENCE_S, (event.at - self.now) / 1e9)):
+                if self.now >= event.at or not self._wait_for_timers(min(PATIENCE_S, (event.at - self.now) / 1e9)):
                     self.now = max(self.now, event.at)
-                    self._end(event.call, self._failed(event.call.op, Indefinite("timeout")))
+                    self._complete(event.call, self._make_failure(event.call.op, Indefinite("timeout")))
                 else:
                     heapq.heappush(self._events, event)
 
-    def _wake(self, limit_s: float) -> bool:
+    def _wait_for_timers(self, limit_s: float) -> bool:
         """Wait in real time for a node with timers to send something. Return False if none does or the budget is spent."""
         if (
-            self.habits.passive
+            self.wake_statistics.passive
             or self._waited_s > MOST_WAITING_S
             or not any(program.may_wake() for program in self.programs.values() if not program.ended)
         ):
             return False
-        return self.wait(limit_s)
+        return self.wait_for_output(limit_s)
 
-    def wait(self, limit_s: float) -> bool:
+    def wait_for_output(self, limit_s: float) -> bool:
         """Wait in real time for any node to write, advancing the simulated clock as much. Return False on timeout."""
         start = time.monotonic()
-        came = wait_for_any(list(self.programs.values()), limit_s)
+        has_output = wait_for_any(list(self.programs.values()), limit_s)
         self._waited_s += time.monotonic() - start
         self.now += int((time.monotonic() - start) * 1e9)
-        self.habits.woke += came
-        self.habits.vain_s += 0.0 if came else time.monotonic() - start
-        for name, program in self.programs.items() if came else ():
-            self._take(name, program.finish())
-        return came
+        self.wake_statistics.wakeups += has_output
+        self.wake_statistics.futile_wait_s += 0.0 if has_output else time.monotonic() - start
+        for name, program in self.programs.items() if has_output else ():
+            self._route_output(name, program.wait_until_idle())
+        return has_output
 
     def _invoke(self, op: Op) -> None:
         """Record the invocation, schedule its timeout, and start its client coroutine."""
@@ -284,20 +284,20 @@ class World:
         node = op.node or self.names[thread % len(self.names)]
         op.time, op.index, op.node = self.now, len(self.played.ops), op.node or node
         self.played.ops.append(op)
-        if not self.fates.calm_all:
+        if not self.delivery.is_reliable:
             self.played.planned.append(Planned(self.now, thread, op.f, op.value, op.node, op.ext))
         self._ctx.free = tuple(other for other in self._ctx.free if other != thread)
         if self._load is not None:
             self._load = self._load.update(self._ctx, op)
-        at, client = self._open.get(thread, ("", None))
-        if client is None or at != node:
+        client_node, client = self._clients_by_thread.get(thread, ("", None))
+        if client is None or client_node != node:
             access = Access(Node(node, self.names.index(node)), None, self.setup.target.opt, self.setup.plan.op_timeout)  # type: ignore[arg-type]
             client = self.setup.target.client_in(access, self)  # type: ignore[attr-defined]
             client.begin()
-            self._open[thread] = (node, client)
+            self._clients_by_thread[thread] = (node, client)
         call = self._calls[thread] = _Call(op, thread, None)
-        self._number += 1
-        heapq.heappush(self._events, _Event(self.now + self._timeout_ns, self._number, call=call))
+        self._sequence += 1
+        heapq.heappush(self._events, _Event(self.now + self._timeout_ns, self._sequence, call=call))
         call.steps = self.workload.apply(client, op).__await__()
         self._step(call)
 
@@ -312,14 +312,14 @@ class World:
             done = self.workload.complete(op, answer)
             ended = Op(-1, 0, op.process, done.type, op.f, done.value, done.error, op.node, done.ext if done.ext is not None else ext)
         except Exception as error:  # as for any client, the exception decides between fail and info
-            ended = self._failed(op, error)
-        self._end(call, ended)
+            ended = self._make_failure(op, error)
+        self._complete(call, ended)
 
-    def _failed(self, op: Op, error: Exception) -> Op:
+    def _make_failure(self, op: Op, error: Exception) -> Op:
         certain = isinstance(error, Definite) or op.f in self.workload.read_only
         return Op(-1, 0, op.process, FAIL if certain else INFO, op.f, op.value, short(error), op.node, op.ext)
 
-    def _end(self, call: _Call, done: Op) -> None:
+    def _complete(self, call: _Call, done: Op) -> None:
         """Record a call's completion and free its thread."""
         call.ended = True
         thread = call.thread
@@ -330,13 +330,13 @@ class World:
         if self._load is not None:
             self._load = self._load.update(self._ctx, done)
         if done.type != OK:
-            self._open.pop(thread, None)
-            self._unready = NOT_YET in str(done.error) and not self.fates.calm_all
+            self._clients_by_thread.pop(thread, None)
+            self._was_unavailable = NOT_YET in str(done.error) and not self.delivery.is_reliable
         # The operation may still take effect, so its thread continues as a new process.
         if done.type == INFO:
             self._process_of[thread] = int(done.process) + self._ctx.clients
 
-    def _take(self, node: str, lines: Sequence[bytes]) -> None:
+    def _route_output(self, node: str, lines: Sequence[bytes]) -> None:
         """Route the lines that a node wrote, and record protocol violations."""
         for line in lines:
             try:
@@ -351,7 +351,7 @@ class World:
             body = bytes(message.body)
             self.send(node, message.dest, envelope(message.src, message.dest, body), body)
         if self.programs[node].ended and not any(kind == "unexpected-exit" and who == node for who, kind, _ in self.played.says):
-            self.played.says.append((node, "unexpected-exit", f"{node} ended; it said last: {self.programs[node].said()}"))
+            self.played.says.append((node, "unexpected-exit", f"{node} ended; it said last: {self.programs[node].read_log_tail()}"))
 
     def _deliver(self, event: _Event) -> None:
         self.now = max(self.now, event.at)
@@ -360,44 +360,44 @@ class World:
         if event.lost:
             return
         if event.dest in self.programs:
-            self._take(event.dest, self.programs[event.dest].give(add_id(event.line, event.n)))
+            self._route_output(event.dest, self.programs[event.dest].deliver(add_id(event.line, event.n)))
         elif event.dest in self.services:
             try:
-                asked = read_body(event.body)
+                request = read_body(event.body)
             except ValueError:
                 self.problem(event.src, "no-request", f"sent {event.dest} a message whose body is no object")
                 return
-            answer = encode({**self.services[event.dest].answer(event.src, asked), "in_reply_to": asked.get("msg_id")})
+            answer = encode({**self.services[event.dest].answer(event.src, request), "in_reply_to": request.get("msg_id")})
             self.send(event.dest, event.src, envelope(event.dest, event.src, answer), answer)
 
     def send(self, src: str, dest: str, line: bytes, body: bytes) -> None:
         """Send a message. Messages to and from clients arrive immediately."""
-        self._number += 1
+        self._sequence += 1
         if is_client(src):
-            heapq.heappush(self._events, _Event(self.now, self._number, self.now, src, dest, line, body))
+            heapq.heappush(self._events, _Event(self.now, self._sequence, self.now, src, dest, line, body))
             return
         if is_client(dest):
-            self.played.messages.append((self._number, self.now, self.now, src, dest, "", body))
+            self.played.messages.append((self._sequence, self.now, self.now, src, dest, "", body))
             self.played.names.append("")
-            if (told := self.clients.get(dest)) is not None:
-                told(body)
+            if (on_reply := self.clients.get(dest)) is not None:
+                on_reply(body)
                 for call in [call for call in self._calls.values() if call.steps is not None]:
                     self._resume(call, dest)
             return
-        name = self.fates.name(src, dest, read_body(body) if body.startswith(b"{") else body.decode(errors="replace"))
-        due, lost = self.fates.of(name, src, dest, self.now, dest in self.programs and src in self.programs)
-        heapq.heappush(self._events, _Event(due, self._number, self.now, src, dest, line, body, lost, name))
+        name = self.delivery.name_message(src, dest, read_body(body) if body.startswith(b"{") else body.decode(errors="replace"))
+        due, lost = self.delivery.decide_delivery(name, src, dest, self.now, dest in self.programs and src in self.programs)
+        heapq.heappush(self._events, _Event(due, self._sequence, self.now, src, dest, line, body, lost, name))
 
     def _resume(self, call: _Call, client: str) -> None:
-        _, of = self._open.get(call.thread, ("", None))
-        if of is not None and of.caller.name == client and of.caller.answered:
+        _, open_client = self._clients_by_thread.get(call.thread, ("", None))
+        if open_client is not None and open_client.caller.name == client and open_client.caller.answered:
             self._step(call)
 
     def new_client(self, on_answer: Callable[[bytes], None]) -> str:
         """Register a client and return its name."""
-        self._client += 1
-        self.clients[f"c{self._client}"] = on_answer
-        return f"c{self._client}"
+        self._client_count += 1
+        self.clients[f"c{self._client_count}"] = on_answer
+        return f"c{self._client_count}"
 
     def new_answer(self) -> Any:
         """Return a future for a reply."""
@@ -406,10 +406,10 @@ class World:
     def problem(self, node: str, kind: str, says: str) -> None:
         """Record a node's first protocol violation of each kind."""
         if not any(who == node and known == kind for who, known, _ in self.played.says):
-            said = self.programs[node].said()
-            self.played.says.append((node, kind, f"{node} {says}{f'; it said last: {said}' if said else ''}"))
+            log_tail = self.programs[node].read_log_tail()
+            self.played.says.append((node, kind, f"{node} {says}{f'; it said last: {log_tail}' if log_tail else ''}"))
 
-    def _script(self) -> Generator:
+    def _make_script(self) -> Generator:
         return _Script(tuple(self.order.planned or ()))
 
 

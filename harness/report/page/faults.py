@@ -39,8 +39,8 @@ def _row(fault: FaultInterval, history: History) -> Row:
     value = fault.value if isinstance(fault.value, dict) else {}
     target = value.get("target")
     given = ", ".join(f"{name} {_text(each)}" for name, each in (value.get("params") or {}).items() if each or each == 0)
-    whom = ", ".join(map(str, target)) if isinstance(target, list) else target or ""
-    asked = f"{fault.kind} {whom}".strip() + (f" ({given})" if given else "")
+    selected = ", ".join(map(str, target)) if isinstance(target, list) else target or ""
+    asked = f"{fault.kind} {selected}".strip() + (f" ({given})" if given else "")
     if not fault.in_place:
         return Row(asked, "not done", fault.why or "no proof that it was in place", "", wrong=True)
     links, nodes = fault.evidence.get("pairs") or (), fault.evidence.get("nodes") or ()

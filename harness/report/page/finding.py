@@ -59,7 +59,7 @@ def _finding(anomaly: Anomaly, history: History, faults: Mapping[str, FaultInter
     key = f", key {anomaly.key}" if anomaly.key is not None else ""
     timed = bool(times) and max(times) > 0
     bars = operations(anomaly, history)
-    near = [faults[text] for text in anomaly.faults[:FAULTS] if text in faults]
+    active_faults = [faults[text] for text in anomaly.faults[:FAULTS] if text in faults]
     return Finding(
         f"{name}{key}",
         describe_anomaly(anomaly, own),
@@ -67,10 +67,10 @@ def _finding(anomaly: Anomaly, history: History, faults: Mapping[str, FaultInter
         min(times) if timed else None,
         max(times) if timed else None,
         explain(anomaly, history),
-        list(_bars([*map(_row, bars), *map(_fault_row, near)], _refusals(anomaly))) if len(bars) > 1 else [],
+        list(_bars([*map(_row, bars), *map(_fault_row, active_faults)], _refusals(anomaly))) if len(bars) > 1 else [],
         [_cycle(anomaly, drawing) for drawing in drawings(anomaly)],
         sorted(anomaly.wrote, key=lambda line: line.at_s),
-        [*(down.text() for down in anomaly.all_down), *map(told, near)],
+        [*(down.text() for down in anomaly.all_down), *map(told, active_faults)],
     )
 
 
@@ -94,22 +94,22 @@ def _fault_row(fault: FaultInterval) -> Row:
 
 def _refusals(anomaly: Anomaly) -> dict[int, str]:
     """Describe, by invocation index, why each candidate operation cannot come next, or in which states it could."""
-    said = {}
+    descriptions = {}
     for one in anomaly.witness.get("next") or ():
         refused = [f"it {no['state']}: {no['why']}" for no in one.get("impossible", [])[:STATES]]
         fits = [f"it {state}" for state in one.get("possible", [])[:STATES]]
-        said[one["call"]] = (
+        descriptions[one["call"]] = (
             f"could come next where {' or '.join(fits)}" if fits else f"cannot come next: {'; '.join(refused)}" if refused else ""
         )
-    return said
+    return descriptions
 
 
 def _bars(rows: Sequence[Row], refusals: Mapping[int, str]) -> Iterable[dict[str, Any]]:
     """Yield the shapes of the timeline in order of their start. The axis shows only order, not duration."""
-    place = {index: at for at, index in enumerate(sorted({index for row in rows for index in row[:2] if index is not None}))}
-    step = (WIDTH - 40) / len(place)
+    position = {index: at for at, index in enumerate(sorted({index for row in rows for index in row[:2] if index is not None}))}
+    step = (WIDTH - 40) / len(position)
     for at, row in enumerate(sorted(rows)):
-        begin, end = place[row.first], place[row.last] if row.last is not None else len(place)
+        begin, end = position[row.first], position[row.last] if row.last is not None else len(position)
         yield {
             "x": round(10 + begin * step),
             "y": at * ROW,
@@ -130,13 +130,13 @@ def _cycle(anomaly: Anomaly, drawing: Drawing) -> dict[str, Any]:
     radius = 90 + 22 * max(0, len(names) - 4)
     size = 2 * radius + 120
     height = 120 if len(names) == 2 else size
-    place = {}
+    position = {}
     for at, name in enumerate(names):
         angle = 2 * math.pi * at / len(names) - (math.pi if len(names) == 2 else math.pi / 2)  # two stand side by side
-        place[name] = (size / 2 + radius * math.cos(angle), height / 2 + radius * math.sin(angle))
+        position[name] = (size / 2 + radius * math.cos(angle), height / 2 + radius * math.sin(angle))
     edges = []
     for edge in drawing.edges:
-        (ax, ay), (bx, by) = place[edge["from"]], place[edge["to"]]
+        (ax, ay), (bx, by) = position[edge["from"]], position[edge["to"]]
         length = math.hypot(bx - ax, by - ay) or 1.0
         ux, uy = (bx - ax) / length, (by - ay) / length
         bend = 18  # to the left, so that edges back and forth do not cover each other
@@ -152,7 +152,7 @@ def _cycle(anomaly: Anomaly, drawing: Drawing) -> dict[str, Any]:
                 "why": f"{edge['from']} before {edge['to']} ({edge['kind']}): {edge.get('why', '')}",
             }
         )
-    nodes = [{"name": name, "x": round(x), "y": round(y), "about": _about(graph.nodes[name])} for name, (x, y) in place.items()]
+    nodes = [{"name": name, "x": round(x), "y": round(y), "about": _about(graph.nodes[name])} for name, (x, y) in position.items()]
     return {"title": drawing.title, "size": round(size), "height": round(height), "nodes": nodes, "edges": edges}
 
 

@@ -58,9 +58,9 @@ class Calls:
     def __init__(self, history: History) -> None:
         outline = history.outline
         call, done = outline.calls()
-        self.over = float(outline.time[-1:].sum()) / 1e9
+        self.duration = float(outline.time[-1:].sum()) / 1e9
         self.begin = outline.time[call] / 1e9
-        self.end = np.where(done < 0, self.over, outline.time[done] / 1e9)
+        self.end = np.where(done < 0, self.duration, outline.time[done] / 1e9)
         self.outcome, self.node = np.where(done < 0, KINDS["info"], outline.kind[done]), outline.node[call]
         self.nodes = {name: outline.names.index(name) for name in outline.counted(self.node)}
         processes = outline.process[call]
@@ -70,30 +70,30 @@ class Calls:
 def plots(history: History, run: RunData, findings: Sequence[Finding], failures: list[str] | None = None) -> Any:
     """Return a column of all plots that the run has data for. A plot that fails is left out and added to `failures`."""
     results, events, calls, faults = run.results, run.events, Calls(history), fault_intervals(history)
-    span = Range1d(0, calls.over or 1, name="time")
+    span = Range1d(0, calls.duration or 1, name="time")
     makers: list[tuple[str, Callable[[], Iterable[Any]]]] = [
         ("faults", lambda: [_faults(faults, events, results, findings, span)]),
         ("operations", lambda: [_operations(calls, span)]),
         ("latency", partial(_latency, calls, span)),
         ("operations by node", partial(_by_node, calls, results, span)),
-        ("primaries", partial(_primaries, events, span, calls.over)),
+        ("primaries", partial(_primaries, events, span, calls.duration)),
         *((panel.title, partial(_panel, panel, span)) for panel in panels(run) if panel.plot),
     ]
-    drawn: list[Any] = []
+    figures: list[Any] = []
     for name, make in makers:
         with isolated(f"the plot of {name}", results.path) as failed:
-            drawn += list(make())
+            figures += list(make())
         if failures is not None:
             failures += failed
-    for plot in drawn[2:]:
+    for plot in figures[2:]:
         for fault in faults[:BANDS]:
             if fault.in_place:
-                end = fault.end / 1e9 if fault.end is not None else calls.over
+                end = fault.end / 1e9 if fault.end is not None else calls.duration
                 plot.add_layout(
                     BoxAnnotation(left=fault.start / 1e9, right=end, fill_color=GREY, fill_alpha=0.12, line_alpha=0, level="underlay")
                 )
-    drawn[-1].xaxis.axis_label = "seconds of the run"
-    return column(*drawn, sizing_mode="stretch_width", name="plots")
+    figures[-1].xaxis.axis_label = "seconds of the run"
+    return column(*figures, sizing_mode="stretch_width", name="plots")
 
 
 def _plot(title: str, span: Range1d, height: int, **more: Any) -> Any:
@@ -172,13 +172,13 @@ def _operations(calls: Calls, span: Range1d) -> Any:
     plot = _plot("Operations by process", span, min(440, 100 + 12 * min(rows, 28)))
     plot.yaxis.visible = False
     for outcome, colour in OUTCOMES.items():
-        mine = calls.outcome == KINDS[outcome]
-        if mine.any():
-            each = Bars(calls.row[mine], calls.begin[mine], calls.end[mine])
-            joined = each.joined((calls.over or 1) / PIXELS) if len(each.row) > LARGE else each
+        mask = calls.outcome == KINDS[outcome]
+        if mask.any():
+            each = Bars(calls.row[mask], calls.begin[mask], calls.end[mask])
+            joined = each.merge_adjacent((calls.duration or 1) / PIXELS) if len(each.row) > LARGE else each
             source = joined.source()
             if joined is not each and len(each.row) <= MOST_BARS:
-                args = {"time": span, "now": source, "other": each.source(), "near": (calls.over or 1) / NEAR}
+                args = {"time": span, "now": source, "other": each.source(), "near": (calls.duration or 1) / NEAR}
                 callback = CustomJS(args=args, code=SWAP)
                 span.js_on_change("start", callback)
                 span.js_on_change("end", callback)
@@ -207,7 +207,7 @@ class Bars(NamedTuple):
             {"y": self.row.astype(np.float32), "left": self.begin.astype(np.float32), "right": self.end.astype(np.float32)}
         )
 
-    def joined(self, gap: float) -> Bars:
+    def merge_adjacent(self, gap: float) -> Bars:
         """Merge the intervals in each row that are at most `gap` apart."""
         order = np.lexsort((self.begin, self.row))
         row, begin, end = self.row[order], self.begin[order], self.end[order]
@@ -223,8 +223,8 @@ def _latency(calls: Calls, span: Range1d) -> Iterator[Any]:
     plot = _plot("Latency of ok operations, ms", span, 220, y_axis_type="log")
     plot.yaxis.formatter = NumeralTickFormatter(format="0.[000]")
     begin, took = calls.begin[done], np.maximum((calls.end - calls.begin)[done] * 1000, 0.001)
-    slot = np.minimum((begin / (calls.over or 1) * STEPS).astype(int), STEPS - 1)
-    middle = (np.arange(STEPS) + 0.5) * (calls.over or 1) / STEPS
+    slot = np.minimum((begin / (calls.duration or 1) * STEPS).astype(int), STEPS - 1)
+    middle = (np.arange(STEPS) + 0.5) * (calls.duration or 1) / STEPS
     parts = np.split(took[np.argsort(slot, kind="stable")], np.cumsum(np.bincount(slot, minlength=STEPS))[:-1])
     for quantile, colour in zip(QUANTILES, COLOURS, strict=False):
         values = [float(np.percentile(part, quantile)) if len(part) else np.nan for part in parts]  # no line where nothing succeeded
@@ -238,25 +238,25 @@ def _by_node(calls: Calls, results: Results, span: Range1d) -> Iterator[Any]:
     if not len(calls.begin):
         return
     plot = _plot("Operations/s by node (dashed: not ok)", span, 220)
-    edges = np.linspace(0, calls.over or 1, STEPS + 1)
+    edges = np.linspace(0, calls.duration or 1, STEPS + 1)
     middle, width = (edges[1:] + edges[:-1]) / 2, edges[1] - edges[0]
     succeeded = calls.outcome == KINDS["ok"]
     for at, node in enumerate(list(calls.nodes)[:NODES]):
         name = _legend_name(results.nodes.get(node, node) or "no node")
-        for dash, mine in (("solid", succeeded), ("dashed", ~succeeded)):
-            if (mine := mine & (calls.node == calls.nodes[node])).any():
-                counts = np.histogram(calls.end[mine], edges)[0] / width
+        for dash, mask in (("solid", succeeded), ("dashed", ~succeeded)):
+            if (mask := mask & (calls.node == calls.nodes[node])).any():
+                counts = np.histogram(calls.end[mask], edges)[0] / width
                 plot.line(middle, counts, color=COLOURS[at % len(COLOURS)], legend_label=name, line_dash=dash, width=2)
     _legend(plot)
     yield plot
 
 
-def _primaries(events: Sequence[Event], span: Range1d, over: float) -> Iterator[Any]:
+def _primaries(events: Sequence[Event], span: Range1d, duration: float) -> Iterator[Any]:
     """Plot which nodes claimed to be primary when, if that changed."""
     changes = [event for event in events if event["event"] == "primary-changed"]
     if len(changes) < 2:
         return
-    ends = [*(event["time"] / 1e9 for event in changes[1:]), over]
+    ends = [*(event["time"] / 1e9 for event in changes[1:]), duration]
     rows = [(node, event["time"] / 1e9, end) for event, end in zip(changes, ends, strict=True) for node in event["primaries"]]
     nodes = sorted({node for node, _, _ in rows}, reverse=True)
     plot = _plot("Nodes that called themselves the primary", span, 60 + 24 * len(nodes), y_range=nodes)

@@ -56,28 +56,28 @@ def page(case: Case, results: Results) -> str:
 
     from splitbrain.harness.report.page.plots import plots
 
-    told: list[Finding] = []
+    page_findings: list[Finding] = []
     faults: list[Row] = []
     with isolated("drawing the findings", results.path) as findings_failed:
-        told = findings(case.history, results)
+        page_findings = findings(case.history, results)
     with isolated("the table of faults", results.path) as faults_failed:
         faults = [row._replace(done=named(row.done, results.nodes)) for row in fault_table(case.history)]
     folder = Path(case.path)
     templates = jinja2.Environment(loader=jinja2.PackageLoader("splitbrain.harness.report.page", "."), autoescape=True)
     run = RunData(results, [renamed(event, results.nodes) for event in case.context.events], folder)
     failures = [*findings_failed, *faults_failed]
-    drawn = plots(case.history, run, told, failures)
+    layout = plots(case.history, run, page_findings, failures)
     html: str = file_html(
-        drawn,
+        layout,
         INLINE,
         title=folder.name,
         template=templates.get_template("page.html.jinja"),
         template_variables={
             "verdict": "valid" if results.valid is True else "invalid" if results.valid is False else "unknown",
             "summary": [*labels(results), *(("warning", failure) for failure in failures)],
-            "findings": [_named(finding, results) for finding in told],
+            "findings": [_named(finding, results) for finding in page_findings],
             "faults": faults,
-            "more": sum(results.counts.values()) - len(told),
+            "more": sum(results.counts.values()) - len(page_findings),
             "details": "\n".join(details(run)),
             "sections": [(panel.title, "\n".join(map(printable, panel.full))) for panel in panels(run) if panel.full],
             "commands": list(next_steps(folder, results)),

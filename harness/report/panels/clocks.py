@@ -33,14 +33,14 @@ def clock_table(events: Sequence[Event]) -> list[str]:
     if not nodes:
         return []
     phases = [event for event in events if event["event"] == "phase"]
-    of_time: dict[str, list[Event]] = {name: [] for name in TIMES}
+    by_period: dict[str, list[Event]] = {name: [] for name in TIMES}
     for sample in samples:
-        of_time[_time_of(phases, sample)].append(sample)
+        by_period[_time_of(phases, sample)].append(sample)
     head = "clocks, ms ahead of ours at most"
     width = max(len(head), *map(len, nodes))
     rows = [f"{head:<{width}}  {''.join(f'{name:>22}' for name in TIMES)}"]
     for node in nodes:
-        cells = [_largest(of_time[name], node) for name in TIMES]
+        cells = [_largest(by_period[name], node) for name in TIMES]
         rows.append(f"  {node:<{width}}{''.join(f'{cell:>22}' for cell in cells)}")
     return rows
 
@@ -55,9 +55,9 @@ def _largest(samples: Sequence[Event], node: str) -> str:
     return f"{round((low + high) / 2, 1) + 0.0:+.1f} ± {(high - low) / 2:.1f}"
 
 
-def _time_of(begun: Sequence[Event], sample: Event) -> str:
+def _time_of(phase_events: Sequence[Event], sample: Event) -> str:
     """Return "before", "during" or "after" the faults, which last from the fault phase until everything is healed."""
-    phases = [event["phase"] for event in begun if event["time"] <= sample["time"]]
+    phases = [event["phase"] for event in phase_events if event["time"] <= sample["time"]]
     if "settle" in phases or "final" in phases:
         return "after"
     return "during" if "fault" in phases else "before"

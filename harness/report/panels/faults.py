@@ -40,10 +40,10 @@ def _kinds(coverage: Mapping[str, Any]) -> Iterator[str]:
         how = f" (by {facts['mechanism']})" if facts.get("mechanism") else ""
         counts = f"{facts['asked']} tried, {facts['in_place']} in place by probe, {facts['exercised']} exercised"
         yield f"{kind}{how}: {counts}{_missed(facts)}"
-        if whole := facts.get("left_whole"):
-            yield f"{kind} left whole the links of {in_short(whole.items())}"
-        if along := facts.get("along"):
-            yield f"{kind} also struck {some(along)}: one network with others"
+        if intact := facts.get("left_whole"):
+            yield f"{kind} left whole the links of {in_short(intact.items())}"
+        if also_affected := facts.get("along"):
+            yield f"{kind} also struck {some(also_affected)}: one network with others"
 
 
 def _missed(facts: Mapping[str, Any]) -> str:
@@ -52,10 +52,10 @@ def _missed(facts: Mapping[str, Any]) -> str:
 
 
 def _around(coverage: Mapping[str, Any]) -> Iterator[str]:
-    if beside := coverage.get("apart"):
-        yield f"no client talked to {in_short(beside.items())}"
-    if away := coverage.get("out_of_reach"):
-        yield f"no fault could reach {in_short((each['name'], each['why']) for each in away)}"
+    if without_clients := coverage.get("apart"):
+        yield f"no client talked to {in_short(without_clients.items())}"
+    if unreachable := coverage.get("out_of_reach"):
+        yield f"no fault could reach {in_short((each['name'], each['why']) for each in unreachable)}"
     if moved := coverage.get("primary_moved"):
         yield f"the primary is {some(moved['now'])} now, and was {some(moved['before'])}: a failover stays when its fault is over"
     yield from (str(says) for says in coverage.get("idle_lines") or ())

@@ -15,14 +15,14 @@ def panel(run: RunData) -> Iterable[Panel]:
     if run.results.convergence:
         from splitbrain.harness.replicas.convergence import convergence_text  # imports asyncio, which a file's verdict does not need
 
-        told = run.results.convergence  # older runs lack the time series
-        held = {node: _line(course) for node, course in (told.get("held") or {}).items()}
+        convergence = run.results.convergence  # older runs lack the time series
+        held = {node: _line(course) for node, course in (convergence.get("held") or {}).items()}
         if any(entries for line in held.values() for _, entries in line):
             yield Panel("Data on each node", plot=held, unit="entries")
-        course = _line(told.get("course") or ())
+        course = _line(convergence.get("course") or ())
         if any(entries for _, entries in course):
             yield Panel("Differences between replicas", plot={"entries that differ": course}, unit="entries")
-        yield Panel("Replicas", convergence_text(told, "replica-divergence" in run.results.counts))
+        yield Panel("Replicas", convergence_text(convergence, "replica-divergence" in run.results.counts))
 
 
 def _line(points: Iterable[Sequence[float]]) -> list[tuple[float, float]]:

@@ -54,8 +54,8 @@ def combine(changes: list[Change], now: int) -> Params:
     """Return patch parameters for the sum of the changes, with `now` as the reference time. Of several strobes, the last one is used."""
     # The drift accumulated so far moves into the offset, so that the new reference time does not make the clock jump.
     offset = sum(change.offset + (((now - change.since) * change.rate) >> 32) for change in changes)
-    wave = next((change for change in reversed(changes) if change.slice), None)
-    return Params(now, sum(change.rate for change in changes), offset, wave.slice if wave else 0, wave.amplitude if wave else 0)
+    strobe = next((change for change in reversed(changes) if change.slice), None)
+    return Params(now, sum(change.rate for change in changes), offset, strobe.slice if strobe else 0, strobe.amplitude if strobe else 0)
 
 
 class WrongClock(ProcessValue):
@@ -85,7 +85,7 @@ class WrongClock(ProcessValue):
         """Return [], because the original of every clock is the true time."""
         return []
 
-    def inherited(self, process: Process, now: Any, entry: Entry) -> bool:
+    def is_inherited(self, process: Process, now: Any, entry: Entry) -> bool:
         """Return True if the process is patched: a patch that nobody claims was inherited through fork."""
         return bool(now)
 
@@ -98,135 +98,140 @@ class Clocks:
 
     def __init__(self, ledger: Ledger) -> None:
         self._claims = ledger.claims
-        self._tokens: dict[str, dict[str, Change]] = {}
+        self._faults: dict[str, dict[str, Change]] = {}
         self._places: dict[str, dict[str, Any]] = {}
-        self._began: dict[str, float] = {}
+        self._start_times: dict[str, float] = {}
         self._patched: dict[str, set[Process]] = {}  # node -> every process that was patched since the fault began
         self._refused: dict[str, str] = {}
 
     def skew(self, token: str, clocks: dict[str, dict[str, Any]], places: dict[str, dict[str, Any]]) -> dict[str, Any]:
         """Skew the clocks of these nodes, in addition to other active faults, and return the evidence."""
         start, now = time.monotonic(), time.time_ns()
-        self._tokens[token] = {node: _change(asked, now) for node, asked in clocks.items()}
-        self._began[token] = start
+        self._faults[token] = {node: _change(request, now) for node, request in clocks.items()}
+        self._start_times[token] = start
         for node in clocks:
             self._places[node] = places[node]
-            self._sweep(node)
+            self._patch_node(node)
         took_ms = (time.monotonic() - start) * 1e3
-        shown = {node: self._proof(node) for node in clocks}
-        whys = [each["why"] for each in shown.values() if each.get("why")]
-        evidence = {"mechanism": "vDSO patch", "in_place": not whys, "nodes": shown, "took_ms": round(took_ms, 2)}
-        return {**evidence, **({"why": "; ".join(whys)} if whys else {})}
+        report = {node: self._verify(node) for node in clocks}
+        reasons = [each["why"] for each in report.values() if each.get("why")]
+        evidence = {"mechanism": "vDSO patch", "in_place": not reasons, "nodes": report, "took_ms": round(took_ms, 2)}
+        return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
 
     def undo(self, token: str) -> dict[str, Any]:
         """End the fault with id `token` and return the evidence. It counts as exercised if a process was still skewed at the end."""
-        changes = self._tokens.pop(token, None)
+        changes = self._faults.pop(token, None)
         if changes is None:
             return {"exercised": False, "in_place": True, "nodes": {}}
-        lasted = time.monotonic() - self._began.pop(token)
-        shown: dict[str, Any] = {}
-        left: list[str] = []
+        duration = time.monotonic() - self._start_times.pop(token)
+        report: dict[str, Any] = {}
+        failures: list[str] = []
         for node in changes:
             before = self._patched.get(node, set())
-            skewed = [process.pid for process in before if process.alive() and _is_wrong(process.pid)]
-            shown[node] = {"patched": len(before), "skewed_at_end": sorted(skewed)}
-            whys, notes = self._release(node)
-            left += whys
+            skewed = [process.pid for process in before if process.is_alive() and _is_wrong(process.pid)]
+            report[node] = {"patched": len(before), "skewed_at_end": sorted(skewed)}
+            reasons, notes = self._release(node)
+            failures += reasons
             if notes:
-                shown[node]["note"] = "; ".join(notes)
+                report[node]["note"] = "; ".join(notes)
         evidence = {
-            "exercised": any(each["skewed_at_end"] for each in shown.values()),
-            "in_place": not left,
-            "nodes": shown,
-            "lasted_s": round(lasted, 3),
+            "exercised": any(each["skewed_at_end"] for each in report.values()),
+            "in_place": not failures,
+            "nodes": report,
+            "lasted_s": round(duration, 3),
         }
-        return {**evidence, **({"why": "; ".join(left)} if left else {})}
+        return {**evidence, **({"why": "; ".join(failures)} if failures else {})}
 
     def _release(self, node: str) -> tuple[list[str], list[str]]:
         """Set a node's clocks to the sum of its remaining faults, or to the true time. Return (failures, notes)."""
-        if self._wants(node):
-            self._sweep(node)
+        if self._requested_changes(node):
+            self._patch_node(node)
             return [], []
         place = self._places.pop(node)
         # Include the current processes: a child forked since the last sweep has inherited the patch.
         known = self._patched.pop(node, set()) | set(members(place["pids"], place["netns"]))
-        left, notes = released(node, self._claims.drop("clock", map(where_of, known)), still="changes its clock")
-        return left, notes
+        failures, notes = released(node, self._claims.release("clock", map(where_of, known)), still="changes its clock")
+        return failures, notes
 
-    def renew(self, places: dict[str, Any]) -> None:
+    def reapply(self, places: dict[str, Any]) -> None:
         """Patch nodes that were restarted and so have new pids and a new namespace."""
         for node, place in places.items():
             if node in self._places:
                 self._places[node] = place
-                self._sweep(node)
+                self._patch_node(node)
 
-    def each_second(self) -> None:
+    def tick(self) -> None:
         """Do nothing: `sweep` runs more often and does the periodic work."""
 
     def sweep(self) -> None:
         """Patch new processes, and processes that lost the patch through exec. Called every 50 ms."""
         for node in list(self._places):
-            self._sweep(node)
+            self._patch_node(node)
 
     @property
-    def busy(self) -> bool:
+    def needs_sweep(self) -> bool:
         """Whether `sweep` needs to be called."""
         return bool(self._places)
 
     @property
-    def tokens(self) -> list[str]:
+    def fault_ids(self) -> list[str]:
         """The ids of the active clock faults."""
-        return list(self._tokens)
+        return list(self._faults)
 
-    def _wants(self, node: str) -> list[list[int]]:
-        return [list(changes[node]) for changes in self._tokens.values() if node in changes]
+    def _requested_changes(self, node: str) -> list[list[int]]:
+        return [list(changes[node]) for changes in self._faults.values() if node in changes]
 
-    def _sweep(self, node: str) -> None:
-        place, wants = self._places[node], self._wants(node)
+    def _patch_node(self, node: str) -> None:
+        place, wants = self._places[node], self._requested_changes(node)
         if not wants:
             return
-        taken = self._take(members(place["pids"], place["netns"]), wants)
+        taken = self._claim(members(place["pids"], place["netns"]), wants)
         for process, each in taken.items():
-            if each.why and process.alive():
+            if each.why and process.is_alive():
                 self._refused[node] = f"{node}: the clock of process {process.pid} cannot be changed: {each.why}"
         self._patched.setdefault(node, set()).update(process for process, each in taken.items() if not each.why)
 
-    def _take(self, processes: Iterable[Process], wants: list[list[int]]) -> dict[Process, Taken]:
+    def _claim(self, processes: Iterable[Process], wants: list[list[int]]) -> dict[Process, Taken]:
         places = {where_of(process): process for process in processes}
-        return {places[where]: each for where, each in self._claims.take("clock", dict.fromkeys(places, wants)).items()}
+        return {places[where]: each for where, each in self._claims.acquire("clock", dict.fromkeys(places, wants)).items()}
 
-    def _proof(self, node: str) -> dict[str, Any]:
+    def _verify(self, node: str) -> dict[str, Any]:
         """Run the clock code of each of the node's processes, check that all show the requested time, and return the evidence."""
         place = self._places[node]
         found = members(place["pids"], place["netns"])
         pids = [process.pid for process in found]
         if not pids:
             return {"pids": [], "in_place": False, "why": f"{node} has no process: its service is down"}
-        wrong, seen, others = "", dict[int, Seen](), set[str]()
+        mismatch, readings, others = "", dict[int, Seen](), set[str]()
         for _ in range(OBSERVE_TRIES):
-            taken = self._take(found, self._wants(node))  # another harness may have changed the sum
+            taken = self._claim(found, self._requested_changes(node))  # another harness may have changed the sum
             others = {run for each in taken.values() for run in each.others}
-            wrong, seen = _compare({process.pid: Params(*each.value) for process, each in taken.items() if not each.why}, pids)
-            if not wrong:
+            mismatch, readings = _compare({process.pid: Params(*each.value) for process, each in taken.items() if not each.why}, pids)
+            if not mismatch:
                 break
-        shown: dict[str, Any] = {"pids": pids, "offset_ns": _offset(seen), "in_place": not wrong, "proof": "its clock code, run in a child"}
+        report: dict[str, Any] = {
+            "pids": pids,
+            "offset_ns": _offset(readings),
+            "in_place": not mismatch,
+            "proof": "its clock code, run in a child",
+        }
         if others:
-            shown["note"] = f"with what another harness (run {', '.join(sorted(others))}) asks of it"
+            report["note"] = f"with what another harness (run {', '.join(sorted(others))}) asks of it"
         refused = self._refused.pop(node, "")
-        return {**shown, "why": refused or f"{node}: {wrong}"} if wrong else shown
+        return {**report, "why": refused or f"{node}: {mismatch}"} if mismatch else report
 
-    def traces(self) -> list[str]:
+    def describe_active(self) -> list[str]:
         """Return a description of each process whose clock this run has skewed."""
-        return [f"the clock of process {process_at(where).pid} is wrong" for _, where, _ in self._claims.mine("clock")]
+        return [f"the clock of process {process_at(where).pid} is wrong" for _, where, _ in self._claims.own_claims("clock")]
 
 
-def _change(asked: dict[str, Any], now: int) -> Change:
-    period = int(asked.get("strobe_period_ns") or 0)
+def _change(request: dict[str, Any], now: int) -> Change:
+    period = int(request.get("strobe_period_ns") or 0)
     return Change(
         now,
-        int(asked.get("offset_ns") or 0),
-        round((float(asked.get("rate", 1.0)) - 1.0) * 2**32),
-        int(asked.get("strobe_ns") or 0),
+        int(request.get("offset_ns") or 0),
+        round((float(request.get("rate", 1.0)) - 1.0) * 2**32),
+        int(request.get("strobe_ns") or 0),
         period // 2,
     )
 
@@ -246,17 +251,20 @@ def _compare(wanted: dict[int, Params], pids: list[int]) -> tuple[str, dict[int,
             images[pid] = vdso.read_whole(pid)
         except (OSError, Unpatchable):
             continue  # the process has exited or is 32-bit; reported below
-    seen = observe(images)
+    readings = observe(images)
     for pid in pids:
-        if pid not in seen or pid not in wanted:
-            return f"the clock of process {pid} could not be read", seen
-        (before, shown, after), params = seen[pid], wanted[pid]
+        if pid not in readings or pid not in wanted:
+            return f"the clock of process {pid} could not be read", readings
+        (before, observed, after), params = readings[pid], wanted[pid]
         # The reading was taken at some true time between `before` and `after`. A strobe edge can put `low` above `high`.
-        low, high = params.shown(before) - READ_BACK_NS, params.shown(after) + READ_BACK_NS
-        if not min(low, high) <= shown <= max(low, high):
-            return f"process {pid} should see {(params.shown(before) - before) / 1e9:.3f} s, it sees {(shown - before) / 1e9:.3f} s", seen
-    return "", seen
+        low, high = params.skewed_time(before) - READ_BACK_NS, params.skewed_time(after) + READ_BACK_NS
+        if not min(low, high) <= observed <= max(low, high):
+            return (
+                f"process {pid} should see {(params.skewed_time(before) - before) / 1e9:.3f} s, it sees {(observed - before) / 1e9:.3f} s",
+                readings,
+            )
+    return "", readings
 
 
-def _offset(seen: dict[int, Seen]) -> int:
-    return next((each.shown - (each.before + each.after) // 2 for each in seen.values()), 0)
+def _offset(readings: dict[int, Seen]) -> int:
+    return next((each.shown - (each.before + each.after) // 2 for each in readings.values()), 0)

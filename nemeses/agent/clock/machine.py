@@ -104,64 +104,64 @@ class RealClock:
 
     def __init__(self, ledger: Ledger) -> None:
         self._claims = ledger.claims
-        self._tokens: dict[str, Held] = {}
+        self._faults: dict[str, Held] = {}
 
     def bump(self, token: str, clocks: dict[str, dict[str, Any]]) -> dict[str, Any]:
         """Set the machine's clock forward or back, and return evidence in the same format as for a patched clock."""
         start = time.monotonic()
-        offsets = {int(asked.get("offset_ns") or 0) for asked in clocks.values()}
-        other = any(asked.get("rate", 1.0) != 1.0 or asked.get("strobe_ns") for asked in clocks.values())
-        if len(offsets) != 1 or other:
+        offsets = {int(request.get("offset_ns") or 0) for request in clocks.values()}
+        has_drift_or_strobe = any(request.get("rate", 1.0) != 1.0 or request.get("strobe_ns") for request in clocks.values())
+        if len(offsets) != 1 or has_drift_or_strobe:
             return {"mechanism": "clock_settime", "in_place": False, "why": "a machine's own clock can only be bumped", "nodes": {}}
-        self._tokens[token] = Held(list(clocks), offsets.pop(), start)
-        taken = self._take()
+        self._faults[token] = Held(list(clocks), offsets.pop(), start)
+        taken = self._claim()
         return {
             "mechanism": "clock_settime",
-            **self._proof(list(clocks), taken, taken.was),
+            **self._verify(list(clocks), taken, taken.was),
             "took_ms": round((time.monotonic() - start) * 1e3, 2),
         }
 
-    def _take(self) -> Taken:
-        return self._claims.take(MachineClock.name, {HOST: sum(held.offset_ns for held in self._tokens.values())})[HOST]
+    def _claim(self) -> Taken:
+        return self._claims.acquire(MachineClock.name, {HOST: sum(fault.offset_ns for fault in self._faults.values())})[HOST]
 
-    def _proof(self, nodes: list[str], now: Taken | Dropped, true: int | None) -> dict[str, Any]:
+    def _verify(self, nodes: list[str], now: Taken | Dropped, true: int | None) -> dict[str, Any]:
         if now.value is None or now.why:
             return {"in_place": False, "nodes": {}, "why": f"the machine's clock was not set: {now.why}"}
-        off = clock_difference() - now.value
-        good = abs(off) <= READ_BACK_NS
-        shown = {"pids": [], "offset_ns": clock_difference() - (now.value if true is None else true), "in_place": good}
-        shown["proof"] = "wall clock against monotonic clock"
+        deviation = clock_difference() - now.value
+        is_verified = abs(deviation) <= READ_BACK_NS
+        report = {"pids": [], "offset_ns": clock_difference() - (now.value if true is None else true), "in_place": is_verified}
+        report["proof"] = "wall clock against monotonic clock"
         if now.others:
-            shown["note"] = f"another harness (run {', '.join(now.others)}) changes this clock too"
-        why = {} if good else {"why": f"the machine's clock is {off / 1e9:.3f} s from what it was set to: does NTP set it?"}
-        return {"in_place": good, "nodes": {node: dict(shown) for node in nodes}, **why}
+            report["note"] = f"another harness (run {', '.join(now.others)}) changes this clock too"
+        why = {} if is_verified else {"why": f"the machine's clock is {deviation / 1e9:.3f} s from what it was set to: does NTP set it?"}
+        return {"in_place": is_verified, "nodes": {node: dict(report) for node in nodes}, **why}
 
     def undo(self, token: str) -> dict[str, Any]:
         """End the fault with id `token` and return the evidence. It counts as exercised if the clock was still skewed at the end."""
-        held = self._tokens.pop(token, None)
-        if held is None:
+        fault = self._faults.pop(token, None)
+        if fault is None:
             return {"exercised": False, "in_place": True, "nodes": {}}
         wanted = self._claims.value(MachineClock.name, HOST)
         exercised = wanted is not None and abs(clock_difference() - wanted) <= READ_BACK_NS
-        if self._tokens:
-            taken = self._take()
-            proof = self._proof(held.nodes, taken, taken.was)
+        if self._faults:
+            taken = self._claim()
+            proof = self._verify(fault.nodes, taken, taken.was)
         else:
-            ended = self._claims.drop(MachineClock.name, [HOST]).get(HOST)
-            proof = self._proof(held.nodes, ended or Dropped(clock_difference(), ()), None)
-        return {**proof, "exercised": exercised, "lasted_s": round(time.monotonic() - held.since, 3)}
+            ended = self._claims.release(MachineClock.name, [HOST]).get(HOST)
+            proof = self._verify(fault.nodes, ended or Dropped(clock_difference(), ()), None)
+        return {**proof, "exercised": exercised, "lasted_s": round(time.monotonic() - fault.since, 3)}
 
-    def renew(self, places: dict[str, Any]) -> None:
+    def reapply(self, places: dict[str, Any]) -> None:
         """Do nothing: restarting a service does not change the machine's clock."""
 
-    def each_second(self) -> None:
+    def tick(self) -> None:
         """Do nothing: the clock stays as it was set."""
 
     @property
-    def tokens(self) -> list[str]:
+    def fault_ids(self) -> list[str]:
         """The ids of the active faults."""
-        return list(self._tokens)
+        return list(self._faults)
 
-    def traces(self) -> list[str]:
+    def describe_active(self) -> list[str]:
         """Return a description of the clock change, if this run has one active."""
-        return ["the machine's own clock is wrong"] if self._tokens else []
+        return ["the machine's own clock is wrong"] if self._faults else []

@@ -36,54 +36,54 @@ def observe(images: dict[int, bytes]) -> dict[int, Seen]:
     This costs one fork, plus 0.1 ms for each image.
     """
     entry = image().clock_gettime
-    (orders, order), (reading, writing) = os.pipe(), os.pipe()
+    (request_read, request_write), (reply_read, reply_write) = os.pipe(), os.pipe()
     child = os.fork()
     if child == 0:
-        code = 1
+        exit_code = 1
         try:
-            os.close(order)
-            os.close(reading)
+            os.close(request_write)
+            os.close(reply_read)
             # Take one reading for each byte that the parent sends, until it closes the pipe.
-            while os.read(orders, 1):
-                os.write(writing, ANSWER.pack(*_run(entry)))
-            code = 0
+            while os.read(request_read, 1):
+                os.write(reply_write, ANSWER.pack(*_run(entry)))
+            exit_code = 0
         finally:
-            os._exit(code)
-    os.close(orders)
-    os.close(writing)
-    seen = {}
+            os._exit(exit_code)
+    os.close(request_read)
+    os.close(reply_write)
+    readings = {}
     try:
         with contextlib.suppress(OSError, struct.error), Memory(child) as memory:  # the child is not writable, or crashed
-            for pid, code_of in images.items():
+            for pid, vdso_code in images.items():
                 # The child is waiting on the pipe, so it is not executing the vDSO that is being replaced.
-                memory.write(0, code_of)
-                os.write(order, b".")
-                seen[pid] = Seen(*ANSWER.unpack(os.read(reading, ANSWER.size)))
+                memory.write(0, vdso_code)
+                os.write(request_write, b".")
+                readings[pid] = Seen(*ANSWER.unpack(os.read(reply_read, ANSWER.size)))
     finally:
-        os.close(order)
-        os.close(reading)
+        os.close(request_write)
+        os.close(reply_read)
         os.waitpid(child, 0)
-    return seen
+    return readings
 
 
 def _run(entry: int) -> Seen:
     """Call clock_gettime at offset `entry` of this process's vDSO, between two system calls that read the true time."""
     base = base_of("self")
-    shown = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_int, ctypes.c_void_p)(base + entry)
+    vdso_clock_gettime = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_int, ctypes.c_void_p)(base + entry)
     libc = ctypes.CDLL(None)
     buffer = ctypes.create_string_buffer(16)
 
-    def kernel() -> int:
+    def true_time() -> int:
         libc.syscall(CLOCK_GETTIME, 0, buffer)
         return _ns(buffer)
 
-    kernel()  # the first call through ctypes is slow
-    before = kernel()
-    shown(0, ctypes.cast(buffer, ctypes.c_void_p))
+    true_time()  # the first call through ctypes is slow
+    before = true_time()
+    vdso_clock_gettime(0, ctypes.cast(buffer, ctypes.c_void_p))
     answer = _ns(buffer)
-    return Seen(before, answer, kernel())
+    return Seen(before, answer, true_time())
 
 
 def _ns(buffer: ctypes.Array[ctypes.c_char]) -> int:
-    seconds, rest = struct.unpack("<qq", buffer.raw)
-    return int(seconds * 1_000_000_000 + rest)
+    seconds, nanoseconds = struct.unpack("<qq", buffer.raw)
+    return int(seconds * 1_000_000_000 + nanoseconds)

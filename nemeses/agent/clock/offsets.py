@@ -23,20 +23,24 @@ def offsets(nodes: Mapping[str, Sequence[int]]) -> dict[str, Any]:
     plus a fork if any is patched.
     """
     found = {node: _code(pids) for node, pids in nodes.items()}
-    changed = {number: code for number, code in enumerate(found.values()) if isinstance(code, bytes) and code != image().pristine}
-    seen = observe(changed) if changed else {}
-    about = {"now": time.time_ns(), "boot": Path("/proc/sys/kernel/random/boot_id").read_text().strip()}
-    shown: dict[str, Any] = {}
+    patched = {number: code for number, code in enumerate(found.values()) if isinstance(code, bytes) and code != image().pristine}
+    readings = observe(patched) if patched else {}
+    machine_info = {"now": time.time_ns(), "boot": Path("/proc/sys/kernel/random/boot_id").read_text().strip()}
+    results: dict[str, Any] = {}
     for number, (node, code) in enumerate(found.items()):
         if isinstance(code, str):
-            shown[node] = {"why": code}
-        elif number not in changed:  # an unpatched vDSO shows the same time as ours
-            shown[node] = {"low": 0, "high": 0, **about}
-        elif number in seen:
-            shown[node] = {"low": seen[number].shown - seen[number].after, "high": seen[number].shown - seen[number].before, **about}
+            results[node] = {"why": code}
+        elif number not in patched:  # an unpatched vDSO shows the same time as ours
+            results[node] = {"low": 0, "high": 0, **machine_info}
+        elif number in readings:
+            results[node] = {
+                "low": readings[number].shown - readings[number].after,
+                "high": readings[number].shown - readings[number].before,
+                **machine_info,
+            }
         else:
-            shown[node] = {"why": "its clock code could not be run"}
-    return {"nodes": shown}
+            results[node] = {"why": "its clock code could not be run"}
+    return {"nodes": results}
 
 
 def _code(pids: Sequence[int]) -> bytes | str:

@@ -53,12 +53,12 @@ class Stopped:
         try:
             deadline = time.monotonic() + stretch(STOP_LIMIT_S)
             while True:  # a thread that starts while others are being stopped is found by the next pass
-                fresh = [tid for tid in self._listed() if tid not in self._threads]
-                if not fresh:
-                    if not self._held():
-                        raise self._gone()
+                new_threads = [tid for tid in self._list_threads() if tid not in self._threads]
+                if not new_threads:
+                    if not self._stopped_threads():
+                        raise self._gone_error()
                     return self
-                for tid in fresh:
+                for tid in new_threads:
                     self._seize(tid, deadline)
         except BaseException:
             self._detach()
@@ -67,17 +67,17 @@ class Stopped:
     def __exit__(self, *_: object) -> None:
         self._detach()
 
-    def _listed(self) -> list[int]:
+    def _list_threads(self) -> list[int]:
         try:
             return [int(name) for name in os.listdir(f"/proc/{self.pid}/task")]
         except FileNotFoundError:
-            raise self._gone() from None
+            raise self._gone_error() from None
 
-    def _held(self) -> list[int]:
+    def _stopped_threads(self) -> list[int]:
         """Return the ids of the stopped threads, excluding those that have exited."""
         return [tid for tid, signal in self._threads.items() if signal >= 0]
 
-    def _gone(self) -> ProcessLookupError:
+    def _gone_error(self) -> ProcessLookupError:
         return ProcessLookupError(errno.ESRCH, f"process {self.pid} is gone")
 
     def _seize(self, tid: int, deadline: float) -> None:
@@ -122,24 +122,24 @@ class Stopped:
                     pass  # killed meanwhile
         self._threads.clear()
 
-    def counters(self) -> list[int]:
+    def program_counters(self) -> list[int]:
         """Return the program counter of each stopped thread."""
-        return [counter for tid in self._held() for counter in self._counter(tid)]
+        return [counter for tid in self._stopped_threads() for counter in self._program_counter(tid)]
 
-    def _counter(self, tid: int) -> list[int]:
+    def _program_counter(self, tid: int) -> list[int]:
         """Return the thread's program counter as a one-element list, or [] if the thread is gone."""
         registers = ctypes.create_string_buffer(1024)
         vector = struct.pack("QQ", ctypes.addressof(registers), len(registers))  # struct iovec
-        holder = ctypes.create_string_buffer(vector, len(vector))
+        iovec = ctypes.create_string_buffer(vector, len(vector))
         try:
-            _ptrace(GETREGSET, tid, NT_PRSTATUS, ctypes.addressof(holder))
+            _ptrace(GETREGSET, tid, NT_PRSTATUS, ctypes.addressof(iovec))
         except ProcessLookupError:
             return []
         return [int(struct.unpack_from("<Q", registers.raw, PC_AT)[0])]
 
     def poke(self, address: int, data: bytes) -> None:
         """Write to the process's memory through ptrace, for systems that forbid writing to /proc/PID/mem."""
-        tid = self._held()[0]
+        tid = self._stopped_threads()[0]
         # ptrace transfers whole 8-byte words, so read the words that cover the range, modify them and write them back.
         start, end = address & ~7, (address + len(data) + 7) & ~7
         words = bytearray()

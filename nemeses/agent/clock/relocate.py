@@ -51,8 +51,8 @@ def moved_x86(code: bytes, start: int, target: int) -> bytes | None:
         if _is_rip_relative(instruction):
             # The last four bytes are a displacement from the instruction's own address. Adjust it by how far the instruction
             # moves, so that it still points to the same place.
-            (distance,) = struct.unpack_from("<i", instruction, length - 4)
-            instruction = instruction[:-4] + struct.pack("<i", distance + at - (target + len(moved)))
+            (displacement,) = struct.unpack_from("<i", instruction, length - 4)
+            instruction = instruction[:-4] + struct.pack("<i", displacement + at - (target + len(moved)))
         moved += instruction
         at += length
     return moved + b"\xe9" + struct.pack("<i", at - (target + len(moved) + JUMP))
@@ -63,9 +63,9 @@ def _length(code: bytes) -> int:
     if code[:4] == b"\xf3\x0f\x1e\xfa":  # endbr64
         return 4
     prefix = 1 if 0x40 <= code[0] <= 0x4F else 0  # an optional REX prefix
-    opcode, operand = code[prefix], code[prefix + 1]
+    opcode, modrm = code[prefix], code[prefix + 1]
     # The ModRM byte: its top two bits are the addressing mode, and its low three bits the register.
-    mode, register = operand >> 6, operand & 7
+    mode, register = modrm >> 6, modrm & 7
     if 0x50 <= opcode <= 0x57:  # push
         return prefix + 1
     if 0xB8 <= opcode <= 0xBF and not code[0] & 8 * prefix:  # mov r32, imm32 (with REX.W the immediate would have 8 bytes)
@@ -91,11 +91,11 @@ def _is_rip_relative(instruction: bytes) -> bool:
 def _moved_arm(code: bytes, start: int, target: int) -> bytes | None:
     """Return the aarch64 trampoline, which moves a single instruction, or None if that instruction depends on its own address."""
     (word,) = struct.unpack_from("<I", code, start)
-    relative = (
+    is_pc_relative = (
         word & 0x1F000000 == 0x10000000  # adr, adrp
         or word & 0x7C000000 == 0x14000000  # b, bl
         or word & 0xFE000000 == 0x54000000  # b.cond
         or word & 0x7E000000 in (0x34000000, 0x36000000)  # cbz, tbz
         or word & 0x3B000000 == 0x18000000  # ldr literal
     )
-    return None if relative else struct.pack("<I", word) + jump(target + 4, start + 4)
+    return None if is_pc_relative else struct.pack("<I", word) + jump(target + 4, start + 4)

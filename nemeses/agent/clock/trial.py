@@ -21,13 +21,13 @@ def clock_mechanism() -> dict[str, Any]:
         with child() as pid:
             vdso.apply(pid, vdso.Params(offset=SHIFT_NS), 1)
             code = vdso.read_whole(pid)
-            seen = next((seen for _ in range(TRIES) if (seen := observe({pid: code}).get(pid)) is not None), None)
+            reading = next((reading for _ in range(TRIES) if (reading := observe({pid: code}).get(pid)) is not None), None)
             vdso.remove(pid)
-            if seen is None:
+            if reading is None:
                 return {"works": False, "why": "the changed clock code of a process cannot be run", "mend": ""}
-            shown = seen.shown - seen.before
-            if abs(shown - SHIFT_NS) > SHIFT_NS // 1000:
-                return {"works": False, "why": f"a clock shifted by 3600 s shows {shown / 1e9:.3f} s", "mend": ""}
+            measured_shift = reading.shown - reading.before
+            if abs(measured_shift - SHIFT_NS) > SHIFT_NS // 1000:
+                return {"works": False, "why": f"a clock shifted by 3600 s shows {measured_shift / 1e9:.3f} s", "mend": ""}
     except (OSError, vdso.Unpatchable) as error:
         return {"works": False, "why": f"the vDSO of a process cannot be patched: {error}", "mend": _mend(error)}
     return {"name": "vDSO patch" if plan.moved else "vDSO patch (by system call)", "works": True}

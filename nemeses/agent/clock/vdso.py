@@ -52,10 +52,10 @@ class Params(NamedTuple):
     slice: int = 0
     amplitude: int = 0
 
-    def shown(self, true: int) -> int:
+    def skewed_time(self, true: int) -> int:
         """Return the time that the process sees at this true time. The stub's machine code is tested against this definition."""
-        wave = self.amplitude if self.slice and (true // self.slice) % 2 else 0
-        return true + (((true - self.t0) * self.rate) >> 32) + self.offset + wave
+        strobe = self.amplitude if self.slice and (true // self.slice) % 2 else 0
+        return true + (((true - self.t0) * self.rate) >> 32) + self.offset + strobe
 
 
 class Hook(NamedTuple):
@@ -117,12 +117,12 @@ def image() -> Image:
         if where:
             code = jump(where, at + target)
             hooks.append(Hook(where, pristine[where : where + len(code)], code))
-    first = entries["clock_gettime"]
+    clock_gettime_at = entries["clock_gettime"]
     # Only clock_gettime needs a trampoline, because the stub's other entry points call it. The trampoline replaces the
     # system call at the end of the stub.
-    prologue = moved_prologue(pristine, first, at + stub.moved)
-    code = stub.code[: stub.moved] + prologue if prologue else stub.code
-    return Image(pristine, first, at, code, tuple(hooks), bool(prologue))
+    trampoline = moved_prologue(pristine, clock_gettime_at, at + stub.moved)
+    code = stub.code[: stub.moved] + trampoline if trampoline else stub.code
+    return Image(pristine, clock_gettime_at, at, code, tuple(hooks), bool(trampoline))
 
 
 def _own_range() -> tuple[int, int]:
@@ -193,17 +193,17 @@ class Memory:
 
         Pass `stopped` if the caller has already stopped the process.
         """
-        if self._through_file(at, data):
+        if self._write_via_proc(at, data):
             return
         if stopped is not None:
             stopped.poke(self.base + at, data)
             return
-        with Stopped(self.pid) as held:
+        with Stopped(self.pid) as stopped_process:
             # Some kernels allow this write only to a process's tracer, which we now are.
-            if not self._through_file(at, data):
-                held.poke(self.base + at, data)
+            if not self._write_via_proc(at, data):
+                stopped_process.poke(self.base + at, data)
 
-    def _through_file(self, at: int, data: bytes) -> bool:
+    def _write_via_proc(self, at: int, data: bytes) -> bool:
         """Try to write through /proc/PID/mem. Return False if that is not permitted or the write is incomplete."""
         try:
             return os.pwrite(self._fd, data, self.base + at) == len(data)
@@ -251,7 +251,7 @@ def _with_entries_free(memory: Memory, plan: Image, writes: list[tuple[int, byte
     """Perform the writes while all threads are stopped and none is partway through a function's entry bytes."""
     for _ in range(ENTRY_TRIES):
         with Stopped(memory.pid) as stopped:
-            offsets = [counter - memory.base for counter in stopped.counters()]
+            offsets = [counter - memory.base for counter in stopped.program_counters()]
             # A thread exactly at an entry is safe: it will execute either version from its first byte. A thread further in
             # would resume in the middle of an instruction, so let the process run and try again.
             if not any(hook.at < offset < hook.at + len(hook.jump) for offset in offsets for hook in plan.hooks):

@@ -31,26 +31,26 @@ GROUP = 16 << 20  # bytes written before they are synced and read back
 def choose(damageable: DamageableFiles, what: dict[str, Any], seed: str, slot: int) -> list[Act]:
     """Return random damage actions for a node's files, or [] if no file is long enough. `slot` is the node's index in the helix layout."""
     rng = Random(seed)
-    least = 2 * int(what["chunk"]) if what["kind"] == "copy" else 1
+    min_size = 2 * int(what["chunk"]) if what["kind"] == "copy" else 1
     found = [(path, *_span(damageable, path, what)) for path in damageable.files()]
-    spans = _Spans([each for each in found if each[2] - each[1] >= least])
-    drawn: dict[tuple[Any, ...], Act] = {}  # flips are deduplicated, because a second flip would undo the first
+    spans = _Spans([each for each in found if each[2] - each[1] >= min_size])
+    actions: dict[tuple[Any, ...], Act] = {}  # flips are deduplicated, because a second flip would undo the first
     for _ in range(int(what["count"]) if spans.files else 0):
         act = _DRAW[what["kind"]](rng, spans, what, slot)
         if act is not None:
-            drawn[tuple(act) if act[0] == "flip" else (len(drawn),)] = act
-    return list(drawn.values())
+            actions[tuple(act) if act[0] == "flip" else (len(actions),)] = act
+    return list(actions.values())
 
 
 class _Spans:
     """Files, each with the byte range that may be damaged."""
 
     def __init__(self, files: list[tuple[str, int, int]]) -> None:
-        self.files, self._sums = files, list(accumulate(end - start for _, start, end in files))
+        self.files, self._cumulative_sizes = files, list(accumulate(end - start for _, start, end in files))
 
-    def draw(self, rng: Random) -> tuple[str, int, int]:
+    def sample(self, rng: Random) -> tuple[str, int, int]:
         """Return a random (path, start, end), weighted by the length of the range."""
-        return rng.choices(self.files, cum_weights=self._sums)[0]
+        return rng.choices(self.files, cum_weights=self._cumulative_sizes)[0]
 
 
 def _span(damageable: DamageableFiles, path: str, what: dict[str, Any]) -> tuple[int, int]:
@@ -76,7 +76,7 @@ def _mine(offset: int, what: dict[str, Any], slot: int) -> bool:
 
 def _flip(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> Act | None:
     for _ in range(64):  # a file may have no chunk that belongs to this node
-        path, start, end = spans.draw(rng)
+        path, start, end = spans.sample(rng)
         offset = rng.randrange(start, end)
         if _mine(offset, what, slot):
             return ["flip", path, offset, rng.randrange(8)]
@@ -84,18 +84,18 @@ def _flip(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> Act | 
 
 
 def _cut(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> Act | None:
-    path, start, end = spans.draw(rng)
+    path, start, end = spans.sample(rng)
     return ["cut", path, min(end - start, rng.randint(1, max(1, int(what["bytes"]))))]
 
 
 def _copy(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> Act | None:
     chunk = int(what["chunk"])
     for _ in range(64):
-        path, start, end = spans.draw(rng)
-        places = range(-(-start // chunk), end // chunk)
-        if len(places) < 2:
+        path, start, end = spans.sample(rng)
+        chunk_indexes = range(-(-start // chunk), end // chunk)
+        if len(chunk_indexes) < 2:
             continue
-        source, target = rng.sample(places, 2)
+        source, target = rng.sample(chunk_indexes, 2)
         if _mine(target * chunk, what, slot):
             return ["copy", path, source * chunk, target * chunk, chunk]
     return None
@@ -104,7 +104,7 @@ def _copy(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> Act | 
 def _restore(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> Act | None:
     chunk = int(what["chunk"])
     for _ in range(64):
-        path, start, end = spans.draw(rng)
+        path, start, end = spans.sample(rng)
         offset = rng.randrange(start, end) // chunk * chunk
         if offset >= start and _mine(offset, what, slot):
             return ["restore", path, offset, min(chunk, end - offset)]
@@ -142,24 +142,24 @@ def damage(damageable: DamageableFiles, acts: list[Act], kept: dict[int, bytes],
 
     Files are synced in batches, because each sync takes milliseconds. Actions fail once the deadline `until` (time.monotonic) has passed.
     """
-    shown: list[dict[str, Any]] = []
+    results: list[dict[str, Any]] = []
     written: list[_Written] = []
     size = 0
     for number, act in enumerate(acts):
-        told = {"act": act, "changed": 0}
-        shown.append(told)
+        result = {"act": act, "changed": 0}
+        results.append(result)
         try:
             if time.monotonic() > until:
                 raise OSError(errno.ETIME, "there was no time for it: give a smaller count")
-            written.append(_write(damageable, told, kept.get(number)))
+            written.append(_write(damageable, result, kept.get(number)))
             size += len(written[-1].before)
         except OSError as error:
-            told["why"] = f"{act[1]}: {error.strerror or error}"
+            result["why"] = f"{act[1]}: {error.strerror or error}"
         if size > GROUP:
             _read_back(damageable, written)
             written, size = [], 0
     _read_back(damageable, written)
-    return shown
+    return results
 
 
 class _Written(NamedTuple):
@@ -170,12 +170,12 @@ class _Written(NamedTuple):
     before: bytes
 
 
-def _write(damageable: DamageableFiles, told: dict[str, Any], kept: bytes | None) -> _Written:
+def _write(damageable: DamageableFiles, result: dict[str, Any], kept: bytes | None) -> _Written:
     """Perform one action without syncing, and return what it overwrote."""
-    kind, path, *numbers = told["act"]
+    kind, path, *numbers = result["act"]
     if kind == "cut":
-        told["changed"] = _shorten(damageable, path, int(numbers[0]))
-        return _Written(told, 0, b"")
+        result["changed"] = _shorten(damageable, path, int(numbers[0]))
+        return _Written(result, 0, b"")
     if kind == "flip":
         offset = int(numbers[0])
         new = bytes(byte ^ (1 << int(numbers[1])) for byte in _read(damageable, path, offset, 1))
@@ -191,7 +191,7 @@ def _write(damageable: DamageableFiles, told: dict[str, Any], kept: bytes | None
         os.pwrite(file, new[: len(before)], offset)
     finally:
         os.close(file)
-    return _Written(told, offset, before)
+    return _Written(result, offset, before)
 
 
 def _read_back(damageable: DamageableFiles, written: list[_Written]) -> None:
@@ -205,19 +205,19 @@ def _read_back(damageable: DamageableFiles, written: list[_Written]) -> None:
                 os.posix_fadvise(file, 0, 0, os.POSIX_FADV_DONTNEED)
             finally:
                 os.close(file)
-    for told, offset, before in written:
-        kind, path, *numbers = told["act"]
+    for result, offset, before in written:
+        kind, path, *numbers = result["act"]
         if kind == "cut":
             continue
         try:
             after = _read(damageable, path, offset, len(before))
         except OSError as error:
-            told["why"] = f"{path}: {error.strerror or error}"
+            result["why"] = f"{path}: {error.strerror or error}"
             continue
         if kind == "flip":
-            told["changed"] = sum((a ^ b) >> int(numbers[1]) & 1 for a, b in zip(before, after))
+            result["changed"] = sum((a ^ b) >> int(numbers[1]) & 1 for a, b in zip(before, after))
         else:
-            told["changed"] = sum(a != b for a, b in zip(before, after))
+            result["changed"] = sum(a != b for a, b in zip(before, after))
 
 
 def _shorten(damageable: DamageableFiles, path: str, count: int) -> int:

@@ -28,7 +28,7 @@ class Part(NamedTuple):
     start: str = "."  # the subfolder to search
     excluded: frozenset[str] = frozenset()  # nested mounts, as relative paths
 
-    def called(self, path: str) -> str:
+    def name_of(self, path: str) -> str:
         """Return the name of a file, given its path relative to the folder."""
         return f"{self.name.rstrip('/')}/{path}" if self.name else path
 
@@ -41,44 +41,44 @@ class DamageableFiles:
 
     def __init__(self, parts: list[Part], pattern: str) -> None:
         self.parts, self.pattern = parts, pattern
-        self.until = math.inf  # deadline for searching (time.monotonic)
-        self._names: dict[int, Counter[tuple[int, int]]] = {}  # folder fd -> (device, inode) -> hard links inside the folder
+        self.deadline = math.inf  # deadline for searching (time.monotonic)
+        self._link_counts: dict[int, Counter[tuple[int, int]]] = {}  # folder fd -> (device, inode) -> hard links inside the folder
 
     def files(self) -> list[str]:
         """Return the sorted names of the matching regular files. Raise OSError if all matches have hard links elsewhere."""
         found: list[str] = []
-        theirs = ""
-        self._names.clear()
+        linked_file = ""
+        self._link_counts.clear()
         for part in self.parts:
             if _is_file(part.fd):
                 found.append(part.name)
                 continue
-            for path, seen in walk(part.fd, part.start, part.excluded, self.until):
-                name = part.called(path)
+            for path, status in walk(part.fd, part.start, part.excluded, self.deadline):
+                name = part.name_of(path)
                 if not fits(name, path, self.pattern) or not _is_text(name):
                     continue
-                if self._linked_elsewhere(part, seen):
-                    theirs = name
+                if self._is_linked_elsewhere(part, status):
+                    linked_file = name
                 else:
                     found.append(name)
                     check_count(found)
-        if theirs and not found:
-            raise OSError(errno.EMLINK, LINKED_ELSEWHERE.format(theirs))
+        if linked_file and not found:
+            raise OSError(errno.EMLINK, LINKED_ELSEWHERE.format(linked_file))
         return sorted(found)
 
     def open(self, name: str, flags: int) -> int:
         """Open a file by name without following symbolic links, and return its descriptor. Raise OSError if it may not be damaged."""
-        part, path = self._part_of(name)
+        part, path = self._find_root(name)
         if part is None or (self.pattern.startswith("/") and not fits(name, name, self.pattern)):
             raise OSError(errno.EPERM, f"{name} is not among the files that may be damaged")
         flags |= os.O_CLOEXEC | os.O_NONBLOCK
         file = open_file(part.fd, path, flags) if path else os.open(f"/proc/self/fd/{part.fd}", flags)
-        if flags & os.O_ACCMODE != os.O_RDONLY and self._linked_elsewhere(part, os.fstat(file)):
+        if flags & os.O_ACCMODE != os.O_RDONLY and self._is_linked_elsewhere(part, os.fstat(file)):
             os.close(file)
             raise OSError(errno.EMLINK, LINKED_ELSEWHERE.format(name))
         return file
 
-    def _part_of(self, name: str) -> tuple[Part | None, str]:
+    def _find_root(self, name: str) -> tuple[Part | None, str]:
         """Return the root that contains a file, and the path within it ("" if the root is the file itself)."""
         for part in self.parts:
             if _is_file(part.fd):
@@ -86,20 +86,20 @@ class DamageableFiles:
                     return part, ""
             elif not name.startswith("/"):  # on a node that the run created, or in an older schedule: relative to the first data folder
                 return part, name
-            elif part.name and name.startswith(part.called("")):
-                path = name[len(part.called("")) :]
+            elif part.name and name.startswith(part.name_of("")):
+                path = name[len(part.name_of("")) :]
                 if not any(path == each or path.startswith(f"{each}/") for each in part.excluded):
                     return part, path
         return None, ""
 
-    def _linked_elsewhere(self, part: Part, seen: os.stat_result) -> bool:
+    def _is_linked_elsewhere(self, part: Part, status: os.stat_result) -> bool:
         """Return True if a file has hard links outside this folder."""
-        if seen.st_nlink < 2:
+        if status.st_nlink < 2:
             return False
-        if part.fd not in self._names:
-            every = () if _is_file(part.fd) else walk(part.fd, ".", part.excluded, self.until)
-            self._names[part.fd] = Counter((each.st_dev, each.st_ino) for _, each in every if each.st_nlink > 1)
-        return self._names[part.fd][seen.st_dev, seen.st_ino] < seen.st_nlink
+        if part.fd not in self._link_counts:
+            entries = () if _is_file(part.fd) else walk(part.fd, ".", part.excluded, self.deadline)
+            self._link_counts[part.fd] = Counter((each.st_dev, each.st_ino) for _, each in entries if each.st_nlink > 1)
+        return self._link_counts[part.fd][status.st_dev, status.st_ino] < status.st_nlink
 
     def full_name(self, name: str, data: str) -> str:
         """Return a file's absolute path. `data` is the data folder, for a node that the run created."""

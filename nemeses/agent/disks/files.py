@@ -86,9 +86,9 @@ def walk(fd: int, start: str = ".", excluded: Collection[str] = (), until: float
         for name in names:
             path = os.path.normpath(os.path.join(here, name))
             with contextlib.suppress(FileNotFoundError):
-                seen = os.stat(name, dir_fd=inside, follow_symlinks=False)
-                if stat.S_ISREG(seen.st_mode) and path not in excluded:
-                    yield path, seen
+                status = os.stat(name, dir_fd=inside, follow_symlinks=False)
+                if stat.S_ISREG(status.st_mode) and path not in excluded:
+                    yield path, status
 
 
 def open_file(fd: int, path: str, flags: int) -> int:

@@ -24,15 +24,15 @@ class Filler:
 
     def __init__(self, run: str, place: dict[str, Any], left: int) -> None:
         """Allocate all free space except `left` bytes. Raise OSError on failure."""
-        self.left = left
+        self.bytes_to_leave = left
         self.fd, self.folder = -1, open_folder(place, "disk")
         try:
             own_device(run, place, self.folder)
             self.fd = os.open(".", os.O_TMPFILE | os.O_RDWR | os.O_CLOEXEC, 0o600, dir_fd=self.folder)
             self._fill()
-            if (lacking := self.left - self.free()) > 0:  # the file system used blocks for our file's extents
-                os.ftruncate(self.fd, max(0, os.fstat(self.fd).st_size - lacking))
-            self.free_at_first = self.least = self.free()
+            if (shortfall := self.bytes_to_leave - self.free_bytes()) > 0:  # the file system used blocks for our file's extents
+                os.ftruncate(self.fd, max(0, os.fstat(self.fd).st_size - shortfall))
+            self.free_at_first = self.min_free = self.free_bytes()
         except OSError:
             self.close()
             raise
@@ -41,20 +41,20 @@ class Filler:
         """Allocate in ever smaller pieces, because the number of blocks that the file system needs for extents is not known in advance."""
         size, piece = 0, SMALLEST
         while piece >= BLOCK:
-            room = self.free() - self.left
+            room = self.free_bytes() - self.bytes_to_leave
             if room < BLOCK:
                 return
-            take = min(piece, room // BLOCK * BLOCK)
+            amount = min(piece, room // BLOCK * BLOCK)
             try:
-                os.posix_fallocate(self.fd, size, take)
-                size += take
+                os.posix_fallocate(self.fd, size, amount)
+                size += amount
             except OSError as error:
                 if error.errno != errno.ENOSPC:
                     raise
                 size = os.fstat(self.fd).st_size
-                piece = take // 2 // BLOCK * BLOCK
+                piece = amount // 2 // BLOCK * BLOCK
 
-    def free(self) -> int:
+    def free_bytes(self) -> int:
         """Return the number of bytes that the node can still write."""
         found = os.fstatvfs(self.folder)
         return found.f_bavail * found.f_frsize
@@ -63,25 +63,25 @@ class Filler:
         """Return True if a trial allocation fails with ENOSPC. The trial's space is freed again."""
         size = os.fstat(self.fd).st_size
         try:
-            os.posix_fallocate(self.fd, size, self.left + 64 * BLOCK)
+            os.posix_fallocate(self.fd, size, self.bytes_to_leave + 64 * BLOCK)
         except OSError as error:
             return error.errno == errno.ENOSPC
         finally:
             os.ftruncate(self.fd, size)
         return False
 
-    def look(self) -> None:
+    def sample_free_space(self) -> None:
         """Update the lowest free space seen. It must be sampled, because the node may exit or delete files."""
         if self.folder >= 0:
-            self.least = min(self.least, self.free())
+            self.min_free = min(self.min_free, self.free_bytes())
 
-    def empty(self) -> bool:
+    def release_space(self) -> bool:
         """Free the space, and return True if it is available again. This is idempotent."""
-        self.look()
+        self.sample_free_space()
         if self.fd >= 0:
             os.close(self.fd)
             self.fd = -1
-        return self.folder < 0 or self.free() > self.left + BLOCK
+        return self.folder < 0 or self.free_bytes() > self.bytes_to_leave + BLOCK
 
     def close(self) -> None:
         """Close the descriptors, which would keep the disk from being unmounted. This is idempotent."""

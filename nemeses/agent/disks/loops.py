@@ -76,9 +76,9 @@ def detach(device: str) -> None:
 
 def backing(device: str) -> str:
     """Return the base name of the file behind a device, given as /dev/loop3 or 7:3, or "" if there is none."""
-    place = f"/sys/dev/block/{device}" if ":" in device else f"/sys/block/{os.path.basename(device)}"
+    sysfs_path = f"/sys/dev/block/{device}" if ":" in device else f"/sys/block/{os.path.basename(device)}"
     with contextlib.suppress(OSError):
-        path = Path(place, "loop", "backing_file").read_text().rstrip("\n")
+        path = Path(sysfs_path, "loop", "backing_file").read_text().rstrip("\n")
         deleted = " (deleted)"
         return os.path.basename(path[: -len(deleted)] if path.endswith(deleted) else path)
     return ""

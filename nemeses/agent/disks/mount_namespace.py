@@ -40,16 +40,16 @@ def own_mounts() -> None:
 
 def trial(folder: str) -> dict[str, Any]:
     """Check whether volumes work on this host by creating one in `folder` and removing it. Return the result of creating it."""
-    run, place = f"trial{secrets.token_hex(4)}", os.path.join(folder, "disk")
+    run, mount_point = f"trial{secrets.token_hex(4)}", os.path.join(folder, "disk")
     try:
         own_mounts()
     except OSError as error:
         return {"works": False, "why": str(error), "mend": MEND}
     image = os.path.join(folder, loops.image_name(run, "host"))
-    found = volumes.make({"run": run, "nodes": {"host": {"image": image, "mount": place}}, "autoclear": True, "alone": True})
+    found = volumes.make({"run": run, "nodes": {"host": {"image": image, "mount": mount_point}}, "autoclear": True, "alone": True})
     if found["works"]:
         with contextlib.suppress(OSError):
-            volumes.unmount(place)
+            volumes.unmount(mount_point)
     return found
 
 

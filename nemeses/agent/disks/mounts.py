@@ -80,17 +80,25 @@ def used_outside(place: tuple[str, str], ignored: Collection[str], until: float)
     """
     device, path = place
     own = namespace(os.getpid(), "mnt")
-    shown: dict[str, list[str]] = {}  # namespace -> the folder's paths there
+    paths_by_namespace: dict[str, list[str]] = {}  # namespace -> the folder's paths there
     for pid in all_pids():
-        space = namespace(pid, "mnt")
-        if not space or space in ignored or pid in (os.getpid(), os.getppid()) or time.monotonic() > until:
+        mount_namespace = namespace(pid, "mnt")
+        if not mount_namespace or mount_namespace in ignored or pid in (os.getpid(), os.getppid()) or time.monotonic() > until:
             continue
         try:
-            if not shown.get(space):  # a kernel thread, or a process in a chroot, sees none of its namespace's mounts
-                mounts = [each for each in mounts_of("self" if space == own else pid) if each.device == device and under(path, each.root)]
-                shown[space] = [f"{each.point.rstrip('/')}/{path[len(each.root) :].strip('/')}".rstrip("/") for each in mounts]
-            for opened in _open_files(pid) if shown[space] else ():
-                if any(under(opened, each) for each in shown[space]):
+            if not paths_by_namespace.get(
+                mount_namespace
+            ):  # a kernel thread, or a process in a chroot, sees none of its namespace's mounts
+                mounts = [
+                    each
+                    for each in mounts_of("self" if mount_namespace == own else pid)
+                    if each.device == device and under(path, each.root)
+                ]
+                paths_by_namespace[mount_namespace] = [
+                    f"{each.point.rstrip('/')}/{path[len(each.root) :].strip('/')}".rstrip("/") for each in mounts
+                ]
+            for opened in _open_files(pid) if paths_by_namespace[mount_namespace] else ():
+                if any(under(opened, each) for each in paths_by_namespace[mount_namespace]):
                     with open(f"/proc/{pid}/comm", errors="replace") as file:
                         return f"{file.read().strip()} ({pid})"
         except OSError:
@@ -112,27 +120,27 @@ def real_path(root: str, path: str) -> tuple[str, list[str]]:
 
     We follow links ourselves, because Linux would resolve an absolute link against the agent's root.
     """
-    here: list[str] = []
-    todo = [part for part in path.split("/") if part not in ("", ".")]
+    resolved: list[str] = []
+    pending = [part for part in path.split("/") if part not in ("", ".")]
     links = 0
-    while todo:
-        part = todo.pop(0)
+    while pending:
+        part = pending.pop(0)
         if part == "..":
-            del here[-1:]
+            del resolved[-1:]
             continue
-        seen_from_here = "/".join([root, *here, part])
+        full_path = "/".join([root, *resolved, part])
         try:
-            mode = os.lstat(seen_from_here).st_mode
+            mode = os.lstat(full_path).st_mode
         except (FileNotFoundError, NotADirectoryError):
-            return "/" + "/".join(here), [part, *todo]
+            return "/" + "/".join(resolved), [part, *pending]
         if not stat.S_ISLNK(mode):
-            here.append(part)
+            resolved.append(part)
             continue
         links += 1
         if links > LINKS_MAX:
-            return "/" + "/".join(here), [part, *todo]
-        target = os.readlink(seen_from_here)
+            return "/" + "/".join(resolved), [part, *pending]
+        target = os.readlink(full_path)
         if target.startswith("/"):
-            here = []
-        todo = [*(each for each in target.split("/") if each not in ("", ".")), *todo]
-    return "/" + "/".join(here), []
+            resolved = []
+        pending = [*(each for each in target.split("/") if each not in ("", ".")), *pending]
+    return "/" + "/".join(resolved), []

@@ -59,8 +59,8 @@ def damageable_files(place: dict[str, Any], pattern: str, down: bool) -> tuple[D
 
     `down` says that the node will be killed first. Raise NotPermitted or OSError on failure.
     """
-    whose, root = place.get("whose"), str(place["root"])
-    if whose is None:
+    ownership, root = place.get("whose"), str(place["root"])
+    if ownership is None:
         data = str(place.get("data") or "")
         if not pattern.startswith("/"):
             return DamageableFiles([Part("", open_folder(place))], pattern), []
@@ -69,7 +69,7 @@ def damageable_files(place: dict[str, Any], pattern: str, down: bool) -> tuple[D
             raise NotPermitted(f"{pattern} is not in its data folder, {data}, and only files there may be damaged: give one of them")
         return DamageableFiles([Part(data, open_folder(place))], resolved), []
     others = {}
-    for name, (pid, whole_host) in whose["others"].items():
+    for name, (pid, whole_host) in ownership["others"].items():
         try:
             others[name] = mounts_of(pid), whole_host
         except OSError:
@@ -78,15 +78,15 @@ def damageable_files(place: dict[str, Any], pattern: str, down: bool) -> tuple[D
         mounts = mounts_of(root.split("/")[2])
     except (FileNotFoundError, ProcessLookupError):
         raise OSError(errno.ESRCH, "it has just ended") from None
-    node = _Node(root, place["pids"], mounts, whose["folders"], others)
+    node = _Node(root, place["pids"], mounts, ownership["folders"], others)
     return _named(node, pattern, down) if pattern.startswith("/") else (_own(node, pattern), [])
 
 
 def _resolved(root: str, pattern: str) -> tuple[str, str]:
     """Return (the folder that an absolute pattern refers to, the pattern with links resolved). A folder stands for all files in it."""
-    here, left = real_path(root, pattern)
-    if left:
-        return here, f"{here.rstrip('/')}/{'/'.join(left)}"
+    here, missing = real_path(root, pattern)
+    if missing:
+        return here, f"{here.rstrip('/')}/{'/'.join(missing)}"
     if os.path.isdir(root + here):
         return here, f"{here.rstrip('/')}/**"
     return os.path.dirname(here), here
@@ -95,27 +95,27 @@ def _resolved(root: str, pattern: str) -> tuple[str, str]:
 def _named(node: _Node, pattern: str, down: bool) -> tuple[DamageableFiles, list[str]]:
     """Open the files named by an absolute pattern, even if others use them. Stay on their mount, and skip mounts nested in it."""
     folder, resolved = _resolved(node.root, pattern)
-    one = resolved if os.path.isfile(node.root + resolved) else ""
-    open_ended = any(letter in resolved[len(folder) :].strip("/").partition("/")[0] for letter in "*?[")
-    if folder == "/" and open_ended:
+    single_file = resolved if os.path.isfile(node.root + resolved) else ""
+    has_wildcard = any(letter in resolved[len(folder) :].strip("/").partition("/")[0] for letter in "*?[")
+    if folder == "/" and has_wildcard:
         raise NotPermitted(f"{pattern} names no folder: begin it with a folder's path, as in /app/logs/*")
-    if not one and not open_ended:
-        there = ", ".join(str(given["path"]) for given in node.folders)
-        raise OSError(errno.ENOENT, f"it has no {pattern}" + (f"; it may write to {there}" if there else ""))
-    mount = mount_at(node.mounts, one or folder)
+    if not single_file and not has_wildcard:
+        writable_paths = ", ".join(str(folder_info["path"]) for folder_info in node.folders)
+        raise OSError(errno.ENOENT, f"it has no {pattern}" + (f"; it may write to {writable_paths}" if writable_paths else ""))
+    mount = mount_at(node.mounts, single_file or folder)
     if KERNELS.fullmatch(mount.kind) or mount.point == "/dev":
         raise NotPermitted(f"{folder} belongs to the kernel and is on no disk")
     if mount.read_only:
         raise NotPermitted(f"{folder} is read-only there, so it cannot change under the node")
     if mount.kind in MEMORY and down:
         raise NotPermitted(f"{folder} is in memory and is lost when the node is killed: damage it while the node runs, -p service=alive")
-    place = on_disk(mount, one if mount.point == one else folder)
+    place = on_disk(mount, single_file if mount.point == single_file else folder)
     shared = {name for name, (mounts, whole_host) in node.others.items() if overlaps(place, mounts, whole_host)}
-    for given in node.folders:
-        if under(folder, real_path(node.root, given["path"])[0]):
-            shared |= set(given["names"])
+    for folder_info in node.folders:
+        if under(folder, real_path(node.root, folder_info["path"])[0]):
+            shared |= set(folder_info["names"])
     part = _part(node, mount)
-    if mount.point not in (one, folder):
+    if mount.point not in (single_file, folder):
         part = part._replace(start=os.path.relpath(folder, mount.point))
     return DamageableFiles([part], resolved), sorted(shared)
 
@@ -123,45 +123,45 @@ def _named(node: _Node, pattern: str, down: bool) -> tuple[DamageableFiles, list
 def _own(node: _Node, pattern: str) -> DamageableFiles:
     """Open the node's own data folders: those that only it uses and that hold what a service writes."""
     parts: list[Part] = []
-    whys: list[str] = []
-    for given in node.folders:
-        path, left = real_path(node.root, given["path"])
+    reasons: list[str] = []
+    for folder_info in node.folders:
+        path, missing = real_path(node.root, folder_info["path"])
         mount = mount_at(node.mounts, path)
-        if left or mount.point != path or not os.path.isdir(node.root + path):
+        if missing or mount.point != path or not os.path.isdir(node.root + path):
             continue  # a mount of a single file, or a folder that was unmounted
-        if why := _why_not(node, given, mount):
-            whys.append(f"{given['path']} is {given['what']}{why}")
+        if why := _why_not(node, folder_info, mount):
+            reasons.append(f"{folder_info['path']} is {folder_info['what']}{why}")
         else:
             parts.append(_part(node, mount))
     if parts:
         return DamageableFiles(parts, pattern)
-    more = f"; and {len(whys) - SHOWN} more such folders" if len(whys) > SHOWN else ""
-    said = "; ".join(whys[:SHOWN]) + more or "it writes into the container only"
-    raise NotPermitted(f"it has no volume of its own for data: {said}. {_way_out(node)}")
+    more = f"; and {len(reasons) - SHOWN} more such folders" if len(reasons) > SHOWN else ""
+    explanation = "; ".join(reasons[:SHOWN]) + more or "it writes into the container only"
+    raise NotPermitted(f"it has no volume of its own for data: {explanation}. {_way_out(node)}")
 
 
-def _why_not(node: _Node, given: dict[str, Any], mount: Mount) -> str:
+def _why_not(node: _Node, folder_info: dict[str, Any], mount: Mount) -> str:
     """Return why a folder may be damaged only with an explicit path, phrased as the end of a sentence, or "" if it needs none."""
     place = (mount.device, mount.root)
-    names = set(given["names"]) | {name for name, (mounts, whole_host) in node.others.items() if overlaps(place, mounts, whole_host)}
+    names = set(folder_info["names"]) | {name for name, (mounts, whole_host) in node.others.items() if overlaps(place, mounts, whole_host)}
     if names:
         first = sorted(names)
         return f", shared with {', '.join(first[:SHOWN])}" + (f" and {len(first) - SHOWN} more" if len(first) > SHOWN else "")
-    if given["why"]:
-        return f", {given['why']}"
+    if folder_info["why"]:
+        return f", {folder_info['why']}"
     if NETWORK.fullmatch(mount.kind):
         return ", on another machine, where others may use it"
     if mount.kind in MEMORY:
         return ", in memory, so it is lost when the node is killed"
     if mount.read_only:
         return ", read-only"
-    if given.get("host"):
-        spaces = {namespace(int(node.root.split("/")[2]), "mnt"), *(namespace(pid, "mnt") for pid in node.pids)}
-        if process := used_outside(place, spaces, time.monotonic() + LOOK_S):
+    if folder_info.get("host"):
+        namespaces = {namespace(int(node.root.split("/")[2]), "mnt"), *(namespace(pid, "mnt") for pid in node.pids)}
+        if process := used_outside(place, namespaces, time.monotonic() + LOOK_S):
             return f", used by the process {process} outside of the container"
     part = _part(node, mount)
     try:
-        name = user_file_in(part.fd, part.excluded, bool(given.get("host")))
+        name = user_file_in(part.fd, part.excluded, bool(folder_info.get("host")))
     finally:
         os.close(part.fd)
     if name:
@@ -180,9 +180,9 @@ def _part(node: _Node, mount: Mount) -> Part:
 
 def _way_out(node: _Node) -> str:
     """Return a hint on how to damage the node's files anyway, with an existing path that is ready to paste."""
-    for folder in [*(given["path"] for given in node.folders), _written(node)]:
-        path, left = real_path(node.root, folder)
-        if path == "/" or left or not os.path.isdir(node.root + path):
+    for folder in [*(folder_info["path"] for folder_info in node.folders), _written(node)]:
+        path, missing = real_path(node.root, folder)
+        if path == "/" or missing or not os.path.isdir(node.root + path):
             continue
         mount = mount_at(node.mounts, path)
         part = _part(node, mount)
@@ -193,8 +193,8 @@ def _way_out(node: _Node) -> str:
         if first:
             direct = os.path.dirname(f"{mount.point.rstrip('/')}/{first}") == path
             pattern = f"{path}/{'*' if direct else '**'}"
-            typed = shlex.quote(f"files={pattern}")
-            return f"To damage its files all the same, give their path: -p {typed} (in a schedule: files = {json.dumps(pattern)})"
+            argument = shlex.quote(f"files={pattern}")
+            return f"To damage its files all the same, give their path: -p {argument} (in a schedule: files = {json.dumps(pattern)})"
     return "Give it a volume for its data"
 
 
@@ -202,14 +202,14 @@ def _written(node: _Node) -> str:
     """Return the most recently written folder in the container's own layer, or "" if nothing there looks like data."""
     newest, folder, deadline = 0.0, "", time.monotonic() + LOOK_S
     try:
-        born = os.lstat(f"{node.root}/.dockerenv").st_ctime  # Docker creates it with the container; the image's files are older
+        created_at = os.lstat(f"{node.root}/.dockerenv").st_ctime  # Docker creates it with the container; the image's files are older
     except OSError:
         return ""
     part = _part(node, mount_at(node.mounts, "/"))
     try:
-        for path, seen in walk(part.fd, ".", part.excluded | NO_DATA):
-            if seen.st_ctime > born and seen.st_mtime > newest and seen.st_size:
-                newest, folder = seen.st_mtime, f"/{os.path.dirname(path)}"
+        for path, status in walk(part.fd, ".", part.excluded | NO_DATA):
+            if status.st_ctime > created_at and status.st_mtime > newest and status.st_size:
+                newest, folder = status.st_mtime, f"/{os.path.dirname(path)}"
             if time.monotonic() > deadline:
                 break
     finally:

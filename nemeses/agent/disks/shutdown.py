@@ -41,30 +41,30 @@ def shut_down(run: str, places: dict[str, dict[str, Any]], journal: str, seen: b
     `journal` is "lost" to discard the journal or "written" to flush it first. If `seen` is true, "before" is a snapshot of the files, for
     finding out what was lost. "at_ns" is the time of the shutdown on this machine's monotonic clock.
     """
-    shown: dict[str, dict[str, Any]] = {}
+    results: dict[str, dict[str, Any]] = {}
     open_fds: dict[str, int] = {}
     with contextlib.ExitStack() as stack:
         for node, place in places.items():
             try:
                 open_fds[node] = stack.enter_context(folder(place))
                 own_device(run, place, open_fds[node])
-                shown[node] = {"before": look(open_fds[node])} if seen else {}
-                shown[node]["open_files"] = _open_files(place["pids"], open_fds[node])
+                results[node] = {"before": look(open_fds[node])} if seen else {}
+                results[node]["open_files"] = _open_files(place["pids"], open_fds[node])
             except OSError as error:
                 open_fds.pop(node, None)
-                shown[node] = {"in_place": False, "why": f"{node}: {error}"}
+                results[node] = {"in_place": False, "why": f"{node}: {error}"}
         flag = struct.pack("I", FLUSH_LOG if journal == "written" else LOSE_LOG)
         for node, fd in open_fds.items():
             try:
                 fcntl.ioctl(fd, SHUTDOWN, flag)
-                shown[node].update(returned=0, at_ns=time.monotonic_ns())
+                results[node].update(returned=0, at_ns=time.monotonic_ns())
             except OSError as error:
-                shown[node].update(returned=error.errno, in_place=False, why=f"{node}: the disk was not shut down: {error}")
+                results[node].update(returned=error.errno, in_place=False, why=f"{node}: the disk was not shut down: {error}")
         for node, fd in open_fds.items():
-            if shown[node].get("returned") == 0:
+            if results[node].get("returned") == 0:
                 dead = is_dead(fd)
-                shown[node].update({"in_place": dead} if dead else {"in_place": False, "why": f"{node}: its disk still takes writes"})
-    return shown
+                results[node].update({"in_place": dead} if dead else {"in_place": False, "why": f"{node}: its disk still takes writes"})
+    return results
 
 
 def is_dead(fd: int) -> bool:
@@ -95,7 +95,7 @@ def revive(run: str, node: str, place: dict[str, Any], before: dict[str, Seen] |
     device, disk = str(place["device"]), "" if place.get("mounts") else str(place["disk"])
     if not loops.belongs_to(run, device):
         raise OSError(errno.EPERM, f"{node}: {device} was not made by this run")
-    held = os.open(device, os.O_RDONLY | os.O_CLOEXEC)  # an autoclear device would otherwise be freed between the two mounts
+    device_fd = os.open(device, os.O_RDONLY | os.O_CLOEXEC)  # an autoclear device would otherwise be freed between the two mounts
     try:
         if disk and os.path.ismount(disk):
             volumes.unmount(disk)
@@ -113,9 +113,9 @@ def revive(run: str, node: str, place: dict[str, Any], before: dict[str, Seen] |
         else:
             took_ms, lost = _look_inside(device, before)
     finally:
-        os.close(held)
-    shown = {"replayed": replayed, "in_place": True, "mount_ms": round(took_ms, 1)}
-    return {**shown, **({"lost": lost} if lost is not None else {})}
+        os.close(device_fd)
+    results = {"replayed": replayed, "in_place": True, "mount_ms": round(took_ms, 1)}
+    return {**results, **({"lost": lost} if lost is not None else {})}
 
 
 def _lost(place: dict[str, Any], before: dict[str, Seen] | None) -> dict[str, int] | None:
@@ -130,14 +130,14 @@ def _look_inside(device: str, before: dict[str, Seen] | None) -> tuple[float, di
 
     If we may not mount it, the cluster's own mount replays the journal later.
     """
-    with tempfile.TemporaryDirectory() as place:
+    with tempfile.TemporaryDirectory() as mount_point:
         start = time.monotonic()
         try:
-            volumes.mount(device, place)
+            volumes.mount(device, mount_point)
         except PermissionError:
             return 0.0, None
         took_ms = (time.monotonic() - start) * 1e3
         try:
-            return took_ms, _lost({"data": os.path.join(place, volumes.DATA)}, before)
+            return took_ms, _lost({"data": os.path.join(mount_point, volumes.DATA)}, before)
         finally:
-            volumes.unmount(place)
+            volumes.unmount(mount_point)

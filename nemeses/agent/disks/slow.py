@@ -39,22 +39,22 @@ def groups(ledger: Ledger) -> Groups | None:
 
 def mechanism(made: Groups | None) -> dict[str, Any]:
     """Return the mechanism that slows disks on this machine, or why there is none."""
-    mend = "run as root, on a kernel with CONFIG_BLK_DEV_THROTTLING and its cgroup mounted"
+    hint = "run as root, on a kernel with CONFIG_BLK_DEV_THROTTLING and its cgroup mounted"
     if made is None:
-        return {"works": False, "why": "no cgroup controller blkio or io with throttling can be written", "mend": mend}
-    if why := made.why_not():
-        return {"works": False, "why": why, "mend": mend}
-    return {"name": "blkio.throttle" if made.tree.version == 1 else "cgroup io.max", "works": True}
+        return {"works": False, "why": "no cgroup controller blkio or io with throttling can be written", "mend": hint}
+    if why := made.unavailable_reason():
+        return {"works": False, "why": why, "mend": hint}
+    return {"name": "blkio.throttle" if made.hierarchy.version == 1 else "cgroup io.max", "works": True}
 
 
 def whole_disk(number: str) -> str:
     """Return the disk that holds a partition, since only whole disks can be throttled. Raise OSError for overlay, tmpfs and the like."""
-    place = os.path.realpath(f"/sys/dev/block/{number}")
-    if not os.path.isdir(place):
+    sysfs_path = os.path.realpath(f"/sys/dev/block/{number}")
+    if not os.path.isdir(sysfs_path):
         raise OSError(errno.ENODEV, f"its data is not on a block device ({number}), so it cannot be slowed")
-    if os.path.exists(f"{place}/partition"):
-        place = os.path.dirname(place)
-    with open(f"{place}/dev") as file:
+    if os.path.exists(f"{sysfs_path}/partition"):
+        sysfs_path = os.path.dirname(sysfs_path)
+    with open(f"{sysfs_path}/dev") as file:
         return file.read().strip()
 
 
@@ -71,7 +71,7 @@ class Throttle:
         self._groups, self.node, self._claims = made, node, claims
         self.place, self.bytes_per_s, self.per_s = place, bytes_per_s, per_s
         self.where = ""  # the claim key: the group and the device
-        self._group, self._counted, self.sectors = "", 0, 0
+        self._group, self._last_count, self.sectors = "", 0, 0
         with folder(place, "disk" if place.get("disk") else "data") as fd:
             self.device = whole_disk(loops.device_of(fd))
 
@@ -81,7 +81,7 @@ class Throttle:
         if not found:
             raise OSError(errno.ESRCH, "it has no process: down already")
         group = self._group = self._groups.enter(self.node, found)
-        self.where = f"{where_of_group(group, self._groups.tree, self._groups.controller)} {self.device}"
+        self.where = f"{where_of_group(group, self._groups.hierarchy, self._groups.controller)} {self.device}"
 
     def apply(self, every: Iterable[Throttle]) -> None:
         """Apply the strictest limits among this node's throttles. This is idempotent.
@@ -90,13 +90,13 @@ class Throttle:
         """
         bytes_per_s, per_s = ([getattr(each, name) for each in every] for name in ("bytes_per_s", "per_s"))
         wants = [min(filter(None, each), default=0) for each in (bytes_per_s, bytes_per_s, per_s, per_s)]
-        taken = self._claims.take("disk", {self.where: wants}).get(self.where)
+        taken = self._claims.acquire("disk", {self.where: wants}).get(self.where)
         if taken is None or taken.why:
             raise OSError(taken.why if taken is not None else "it has just ended")
         if all(0 < own <= want for own, want in zip(taken.was, wants) if want):
             raise OSError("its own limits are already that strict: ask for less")
 
-    def again(self, place: dict[str, Any], every: Iterable[Throttle]) -> None:
+    def reapply(self, place: dict[str, Any], every: Iterable[Throttle]) -> None:
         """Apply the limits again, after the node has restarted or another fault has ended. Raise OSError on failure."""
         self.place = place
         self.enter()
@@ -104,44 +104,44 @@ class Throttle:
 
     def undo(self) -> Released:
         """Restore the original limits, unless another harness slows the disk too."""
-        found = released(self.node, self._claims.drop("disk", [self.where]))
+        found = released(self.node, self._claims.release("disk", [self.where]))
         return Released(found.left + self._groups.leave(self.node), found.notes)
 
-    def count(self) -> None:
+    def update_sector_count(self) -> None:
         """Add the group's I/O on the device since the last call to `sectors`. Other users of the device are not counted."""
-        name = "blkio.throttle.io_service_bytes" if self._groups.tree.version == 1 else "io.stat"
+        name = "blkio.throttle.io_service_bytes" if self._groups.hierarchy.version == 1 else "io.stat"
         try:
             now = transferred(read(f"{self._group}/{name}"), self.device) // SECTOR
         except OSError:  # a container's group is removed when the container exits
             now = 0
-        self.sectors += max(0, now - self._counted)
-        self._counted = now
+        self.sectors += max(0, now - self._last_count)
+        self._last_count = now
 
     def measure(self) -> tuple[float, float]:
         """Time synced writes in the node's group. Return (the seconds taken, the minimum expected with the throttle in force)."""
         writes = max(4, int(self.per_s * PROBE_S)) if self.per_s else 1
         size = min(PROBE_MAX, max(4096, int(self.bytes_per_s * PROBE_S / writes))) if self.bytes_per_s else 4096
-        told, tell = os.pipe()
+        read_end, write_end = os.pipe()
         child = os.fork()  # the limit applies to the group, so the writer must be a member
         if child == 0:
             try:
                 self._groups.join(self.node)
-                os.write(tell, struct.pack("d", self._write_through(size, writes)))
+                os.write(write_end, struct.pack("d", self._time_synced_writes(size, writes)))
             finally:
                 os._exit(0)
-        os.close(tell)
+        os.close(write_end)
         try:
-            answer = os.read(told, 8)
+            answer = os.read(read_end, 8)
         finally:
-            os.close(told)
+            os.close(read_end)
             os.waitpid(child, 0)
         if len(answer) < 8:
             raise OSError(errno.EIO, "a write of our own in its group failed")
         (took,) = struct.unpack("d", answer)
-        least = max(writes * size / self.bytes_per_s if self.bytes_per_s else 0.0, (writes - BURST) / self.per_s if self.per_s else 0.0)
-        return float(took), least / 2
+        expected = max(writes * size / self.bytes_per_s if self.bytes_per_s else 0.0, (writes - BURST) / self.per_s if self.per_s else 0.0)
+        return float(took), expected / 2
 
-    def _write_through(self, size: int, writes: int) -> float:
+    def _time_synced_writes(self, size: int, writes: int) -> float:
         with folder(self.place, "disk" if self.place.get("disk") else "data") as fd:
             probe = os.open(".", os.O_TMPFILE | os.O_RDWR | os.O_CLOEXEC, 0o600, dir_fd=fd)
             start = time.monotonic()

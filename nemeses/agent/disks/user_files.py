@@ -36,7 +36,7 @@ def user_file_in(fd: int, excluded: Collection[str] = (), of_host: bool = False)
             return name
     for number, (path, _) in enumerate(walk(fd, ".", excluded)):
         name = os.path.basename(path)
-        if any(kind.fullmatch(name) for kind in (NAMES, ENDS, CAMERAS, *([LOOSE] if of_host and name == path else []))):
+        if any(pattern.fullmatch(name) for pattern in (NAMES, ENDS, CAMERAS, *([LOOSE] if of_host and name == path else []))):
             return path
         if number >= LOOKED_AT:
             break

@@ -50,17 +50,17 @@ def make(plan: dict[str, Any]) -> dict[str, Any]:
     """
     if plan.get("alone"):
         unmount_copies()
-    why, mend = why_not()
+    why, hint = why_not()
     if why:
-        return {"works": False, "why": why, "mend": mend}
+        return {"works": False, "why": why, "mend": hint}
     devices: dict[str, str] = {}
-    held: list[int] = []
+    open_devices: list[int] = []
     try:
         for node, where in plan["nodes"].items():
             _format(where["image"], int(plan.get("size", SIZE)))
             try:
                 devices[node], loop = loops.attach(where["image"], bool(plan["autoclear"]))
-                held.append(loop)
+                open_devices.append(loop)
             finally:
                 os.unlink(where["image"])
             if where.get("mount"):
@@ -70,7 +70,7 @@ def make(plan: dict[str, Any]) -> dict[str, Any]:
         drop(plan["run"])
         return {"works": False, "why": f"a file system of its own could not be made: {error}", "mend": "run as root; losetup -a"}
     finally:
-        for loop in held:
+        for loop in open_devices:
             os.close(loop)
     return {"works": True, "fs": FS, "devices": devices}
 
@@ -105,9 +105,9 @@ def unmount(place: str, limit_s: float = BUSY_LIMIT_S) -> None:
         time.sleep(0.002)
 
 
-def _raise(doing: str) -> None:
+def _raise(operation: str) -> None:
     code = ctypes.get_errno()
-    raise OSError(code, f"{doing}: {os.strerror(code)}")
+    raise OSError(code, f"{operation}: {os.strerror(code)}")
 
 
 def in_use(device: str) -> bool:
@@ -120,8 +120,8 @@ def user_of(device: str) -> str:
     for pid in sorted(int(name) for name in os.listdir("/proc") if name.isdigit()):
         with contextlib.suppress(OSError):
             with open(f"/proc/{pid}/mountinfo") as file:
-                held = any(f" {device} " in line for line in file)
-            if held:
+                open_devices = any(f" {device} " in line for line in file)
+            if open_devices:
                 with open(f"/proc/{pid}/cmdline") as file:
                     return f"process {pid} ({file.read().replace(chr(0), ' ').strip()[:80] or 'of the kernel'})"
     return "somebody"
@@ -155,7 +155,7 @@ def mounts_of(device: str) -> list[str]:
 
 def drop(run: str) -> tuple[list[str], list[str]]:
     """Unmount and free a run's volumes, if any. Return descriptions of (what was removed, what could not be)."""
-    done, left = [], []
+    done, failures = [], []
     for device in list(loops.devices_of(run)):
         try:
             for place in mounts_of(device):
@@ -164,8 +164,8 @@ def drop(run: str) -> tuple[list[str], list[str]]:
             loops.detach(device)
             done.append(f"the volume on {device}")
         except OSError as error:
-            left.append(f"the volume on {device}: {error}")
-    return done, left
+            failures.append(f"the volume on {device}: {error}")
+    return done, failures
 
 
 def flush(paths: Iterable[str]) -> None:

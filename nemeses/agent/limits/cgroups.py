@@ -71,14 +71,14 @@ class Groups:
     """The control groups in which one run sets one kind of limit. `folders` maps each node to its group."""
 
     def __init__(self, ledger: Ledger, controller: str, found: Tree) -> None:
-        self._ledger, self.controller, self.tree = ledger, controller, found
+        self._ledger, self.controller, self.hierarchy = ledger, controller, found
         self.folders: dict[str, str] = {}
         self._kind = f"group-{controller if found.version == 1 else ALL}"
 
-    def why_not(self) -> str:
+    def unavailable_reason(self) -> str:
         """Try to create a group below the agent's own. Return the error, or "" if it works."""
         try:
-            folder = f"{group_of(os.getpid(), self.controller, self.tree)}/{OURS}{os.getpid()}_probe"
+            folder = f"{group_of(os.getpid(), self.controller, self.hierarchy)}/{OURS}{os.getpid()}_probe"
             os.mkdir(folder)
             os.rmdir(folder)
         except OSError as error:
@@ -92,33 +92,37 @@ class Groups:
 
     def enter(self, node: str, processes: Iterable[Process]) -> str:
         """Return the folder of a group that holds exactly the node's processes, creating it and moving them if necessary."""
-        members = [process for process in processes if process.alive()]
-        folders = {group_of(process.pid, self.controller, self.tree) for process in members}
+        members = [process for process in processes if process.is_alive()]
+        folders = {group_of(process.pid, self.controller, self.hierarchy) for process in members}
         known = self.folders.get(node, "")
         if not members or (known and folders == {known}):
             return known
-        above = os.path.commonpath(folders)
-        if not known.startswith(f"{above}/{OURS}") and above != self.tree.mount and _alone(above, members):
-            self.folders[node] = above
-            return above
-        folder = self.folders[node] = known if os.path.basename(known).startswith(OURS) else self._make(node, members[0].pid)
+        parent = os.path.commonpath(folders)
+        if not known.startswith(f"{parent}/{OURS}") and parent != self.hierarchy.mount and _alone(parent, members):
+            self.folders[node] = parent
+            return parent
+        folder = self.folders[node] = known if os.path.basename(known).startswith(OURS) else self._create(node, members[0].pid)
         self._ledger.group_users.setdefault(folder, set()).add((self.controller, node))
-        wants = dict.fromkeys((f"{process.pid}:{process.started}" for process in members), folder[len(self.tree.mount) :])
-        if whys := [taken.why for taken in self._ledger.claims.take(self._kind, wants).values() if taken.why]:
-            raise OSError(whys[0])
+        wants = dict.fromkeys((f"{process.pid}:{process.started}" for process in members), folder[len(self.hierarchy.mount) :])
+        if reasons := [taken.why for taken in self._ledger.claims.acquire(self._kind, wants).values() if taken.why]:
+            raise OSError(reasons[0])
         return folder
 
-    def _make(self, node: str, pid: int) -> str:
-        home = group_of(pid, self.controller, self.tree)
-        if os.path.basename(home).startswith(f"{OURS}{self._ledger.run}_"):
-            return home  # v2: already created for another kind of limit
-        above = home
-        while self.tree.version == 2 and above != self.tree.mount and self.controller not in _words(f"{above}/cgroup.subtree_control"):
-            above = os.path.dirname(above)
-        if self.tree.version == 2 and above == home and above != self.tree.mount:
-            above = os.path.dirname(above)
-        folder = f"{above}/{OURS}{self._ledger.run}_{node}"
-        self._ledger.changing("cgroup", folder, {"home": home})
+    def _create(self, node: str, pid: int) -> str:
+        original_group = group_of(pid, self.controller, self.hierarchy)
+        if os.path.basename(original_group).startswith(f"{OURS}{self._ledger.run}_"):
+            return original_group  # v2: already created for another kind of limit
+        parent = original_group
+        while (
+            self.hierarchy.version == 2
+            and parent != self.hierarchy.mount
+            and self.controller not in _words(f"{parent}/cgroup.subtree_control")
+        ):
+            parent = os.path.dirname(parent)
+        if self.hierarchy.version == 2 and parent == original_group and parent != self.hierarchy.mount:
+            parent = os.path.dirname(parent)
+        folder = f"{parent}/{OURS}{self._ledger.run}_{node}"
+        self._ledger.record_change("cgroup", folder, {"home": original_group})
         os.makedirs(folder, exist_ok=True)
         return folder
 
@@ -130,24 +134,24 @@ class Groups:
         if users or ("cgroup", folder) not in self._ledger.changes:
             return []
         self._ledger.group_users.pop(folder, None)
-        wants = folder[len(self.tree.mount) :]
-        moved = [where for kind, where, want in self._ledger.claims.mine(self._kind) if want == wants]
-        left = [f"{node}: {dropped.why}" for dropped in self._ledger.claims.drop(self._kind, moved).values() if dropped.why]
+        wants = folder[len(self.hierarchy.mount) :]
+        moved = [where for kind, where, want in self._ledger.claims.own_claims(self._kind) if want == wants]
+        failures = [f"{node}: {dropped.why}" for dropped in self._ledger.claims.release(self._kind, moved).values() if dropped.why]
         try:
             remove(folder, self._ledger.changes["cgroup", folder])
-            self._ledger.restored("cgroup", folder)
+            self._ledger.record_undone("cgroup", folder)
         except OSError as error:
-            left.append(f"the group {folder} was not removed: {error}")
-        return left
+            failures.append(f"the group {folder} was not removed: {error}")
+        return failures
 
 
 def _alone(folder: str, members: Iterable[Process]) -> bool:
     """Return True if a group and its subgroups hold only these processes, others of their container, and processes about to exit."""
     pids = {process.pid for process in members}
-    spaces = {namespace(pid, "pid") for pid in pids} - {namespace(os.getpid(), "pid"), ""}
+    namespaces = {namespace(pid, "pid") for pid in pids} - {namespace(os.getpid(), "pid"), ""}
     for _ in range(LOOKS):
-        strangers = {pid for where, _, _ in os.walk(folder) for pid in inside(where)} - pids
-        if all(namespace(pid, "pid") in spaces or _is_probe(pid) or identify(pid) is None for pid in strangers):
+        other_pids = {pid for where, _, _ in os.walk(folder) for pid in inside(where)} - pids
+        if all(namespace(pid, "pid") in namespaces or _is_probe(pid) or identify(pid) is None for pid in other_pids):
             return True
         time.sleep(LOOK_AGAIN_S)  # a process that enters a container (`docker exec`) joins its group first, then its namespaces
     return False
@@ -162,7 +166,7 @@ def _is_probe(pid: int) -> bool:
 
 def remove(folder: str, how: dict[str, str]) -> None:
     """Move the processes of one of our groups back, and remove the group. Do nothing if it is gone."""
-    home = how["home"] if how["home"] and os.path.isdir(how["home"]) else os.path.dirname(folder)
+    original_group = how["home"] if how["home"] and os.path.isdir(how["home"]) else os.path.dirname(folder)
     for _ in range(PASSES):
         try:
             pids = inside(folder)
@@ -170,7 +174,7 @@ def remove(folder: str, how: dict[str, str]) -> None:
             return
         for pid in pids:
             try:
-                move(pid, home)
+                move(pid, original_group)
             except ProcessLookupError:
                 continue
         try:
@@ -179,8 +183,8 @@ def remove(folder: str, how: dict[str, str]) -> None:
         except FileNotFoundError:
             return
         except OSError as error:  # busy: a process forked meanwhile
-            last = error
-    raise last
+            last_error = error
+    raise last_error
 
 
 def move(pid: int, folder: str) -> None:

@@ -58,69 +58,69 @@ class Throttle:
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
-        self._held: dict[Process, float] = {}
+        self._shares: dict[Process, float] = {}
         self._exempted: set[Process] = set()
-        self._told: list[list[float]] = []
+        self._last_sent: list[list[float]] = []
         self._pipes: tuple[int, int, int] | None = None  # (command pipe, reply pipe, the child's pid)
 
-    def hold(self, process: Process, share: float) -> None:
+    def limit(self, process: Process, share: float) -> None:
         """Let the process run for only this share of the time."""
-        self._ledger.changing("throttle", where_of(process), self._ledger.claims.record.place)
-        self._ledger.claims.take("turns", {where_of(process): share})
-        self._held[process] = share
-        self._tell()
+        self._ledger.record_change("throttle", where_of(process), self._ledger.claims.record.place)
+        self._ledger.claims.acquire("turns", {where_of(process): share})
+        self._shares[process] = share
+        self._update_child()
 
     def release(self, process: Process) -> None:
         """Let the process run normally."""
-        if self._held.pop(process, None) is not None:
-            self._tell()
-            self._ledger.claims.drop("turns", [where_of(process)])
+        if self._shares.pop(process, None) is not None:
+            self._update_child()
+            self._ledger.claims.release("turns", [where_of(process)])
             release(where_of(process), self._ledger.claims.record.place)
-            self._ledger.restored("throttle", where_of(process))
+            self._ledger.record_undone("throttle", where_of(process))
 
     def exempt(self, process: Process, on: bool) -> None:
         """Suspend (`on`) or resume the throttling of a process, for the duration of a pause. Once suspended, the process is running."""
         if on == (process in self._exempted):
             return
         (self._exempted.add if on else self._exempted.discard)(process)
-        if process in self._held:
-            self._tell()
+        if process in self._shares:
+            self._update_child()
 
-    def look(self) -> None:
+    def refresh(self) -> None:
         """Update the child if another harness has stopped a process or claimed a smaller share, in which case we must not continue it."""
-        if self._held and self._rows() != self._told:
-            self._tell()
+        if self._shares and self._processes_to_signal() != self._last_sent:
+            self._update_child()
 
-    def _rows(self) -> list[list[float]]:
+    def _processes_to_signal(self) -> list[list[float]]:
         """Return [pid, start time, share] for each process that this run should be signalling now."""
         entries, run = self._ledger.claims.record.read()["things"], self._ledger.run
         rows: list[list[float]] = []
-        for process, share in self._held.items():
+        for process, share in self._shares.items():
             turns = entries.get(f"turns {where_of(process)}", {"by": {}})["by"]
             stops = set(entries.get(f"stop {where_of(process)}", {"by": ()})["by"]) - {run}
-            mine = min(((each, other) for other, each in turns.items()), default=(share, run))[1] == run
-            if mine and not stops and process not in self._exempted:
+            is_ours = min(((each, other) for other, each in turns.items()), default=(share, run))[1] == run
+            if is_ours and not stops and process not in self._exempted:
                 rows.append([process.pid, process.started, share])
         return rows
 
     @property
-    def lives(self) -> bool:
+    def is_running(self) -> bool:
         """Whether the child is still running. Without it, nothing is throttled."""
         return self._pipes is not None and os.waitpid(self._pipes[2], os.WNOHANG) == (0, 0)
 
-    def _tell(self) -> None:
+    def _update_child(self) -> None:
         """Send the current list of processes to the child, starting or ending the child as needed."""
-        if self._pipes is None and self._held:
+        if self._pipes is None and self._shares:
             self._pipes = _start()
         if self._pipes is None:
             return
-        self._told = self._rows()
+        self._last_sent = self._processes_to_signal()
         try:
-            os.write(self._pipes[0], json.dumps(self._told).encode() + b"\n")
+            os.write(self._pipes[0], json.dumps(self._last_sent).encode() + b"\n")
             os.read(self._pipes[1], 1)  # once acknowledged, the processes that left the list are running
         except OSError:
             pass
-        if not self._held:
+        if not self._shares:
             os.close(self._pipes[0])
             os.close(self._pipes[1])
             os.waitpid(self._pipes[2], 0)
@@ -141,56 +141,56 @@ UNDO["throttle"] = release
 
 
 def _start() -> tuple[int, int, int]:
-    (orders, write), (read, done) = os.pipe(), os.pipe()
+    (commands, write), (read, acknowledgements) = os.pipe(), os.pipe()
     child = os.fork()
     if child == 0:
         code = 1
         try:
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
-            nothing = os.open(os.devnull, os.O_RDWR)
-            for fd in set(range(FDS)) - {orders, done, nothing}:  # the agent's pipes must close when the agent exits
+            devnull = os.open(os.devnull, os.O_RDWR)
+            for fd in set(range(FDS)) - {commands, acknowledgements, devnull}:  # the agent's pipes must close when the agent exits
                 try:
                     os.close(fd)
                 except OSError:
                     continue
-            _turn(orders, done)
+            _turn(commands, acknowledgements)
             code = 0
         finally:
             os._exit(code)
-    os.close(orders)
-    os.close(done)
+    os.close(commands)
+    os.close(acknowledgements)
     return write, read, child
 
 
-def _turn(orders: int, done: int) -> None:
+def _turn(commands: int, acknowledgements: int) -> None:
     """Stop and continue the processes in every cycle until the command pipe closes, then continue them all."""
-    held: list[tuple[float, Process]] = []
-    rest = b""
+    throttled: list[tuple[float, Process]] = []
+    partial_line = b""
     while True:
         start = time.monotonic()
-        _signal(held, signal.SIGCONT)
+        _signal(throttled, signal.SIGCONT)
         # Stop each process when its share of the cycle is over. A new command interrupts the cycle.
-        for moment in [*sorted({share for share, _ in held}), 1.0]:
-            if select.select([orders], [], [], max(0.0, start + moment * TURN_S - time.monotonic()))[0]:
+        for moment in [*sorted({share for share, _ in throttled}), 1.0]:
+            if select.select([commands], [], [], max(0.0, start + moment * TURN_S - time.monotonic()))[0]:
                 break
-            _signal([each for each in held if each[0] == moment], signal.SIGSTOP)
+            _signal([each for each in throttled if each[0] == moment], signal.SIGSTOP)
         else:
             continue
-        data = os.read(orders, 1 << 20)
-        *lines, rest = (rest + data).split(b"\n")
+        data = os.read(commands, 1 << 20)
+        *lines, partial_line = (partial_line + data).split(b"\n")
         if data and not lines:
             continue
         now = [(share, Process(pid, started)) for pid, started, share in json.loads(lines[-1])] if data else []
         keep = {process for _, process in now}
-        _signal([each for each in held if each[1] not in keep], signal.SIGCONT)
+        _signal([each for each in throttled if each[1] not in keep], signal.SIGCONT)
         if not data:
             return
-        os.write(done, b"." * len(lines))
-        held = now
+        os.write(acknowledgements, b"." * len(lines))
+        throttled = now
 
 
-def _signal(held: list[tuple[float, Process]], number: int) -> None:
-    for _, process in held:
+def _signal(throttled: list[tuple[float, Process]], number: int) -> None:
+    for _, process in throttled:
         if identify(process.pid) == process:
             try:
                 os.kill(process.pid, number)

@@ -27,66 +27,70 @@ class Fds(Limit):
 
     def __init__(self, ledger: Ledger) -> None:
         self._claims = ledger.claims
-        self._held: dict[str, dict[Process, tuple[int, int]]] = {}  # node -> process -> (descriptors left free, the rlimit for that)
+        self._limits: dict[str, dict[Process, tuple[int, int]]] = {}  # node -> process -> (descriptors left free, the rlimit for that)
         self._waiting: dict[str, int] = {}
 
     def mechanism(self) -> dict[str, Any]:
         """Report whether prlimit works on this machine."""
         return mechanism()
 
-    def hold(self, node: str, members: list[Process], amounts: list[Any]) -> dict[str, Any]:
+    def apply(self, node: str, members: list[Process], amounts: list[Any]) -> dict[str, Any]:
         """Lower the limits, read them back, and return the evidence."""
-        whys = self._lower(node, members, amounts)
-        held = self._held[node]
-        wrong = [f"process {process.pid} still has its old limit" for process in members if process.alive() and not _under(process, held)]
-        limits = {str(process.pid): held[process][1] for process in members if process in held}
-        shown = {"limits": limits, "in_place": not wrong}
-        return {**shown, "why": f"{node}: {(whys or wrong)[0]}"} if wrong else shown
+        reasons = self._lower(node, members, amounts)
+        limits_by_process = self._limits[node]
+        unlimited = [
+            f"process {process.pid} still has its old limit"
+            for process in members
+            if process.is_alive() and not _under(process, limits_by_process)
+        ]
+        limits = {str(process.pid): limits_by_process[process][1] for process in members if process in limits_by_process}
+        report = {"limits": limits, "in_place": not unlimited}
+        return {**report, "why": f"{node}: {(reasons or unlimited)[0]}"} if unlimited else report
 
-    def keep(self, node: str, members: list[Process], amounts: list[Any]) -> None:
+    def maintain(self, node: str, members: list[Process], amounts: list[Any]) -> None:
         """Extend the limit to processes that have started since, and count the waiting connections."""
-        if whys := self._lower(node, members, amounts):
-            raise OSError(whys[0])
+        if reasons := self._lower(node, members, amounts):
+            raise OSError(reasons[0])
 
     def _lower(self, node: str, members: list[Process], amounts: list[Any]) -> list[str]:
         """Claim the limit for each process in which it is not yet in force. Return the reasons for any failures."""
-        left = min(int(how) for how in amounts)
-        held = self._held.setdefault(node, {})
+        left = min(int(amount) for amount in amounts)
+        limits_by_process = self._limits.setdefault(node, {})
         wants = {}
         for process in members:
-            if held.get(process, (-1, 0))[0] == left and _under(process, held):
+            if limits_by_process.get(process, (-1, 0))[0] == left and _under(process, limits_by_process):
                 continue
             try:
                 wants[process] = lowest_free(process.pid, left)
             except (FileNotFoundError, ProcessLookupError):
                 continue
-        taken = self._claims.take("fds", {where_of(process): want for process, want in wants.items()})
-        held.update({process: (left, want) for process, want in wants.items() if where_of(process) in taken})
+        taken = self._claims.acquire("fds", {where_of(process): want for process, want in wants.items()})
+        limits_by_process.update({process: (left, want) for process, want in wants.items() if where_of(process) in taken})
         self._waiting[node] = max(self._waiting.get(node, 0), *(unaccepted(process.pid) for process in members[:1]), 0)
         return [each.why for each in taken.values() if each.why]
 
-    def figures(self, node: str) -> dict[str, Any]:
+    def statistics(self, node: str) -> dict[str, Any]:
         """Count the limited processes ("under"), those without a free descriptor ("full"), and unaccepted connections ("waiting")."""
-        held = self._held.get(node, {})
-        alive = [process for process in held if process.alive()]
-        under = [process for process in alive if _under(process, held)]
+        limits_by_process = self._limits.get(node, {})
+        alive = [process for process in limits_by_process if process.is_alive()]
+        under = [process for process in alive if _under(process, limits_by_process)]
         waiting = max(self._waiting.get(node, 0), *(unaccepted(process.pid) for process in under[:1]), 0)
-        ended = len(held) - len(alive)
+        ended = len(limits_by_process) - len(alive)
         full = sum(_is_full(process.pid) for process in under)
         return {"exercised": bool(under or ended), "under": len(under), "full": full, "waiting": waiting, "ended": ended}
 
     def restore(self, node: str) -> Released:
         """Restore the original limits."""
         self._waiting.pop(node, None)
-        return released(node, self._claims.drop("fds", map(where_of, self._held.pop(node, {}))))
+        return released(node, self._claims.release("fds", map(where_of, self._limits.pop(node, {}))))
 
 
-def _under(process: Process, held: dict[Process, tuple[int, int]]) -> bool:
+def _under(process: Process, limits_by_process: dict[Process, tuple[int, int]]) -> bool:
     """Return True if our limit, or a stricter one of another harness, is in force. A process that has exited also counts."""
     try:
-        return process in held and soft_and_hard(process.pid, "fds")[0] <= held[process][1]
+        return process in limits_by_process and soft_and_hard(process.pid, "fds")[0] <= limits_by_process[process][1]
     except OSError:
-        return not process.alive()
+        return not process.is_alive()
 
 
 def lowest_free(pid: int, left: int) -> int:

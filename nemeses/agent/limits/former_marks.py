@@ -32,14 +32,14 @@ def leftovers(run: str) -> Iterator[tuple[str, str]]:
         for name in sorted(_marks(folder), key=lambda name: name.endswith(NARROW)):
             value = _value(folder, name)
             try:
-                what = _undo(run, folder, name, value)
+                description = _undo(run, folder, name, value)
             except Exception as error:
                 yield f"the limit {folder}/{name[len(MARK) :]}", describe(error)
                 continue
-            if what:
+            if description:
                 with contextlib.suppress(OSError):
                     os.removexattr(folder, name)
-                yield what, ""
+                yield description, ""
 
 
 def _undo(run: str, folder: str, name: str, value: str) -> str:
@@ -51,9 +51,9 @@ def _undo(run: str, folder: str, name: str, value: str) -> str:
         return f"the control group {folder}"
     if name.startswith(DEED):
         owner, was = json.loads(value)
-        deed, _, key = name[len(DEED) :].partition(".")
-        pid, started, end = (*key.split(":"), "")[:3]
-        return _give_back(KIND_NOW[deed, end], f"{pid}:{started}", was) if owner == run else ""
+        old_kind, _, key = name[len(DEED) :].partition(".")
+        pid, started, resource = (*key.split(":"), "")[:3]
+        return _give_back(KIND_NOW[old_kind, resource], f"{pid}:{started}", was) if owner == run else ""
     owner, _, was = value.partition(" ")
     if owner != run:
         return ""
@@ -63,14 +63,14 @@ def _undo(run: str, folder: str, name: str, value: str) -> str:
 
 def _give_back(kind: str, where: str, was: Any) -> str:
     """Restore a process's original value, also in children that inherited the lowered one."""
-    rule = KINDS[kind]
+    value_kind = KINDS[kind]
     try:
-        entry = {"was": was, "ours": [rule.read(where)], "by": {}}
-        rule.write(where, was)
+        entry = {"was": was, "ours": [value_kind.read(where)], "by": {}}
+        value_kind.write(where, was)
     except GONE:
         return ""
-    rule.restore_children({where: entry}, {})
-    return rule.describe(where)
+    value_kind.restore_children({where: entry}, {})
+    return value_kind.describe(where)
 
 
 def _marks(folder: str) -> list[str]:

@@ -86,12 +86,12 @@ def share_of(value: Any) -> float:
 
 def share_above(folder: str, found: Tree) -> float:
     """Return the smallest share of a CPU that the group's ancestors allow."""
-    least = math.inf
+    smallest = math.inf
     while len(folder) > len(found.mount) + 1:
         folder = os.path.dirname(folder)
         with contextlib.suppress(OSError):  # the root group has no quota
-            least = min(least, share_of(quota_in(folder, found.version)))
-    return least
+            smallest = min(smallest, share_of(quota_in(folder, found.version)))
+    return smallest
 
 
 class MemoryLimit(Kind):
@@ -120,10 +120,10 @@ class MemoryLimit(Kind):
     def combine(self, was: Any, wants: list[Any]) -> Any:
         """Return the smallest limit, with no swap beyond it, or the original if that is stricter."""
         version, limit, swap = was
-        least = min(wants)
-        if bytes_of(limit) <= least:
+        smallest = min(wants)
+        if bytes_of(limit) <= smallest:
             return was
-        return [version, str(least), swap and (str(least) if version == 1 else "0")]
+        return [version, str(smallest), swap and (str(smallest) if version == 1 else "0")]
 
 
 def bytes_of(text: str) -> float:

@@ -27,18 +27,18 @@ class Limit:
         """Try out the mechanism and return {"name", "works", "why", "mend"}."""
         raise NotImplementedError
 
-    def hold(self, node: str, members: list[Process], amounts: list[Any]) -> dict[str, Any]:
+    def apply(self, node: str, members: list[Process], amounts: list[Any]) -> dict[str, Any]:
         """Apply the limit to the node and verify it. Return {"in_place", "why"?, ...}."""
         raise NotImplementedError
 
-    def keep(self, node: str, members: list[Process], amounts: list[Any]) -> None:
+    def maintain(self, node: str, members: list[Process], amounts: list[Any]) -> None:
         """Extend the limit to processes that have started since. Called every second, and when the node restarts."""
         raise NotImplementedError
 
     def sweep(self, now: float) -> None:
         """Do any periodic work that is needed more often than once a second."""
 
-    def figures(self, node: str) -> dict[str, Any]:
+    def statistics(self, node: str) -> dict[str, Any]:
         """Return {"exercised", ...}: whether the node has hit the limit, with measurements."""
         raise NotImplementedError
 
@@ -53,8 +53,8 @@ class Limits:
     def __init__(self, ledger: Ledger, kinds: list[Limit]) -> None:
         self._ledger = ledger
         self.kinds = {kind.name: kind for kind in kinds}
-        self._tokens: dict[str, dict[tuple[str, str], Any]] = {}  # fault id -> (kind, node) -> requested amount
-        self._began: dict[str, float] = {}
+        self._faults: dict[str, dict[tuple[str, str], Any]] = {}  # fault id -> (kind, node) -> requested amount
+        self._start_times: dict[str, float] = {}
         self._places: dict[str, dict[str, Any]] = {}
         self._refused: dict[tuple[str, str], str] = {}
         self.mechanisms: dict[str, str] = {}
@@ -68,30 +68,30 @@ class Limits:
     def limit(self, token: str, limits: dict[str, Any], places: dict[str, dict[str, Any]]) -> dict[str, Any]:
         """Apply the limits to the nodes, and return the evidence for each node."""
         start = time.monotonic()
-        self._began[token] = start
-        held = self._tokens.setdefault(token, {})
-        shown: dict[str, Any] = {}
-        for name, how in limits.items():
+        self._start_times[token] = start
+        requests = self._faults.setdefault(token, {})
+        results: dict[str, Any] = {}
+        for name, amount in limits.items():
             for node, place in places.items():
                 self._places[node] = place
-                held[name, node] = how
-                shown[node] = self._hold(name, node)
-        whys = [each["why"] for each in shown.values() if each.get("why")]
+                requests[name, node] = amount
+                results[node] = self._apply(name, node)
+        reasons = [each["why"] for each in results.values() if each.get("why")]
         evidence = {
             "mechanism": self.mechanisms[next(iter(limits))],
-            "in_place": not whys,
-            "nodes": shown,
+            "in_place": not reasons,
+            "nodes": results,
             "took_ms": round((time.monotonic() - start) * 1e3, 2),
         }
-        return {**evidence, **({"why": "; ".join(whys)} if whys else {})}
+        return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
 
-    def _hold(self, name: str, node: str) -> dict[str, Any]:
+    def _apply(self, name: str, node: str) -> dict[str, Any]:
         processes = self._members(node)
         pids = [process.pid for process in processes]
         if not processes:
             return {"pids": [], "in_place": False, "why": f"{node} has no process: its service is down"}
         try:
-            return {"pids": pids, **self.kinds[name].hold(node, processes, self._hows(name, node))}
+            return {"pids": pids, **self.kinds[name].apply(node, processes, self._amounts(name, node))}
         except OSError as error:
             return {"pids": pids, "in_place": False, "why": f"{node}: {error}"}
 
@@ -99,35 +99,35 @@ class Limits:
         place = self._places[node]
         return members(place["pids"], place["netns"])
 
-    def _hows(self, name: str, node: str) -> list[Any]:
-        return [held[name, node] for held in self._tokens.values() if (name, node) in held]
+    def _amounts(self, name: str, node: str) -> list[Any]:
+        return [requests[name, node] for requests in self._faults.values() if (name, node) in requests]
 
     def undo(self, token: str) -> dict[str, Any]:
         """End the fault with id `token`, keeping the limits that other faults request, and return the evidence.
 
         "exercised" says that a node hit the limit, and "in_place" that no restore failed.
         """
-        for node in {node for _, node in self._tokens.get(token, ())}:
-            self._keep(node)  # processes started in the last second have inherited the limit
-        held = self._tokens.pop(token, {})
-        lasted = time.monotonic() - self._began.pop(token, time.monotonic())
-        shown: dict[str, Any] = {}
-        left: list[str] = []
-        for name, node in held:
-            shown[node] = self.kinds[name].figures(node)
+        for node in {node for _, node in self._faults.get(token, ())}:
+            self._maintain(node)  # processes started in the last second have inherited the limit
+        requests = self._faults.pop(token, {})
+        duration = time.monotonic() - self._start_times.pop(token, time.monotonic())
+        results: dict[str, Any] = {}
+        failures: list[str] = []
+        for name, node in requests:
+            results[node] = self.kinds[name].statistics(node)
             if why := self._refused.pop((name, node), ""):
-                shown[node] = {**shown[node], "why": why}
-            if self._hows(name, node):
-                self._hold(name, node)
+                results[node] = {**results[node], "why": why}
+            if self._amounts(name, node):
+                self._apply(name, node)
             else:
                 released = self._restore(name, node)
-                left += released.left
+                failures += released.left
                 if released.notes:
-                    shown[node] = {**shown[node], "note": "; ".join(released.notes)}
+                    results[node] = {**results[node], "note": "; ".join(released.notes)}
             self._wait_for_killed(node)
-        exercised = any(each["exercised"] for each in shown.values())
-        evidence = {"exercised": exercised, "in_place": not left, "nodes": shown, "lasted_s": round(lasted, 3)}
-        return {**evidence, **({"why": "; ".join(left)} if left else {})}
+        exercised = any(each["exercised"] for each in results.values())
+        evidence = {"exercised": exercised, "in_place": not failures, "nodes": results, "lasted_s": round(duration, 3)}
+        return {**evidence, **({"why": "; ".join(failures)} if failures else {})}
 
     def _restore(self, name: str, node: str) -> Released:
         try:
@@ -138,29 +138,29 @@ class Limits:
     def _wait_for_killed(self, node: str) -> None:
         """Wait for processes that Linux is killing because of a limit, so that a restart does not find them still running."""
         deadline = time.monotonic() + DIES_S
-        while any(process.dying() for process in self._members(node)) and time.monotonic() < deadline:
+        while any(process.is_dying() for process in self._members(node)) and time.monotonic() < deadline:
             time.sleep(0.005)
 
-    def renew(self, places: dict[str, Any]) -> None:
+    def reapply(self, places: dict[str, Any]) -> None:
         """Apply the limits to restarted nodes."""
         for node, place in places.items():
             if node in self._places:
                 self._places[node] = place
-                self._keep(node)
+                self._maintain(node)
 
-    def each_second(self) -> None:
+    def tick(self) -> None:
         """Extend the limits to processes that have started since. Called every second."""
         for node in self._places:
-            self._keep(node)
+            self._maintain(node)
 
-    def _keep(self, node: str) -> None:
+    def _maintain(self, node: str) -> None:
         for name, kind in self.kinds.items():
-            amounts = self._hows(name, node)
+            amounts = self._amounts(name, node)
             if amounts and (processes := self._members(node)):
                 try:
-                    kind.keep(node, processes, amounts)
+                    kind.maintain(node, processes, amounts)
                 except OSError as error:
-                    if any(process.alive() for process in processes):
+                    if any(process.is_alive() for process in processes):
                         self._refused[name, node] = f"a process that was started later could not be limited: {error}"
 
     def sweep(self) -> None:
@@ -170,17 +170,17 @@ class Limits:
             kind.sweep(now)
 
     @property
-    def busy(self) -> bool:
+    def needs_sweep(self) -> bool:
         """Whether `sweep` needs to be called."""
-        return bool(self._tokens)
+        return bool(self._faults)
 
     @property
-    def tokens(self) -> list[str]:
+    def fault_ids(self) -> list[str]:
         """The ids of the active faults."""
-        return list(self._tokens)
+        return list(self._faults)
 
-    def traces(self) -> list[str]:
+    def describe_active(self) -> list[str]:
         """Return a description of each active limit, from the ledger and the claims."""
-        noted = [f"{kind} {key} is limited" for kind, key in self._ledger.changes if kind in ("cgroup", "throttle")]
-        claimed = self._ledger.claims.mine("cpu", "memory", "fds", "address-space", "priority")
-        return noted + [f"{KINDS[kind].describe(where)} is limited" for kind, where, _ in claimed]
+        recorded = [f"{kind} {key} is limited" for kind, key in self._ledger.changes if kind in ("cgroup", "throttle")]
+        claimed = self._ledger.claims.own_claims("cpu", "memory", "fds", "address-space", "priority")
+        return recorded + [f"{KINDS[kind].describe(where)} is limited" for kind, where, _ in claimed]

@@ -37,61 +37,65 @@ class Memory(Limit):
         self._claims = ledger.claims
         self._groups = Groups(ledger, "memory", found) if found is not None else None
         self._limit: dict[str, tuple[str, int, int]] = {}  # node -> (claim key of its group, headroom in bytes, resulting limit)
-        self._before: dict[str, tuple[int, int]] = {}
+        self._initial_counts: dict[str, tuple[int, int]] = {}
         self._bounded: dict[str, dict[Process, int]] = {}
 
     def mechanism(self) -> dict[str, Any]:
         """Return the mechanism: a cgroup limit if a group can be created, otherwise a limit on the address space."""
         if self._groups is not None:
-            refused = self._groups.why_not()
+            refused = self._groups.unavailable_reason()
             if not refused:
-                return {"name": f"cgroup v{self._groups.tree.version} memory limit", "works": True}
+                return {"name": f"cgroup v{self._groups.hierarchy.version} memory limit", "works": True}
             self._groups = None
         return {**prlimit_mechanism(), "name": "prlimit of the address space"}
 
-    def hold(self, node: str, members: list[Process], amounts: list[Any]) -> dict[str, Any]:
+    def apply(self, node: str, members: list[Process], amounts: list[Any]) -> dict[str, Any]:
         """Set the limit, read it back, and return the evidence."""
-        more = min(int(how) for how in amounts)
+        headroom = min(int(amount) for amount in amounts)
         if self._groups is None:
-            return self._bound(node, members, more)
+            return self._limit_address_space(node, members, headroom)
         folder = self._groups.enter(node, members)
-        where = where_of_group(folder, self._groups.tree, "memory")
+        where = where_of_group(folder, self._groups.hierarchy, "memory")
         known = self._limit.get(node, ("", 0, 0))
-        if known[:2] != (where, more):
-            used = int(read(f"{folder}/{USAGE[self._groups.tree.version]}"))
-            known = self._limit[node] = (where, more, (used + more) // PAGE * PAGE)
-        self._before.setdefault(node, self._counts(folder))
-        taken = self._claims.take("memory", {where: known[2]}).get(where)
+        if known[:2] != (where, headroom):
+            used = int(read(f"{folder}/{USAGE[self._groups.hierarchy.version]}"))
+            known = self._limit[node] = (where, headroom, (used + headroom) // PAGE * PAGE)
+        self._initial_counts.setdefault(node, self._counts(folder))
+        taken = self._claims.acquire("memory", {where: known[2]}).get(where)
         if taken is None:
             raise OSError("it has just ended")
-        own, seen = bytes_of(taken.was[1]) if taken.was else 0, bytes_of(KINDS["memory"].read(where)[1])
-        why = taken.why or ("" if seen <= known[2] else f"the limit reads back as {seen:.0f}")
-        if not why and own <= known[2]:
-            why = f"its own limit of {own / 1e6:.0f} MB is already that strict: ask for less"
-        shown = {"more_bytes": more, "limit_bytes": int(min(known[2], seen)), "in_place": not why}
-        return {**shown, **({"why": f"{node}: {why}"} if why else {})}
+        original_limit, actual_limit = bytes_of(taken.was[1]) if taken.was else 0, bytes_of(KINDS["memory"].read(where)[1])
+        why = taken.why or ("" if actual_limit <= known[2] else f"the limit reads back as {actual_limit:.0f}")
+        if not why and original_limit <= known[2]:
+            why = f"its own limit of {original_limit / 1e6:.0f} MB is already that strict: ask for less"
+        report = {"more_bytes": headroom, "limit_bytes": int(min(known[2], actual_limit)), "in_place": not why}
+        return {**report, **({"why": f"{node}: {why}"} if why else {})}
 
-    def _bound(self, node: str, members: list[Process], more: int) -> dict[str, Any]:
+    def _limit_address_space(self, node: str, members: list[Process], headroom: int) -> dict[str, Any]:
         bounded, wants = self._bounded.setdefault(node, {}), {}
         for process in members:
             if process not in bounded or not _is_bounded(process, bounded):
                 with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{process.pid}/statm") as file:
-                    wants[process] = bounded.get(process) or int(file.read().split()[0]) * PAGE + more
-        taken = self._claims.take("address-space", {where_of(process): want for process, want in wants.items()})
+                    wants[process] = bounded.get(process) or int(file.read().split()[0]) * PAGE + headroom
+        taken = self._claims.acquire("address-space", {where_of(process): want for process, want in wants.items()})
         bounded.update({process: want for process, want in wants.items() if where_of(process) in taken})
-        whys = [each.why for each in taken.values() if each.why]
-        wrong = [process.pid for process in members if process.alive() and not _is_bounded(process, bounded)]
-        shown = {"more_bytes": more, "in_place": not wrong}
-        return {**shown, "why": f"{node}: {(whys or [f'the address space of process {wrong[0]} is not bounded'])[0]}"} if wrong else shown
+        reasons = [each.why for each in taken.values() if each.why]
+        unbounded = [process.pid for process in members if process.is_alive() and not _is_bounded(process, bounded)]
+        report = {"more_bytes": headroom, "in_place": not unbounded}
+        return (
+            {**report, "why": f"{node}: {(reasons or [f'the address space of process {unbounded[0]} is not bounded'])[0]}"}
+            if unbounded
+            else report
+        )
 
-    def keep(self, node: str, members: list[Process], amounts: list[Any]) -> None:
+    def maintain(self, node: str, members: list[Process], amounts: list[Any]) -> None:
         """Limit a restarted node again, relative to its new usage."""
-        self.hold(node, members, amounts)
+        self.apply(node, members, amounts)
 
     def _counts(self, folder: str) -> tuple[int, int]:
         """Return (how often the group has hit its limit, how many processes Linux has killed because of it)."""
         try:
-            if (version := self._groups.tree.version if self._groups is not None else 0) == 1:
+            if (version := self._groups.hierarchy.version if self._groups is not None else 0) == 1:
                 control = dict(line.split() for line in read(f"{folder}/memory.oom_control").splitlines())
                 return int(read(f"{folder}/memory.failcnt")), int(control.get("oom_kill", 0))
             events = dict(line.split() for line in read(f"{folder}/memory.events").splitlines()) if version else {}
@@ -99,23 +103,27 @@ class Memory(Limit):
         except OSError:
             return 0, 0
 
-    def figures(self, node: str) -> dict[str, Any]:
+    def statistics(self, node: str) -> dict[str, Any]:
         """Report how often the limit was hit or, without a group, whether a process came near its limit or exited."""
         if self._groups is None:
             near = [process for process in self._bounded.get(node, ()) if _near(process)]
             return {"exercised": bool(near), "near_the_bound": len(near)}
-        before, killed_before = self._before.get(node, (0, 0))
-        met, killed = self._counts(self._groups.folders.get(node, ""))
-        return {"exercised": met > before or killed > killed_before, "met": max(0, met - before), "killed": max(0, killed - killed_before)}
+        before, killed_before = self._initial_counts.get(node, (0, 0))
+        hits, killed = self._counts(self._groups.folders.get(node, ""))
+        return {
+            "exercised": hits > before or killed > killed_before,
+            "met": max(0, hits - before),
+            "killed": max(0, killed - killed_before),
+        }
 
     def restore(self, node: str) -> Released:
         """Restore the original limits."""
-        self._before.pop(node, None)
-        ended = self._claims.drop("address-space", map(where_of, self._bounded.pop(node, {})))
+        self._initial_counts.pop(node, None)
+        ended = self._claims.release("address-space", map(where_of, self._bounded.pop(node, {})))
         if self._groups is None:
             return released(node, ended)
         where, _, _ = self._limit.pop(node, ("", 0, 0))
-        found = released(node, self._claims.drop("memory", [where]))
+        found = released(node, self._claims.release("memory", [where]))
         return Released(found.left + self._groups.leave(node), found.notes)
 
 
@@ -123,11 +131,11 @@ def _is_bounded(process: Process, bounded: dict[Process, int]) -> bool:
     try:
         return process in bounded and 0 <= soft_and_hard(process.pid, "address-space")[0] <= bounded[process]
     except OSError:
-        return not process.alive()
+        return not process.is_alive()
 
 
 def _near(process: Process) -> bool:
-    if not process.alive():
+    if not process.is_alive():
         return True
     try:
         with open(f"/proc/{process.pid}/status") as file:

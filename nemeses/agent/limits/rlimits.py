@@ -53,21 +53,21 @@ def change(pid: int, name: str, soft: int) -> None:
         return
     except PermissionError:
         pass
-    about = os.stat(f"/proc/{pid}")
-    other = os.fork()
-    if other == 0:
+    status = os.stat(f"/proc/{pid}")
+    helper_pid = os.fork()
+    if helper_pid == 0:
         code = 1
         try:
-            os.setresgid(about.st_gid, about.st_gid, about.st_gid)
-            os.setresuid(about.st_uid, about.st_uid, about.st_uid)
+            os.setresgid(status.st_gid, status.st_gid, status.st_gid)
+            os.setresuid(status.st_uid, status.st_uid, status.st_uid)
             _set(pid, name, soft, hard)
             code = 0
         finally:
             os._exit(code)
-    if os.waitpid(other, 0)[1] != 0:
+    if os.waitpid(helper_pid, 0)[1] != 0:
         if identify(pid) is None:
             raise ProcessLookupError(3, f"process {pid} has ended")  # there is nothing left to limit or to restore
-        raise PermissionError(1, f"limits of process {pid} (user {about.st_uid}) may not be changed")
+        raise PermissionError(1, f"limits of process {pid} (user {status.st_uid}) may not be changed")
 
 
 def _set(pid: int, name: str, soft: int, hard: int) -> None:
@@ -96,10 +96,10 @@ def mechanism() -> dict[str, Any]:
         with child() as pid:
             before = soft_and_hard(pid, "fds")
             change(pid, "fds", 3)
-            seen = soft_and_hard(pid, "fds")[0]
+            read_back = soft_and_hard(pid, "fds")[0]
             change(pid, "fds", before[0])
-            if seen != 3 or soft_and_hard(pid, "fds") != before:
-                return {"name": NAME, "works": False, "why": f"a limit of 3 descriptors reads back as {seen}", "mend": ""}
+            if read_back != 3 or soft_and_hard(pid, "fds") != before:
+                return {"name": NAME, "works": False, "why": f"a limit of 3 descriptors reads back as {read_back}", "mend": ""}
     except OSError as error:
         return {"name": NAME, "works": False, "why": f"limits of a process cannot be changed: {error}", "mend": "run it as root"}
     return {"name": NAME, "works": True}

@@ -49,56 +49,61 @@ class Scheduling(Limit):
                 lowered = priority(pid)
                 apply(pid, before)
             except OSError as error:
-                mend = "as root, or with CAP_SYS_NICE"
-                return {"name": name, "works": False, "why": f"a priority that was lowered cannot be raised again: {error}", "mend": mend}
+                hint = "as root, or with CAP_SYS_NICE"
+                return {"name": name, "works": False, "why": f"a priority that was lowered cannot be raised again: {error}", "mend": hint}
             if lowered[0] != os.SCHED_IDLE or priority(pid) != before:
                 return {"name": name, "works": False, "why": f"a priority reads back as {lowered}, then {priority(pid)}", "mend": ""}
         return {"name": name, "works": True}
 
-    def hold(self, node: str, members: list[Process], amounts: list[Any]) -> dict[str, Any]:
+    def apply(self, node: str, members: list[Process], amounts: list[Any]) -> dict[str, Any]:
         """Give every thread a random priority, read the priorities back, and return the evidence."""
         how = amounts[-1]
         old = self._nodes.get(node)
         noise = self._nodes[node] = _Noise(how, random.Random(how.get("seed", 0)))
         if old is not None:
-            noise.known, noise.draws, noise.waited, noise.shared = old.known, old.draws, old.waited, old.shared
+            noise.originals, noise.sample_count, noise.initial_wait_ns, noise.shared = (
+                old.originals,
+                old.sample_count,
+                old.initial_wait_ns,
+                old.shared,
+            )
         noise.due = time.monotonic() + noise.every_s
-        self._draw(noise, members)
-        wrong = [tid for tid, wanted in noise.drawn.items() if not noise.shared and priority_or(tid, wanted) != wanted]
-        shown = {"threads": len(noise.drawn), "in_place": bool(noise.drawn) and not wrong}
-        return shown if shown["in_place"] else {**shown, "why": f"{node}: threads {wrong[:3]} did not take their priority"}
+        self._assign_priorities(noise, members)
+        mismatched = [tid for tid, wanted in noise.assigned.items() if not noise.shared and priority_or(tid, wanted) != wanted]
+        report = {"threads": len(noise.assigned), "in_place": bool(noise.assigned) and not mismatched}
+        return report if report["in_place"] else {**report, "why": f"{node}: threads {mismatched[:3]} did not take their priority"}
 
-    def _draw(self, noise: _Noise, members: list[Process]) -> None:
-        noise.draws += 1
-        noise.drawn = {}
-        self._learn(noise, members)
-        noise.shared = noise.shared or any(self._claims.others("priority", where_of(process)) for process in members)
+    def _assign_priorities(self, noise: _Noise, members: list[Process]) -> None:
+        noise.sample_count += 1
+        noise.assigned = {}
+        self._claim_new_processes(noise, members)
+        noise.shared = noise.shared or any(self._claims.other_claimants("priority", where_of(process)) for process in members)
         for process in members:
-            if process not in noise.known:
+            if process not in noise.originals:
                 continue  # the process has just exited
-            own = noise.known[process]
+            own = noise.originals[process]
             for tid in threads(process.pid):
                 policy = POLICIES["idle"] if noise.rng.random() < noise.idle else noise.rng.choice([POLICIES["other"], POLICIES["batch"]])
                 wanted = no_better((policy, 0, noise.rng.randint(0, NICE)), of_thread(tid, own))
                 try:
                     apply(tid, wanted)
-                    noise.drawn[tid] = wanted
+                    noise.assigned[tid] = wanted
                 except ProcessLookupError:
                     continue
 
-    def _learn(self, noise: _Noise, members: list[Process]) -> None:
+    def _claim_new_processes(self, noise: _Noise, members: list[Process]) -> None:
         """Claim the original priorities of new processes."""
-        fresh = {where_of(process): process for process in members if process not in noise.known}
-        if not fresh:
+        new_processes = {where_of(process): process for process in members if process not in noise.originals}
+        if not new_processes:
             return
-        taken = self._claims.take("priority", dict.fromkeys(fresh, 1))
+        taken = self._claims.acquire("priority", dict.fromkeys(new_processes, 1))
         for where, each in taken.items():
             if each.why:
                 raise OSError(each.why)
-            noise.known[fresh[where]] = each.was
-            noise.waited[fresh[where]] = waited_ns(fresh[where].pid)
+            noise.originals[new_processes[where]] = each.was
+            noise.initial_wait_ns[new_processes[where]] = waited_ns(new_processes[where].pid)
 
-    def keep(self, node: str, members: list[Process], amounts: list[Any]) -> None:
+    def maintain(self, node: str, members: list[Process], amounts: list[Any]) -> None:
         """Remember the node's current processes for the next samples."""
         if (noise := self._nodes.get(node)) is not None:
             noise.members = members
@@ -108,22 +113,22 @@ class Scheduling(Limit):
         for noise in self._nodes.values():
             if now >= noise.due:
                 noise.due = now + noise.every_s
-                self._draw(noise, [process for process in noise.members or list(noise.known) if process.alive()])
+                self._assign_priorities(noise, [process for process in noise.members or list(noise.originals) if process.is_alive()])
 
-    def figures(self, node: str) -> dict[str, Any]:
+    def statistics(self, node: str) -> dict[str, Any]:
         """Report the number of samples, and how long the threads waited for a CPU while runnable."""
         noise = self._nodes.get(node)
         if noise is None:
             return {"exercised": False}
-        now = {tid: priority_or(tid, GONE) for tid in noise.drawn}
-        kept = sum(now[tid] != GONE if noise.shared else now[tid] == wanted for tid, wanted in noise.drawn.items())
-        waited = sum(max(0, waited_ns(process.pid) - before) for process, before in noise.waited.items() if process.alive())
-        return {"exercised": kept > 0, "draws": noise.draws, "threads": kept, "waited_ms": round(waited / 1e6, 1)}
+        now = {tid: priority_or(tid, GONE) for tid in noise.assigned}
+        unchanged = sum(now[tid] != GONE if noise.shared else now[tid] == wanted for tid, wanted in noise.assigned.items())
+        waited = sum(max(0, waited_ns(process.pid) - before) for process, before in noise.initial_wait_ns.items() if process.is_alive())
+        return {"exercised": unchanged > 0, "draws": noise.sample_count, "threads": unchanged, "waited_ms": round(waited / 1e6, 1)}
 
     def restore(self, node: str) -> Released:
         """Restore each thread's own priority."""
         noise = self._nodes.pop(node, None)
-        return released(node, self._claims.drop("priority", map(where_of, noise.known if noise is not None else ())))
+        return released(node, self._claims.release("priority", map(where_of, noise.originals if noise is not None else ())))
 
 
 class _Noise:
@@ -132,10 +137,10 @@ class _Noise:
     def __init__(self, how: dict[str, Any], rng: random.Random) -> None:
         self.rng, self.every_s, self.idle = rng, float(how.get("every_s", EVERY_S)), float(how.get("idle", 0.3))
         self.members: list[Process] = []
-        self.known: dict[Process, dict[str, Any]] = {}
-        self.drawn: dict[int, Priority] = {}
-        self.waited: dict[Process, int] = {}
-        self.draws, self.due = 0, 0.0
+        self.originals: dict[Process, dict[str, Any]] = {}
+        self.assigned: dict[int, Priority] = {}
+        self.initial_wait_ns: dict[Process, int] = {}
+        self.sample_count, self.due = 0, 0.0
         self.shared = False  # whether another harness also sets priorities, so that ours may be overwritten
 
 
@@ -223,7 +228,7 @@ class ThreadPriorities(ProcessValue):
         """Return None, because each harness samples and sets priorities itself."""
         return None
 
-    def inherited(self, process: Process, now: Any, entry: Entry) -> bool:
+    def is_inherited(self, process: Process, now: Any, entry: Entry) -> bool:
         """Return True if the process started after the claim began, and so has inherited a sampled priority."""
         return bool(process.started >= entry["was"]["since"])
 

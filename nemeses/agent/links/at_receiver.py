@@ -26,14 +26,14 @@ def choose_at_receiver(
     connections = [*keep, *([words] if (words := own_connection()) else [])]
     try:
         table = InetTable(run, lease_s, connections)
-        ledger.changing("inet-table", run, None)
+        ledger.record_change("inet-table", run, None)
         table.create()
         return table, ""
     except (NftError, OSError, ValueError) as error:
-        ledger.restored("inet-table", run)
-        refused = str(error)
-    other = why_not_here()
-    return (BlackholeRules(connections), refused) if not other else (None, f"{refused}; {other}")
+        ledger.record_undone("inet-table", run)
+        nft_error = str(error)
+    rules_error = why_not_here()
+    return (BlackholeRules(connections), nft_error) if not rules_error else (None, f"{nft_error}; {rules_error}")
 
 
 def own_connection() -> list[str]:

@@ -43,9 +43,9 @@ def is_own(address: str) -> bool:
                 return False  # any address can be bound here, so it proves nothing
     except OSError:
         pass
-    with socket.socket(family, socket.SOCK_DGRAM) as tried:
+    with socket.socket(family, socket.SOCK_DGRAM) as probe_socket:
         try:
-            tried.bind((address, 0))
+            probe_socket.bind((address, 0))
         except OSError:
             return False
     return True
@@ -147,33 +147,33 @@ class BlackholeRules:
     mechanism = "blackhole policy rules at the receiver"
 
     def __init__(self, connections: Sequence[Sequence[object]] | None = None) -> None:
-        self.own = connections is not None
-        self._ends: set[str] = set()  # the remote address of each ssh connection
-        self.allow(connections or ())
+        self.on_host = connections is not None
+        self._protected_peers: set[str] = set()  # the remote address of each ssh connection
+        self.protect(connections or ())
         self._pairs: dict[AddressPair, str] = {}  # blocked pair -> the receiver's namespace
         self._counters: dict[str, ArrivalCounter] = {}
 
-    def allow(self, connections: Iterable[Sequence[object]]) -> None:
+    def protect(self, connections: Iterable[Sequence[object]]) -> None:
         """Protect more ssh connections, each given as (client address, port, server address, port)."""
         for client, server in ((plain(str(each[0])), plain(str(each[2]))) for each in connections):
-            self._ends |= {client} if is_own(server) else {server} if is_own(client) else set()
+            self._protected_peers |= {client} if is_own(server) else {server} if is_own(client) else set()
 
-    def refuses(self, source: str) -> str:
+    def refusal_reason(self, source: str) -> str:
         """Return why this source cannot be blocked, or "" if it can."""
-        return f"without nft, the controller's own connection with {source} would be cut too" if source in self._ends else ""
+        return f"without nft, the controller's own connection with {source} would be cut too" if source in self._protected_peers else ""
 
-    def put(self, pairs: Iterable[AddressPair], netns_of: Mapping[str, str], of_others: Iterable[AddressPair] = ()) -> None:
+    def set_blocked(self, pairs: Iterable[AddressPair], netns_of: Mapping[str, str], of_others: Iterable[AddressPair] = ()) -> None:
         """Replace the set of blocked pairs, keeping rules that other runs need. This is not atomic; each receiver takes about 1 ms."""
         shared = {(netns_of.get(destination, ""), source) for source, destination in of_others}
         wanted = {pair: netns_of.get(pair[1], "") for pair in pairs}
-        missing = [pair for pair, netns in wanted.items() if not netns and not self.own]
+        missing = [pair for pair, netns in wanted.items() if not netns and not self.on_host]
         if missing:
             raise OSError(errno.ENOENT, f"{missing[0][1]} has no network namespace to put a rule into")
         # A node that is down has no namespace. Its links are blocked again when it is back.
         wanted = {pair: netns for pair, netns in wanted.items() if not netns or os.path.exists(netns)}
         for pair, netns in self._pairs.items():
-            still = (netns, pair[0]) in shared or any(w[0] == pair[0] and n == netns for w, n in wanted.items())
-            if wanted.get(pair) != netns and not still:
+            still_needed = (netns, pair[0]) in shared or any(w[0] == pair[0] and n == netns for w, n in wanted.items())
+            if wanted.get(pair) != netns and not still_needed:
                 with contextlib.suppress(FileNotFoundError):  # the namespace is gone, and the rule with it
                     drop_rule(netns, pair[0])
         for netns, source in {(netns, source) for (source, _), netns in wanted.items()}:
@@ -200,13 +200,13 @@ class BlackholeRules:
             found.update(counter.drain())
         return found
 
-    def present(self, pairs: set[AddressPair]) -> set[AddressPair]:
+    def installed(self, pairs: set[AddressPair]) -> set[AddressPair]:
         """Return those of the pairs whose rules Linux has acknowledged."""
         return pairs & set(self._pairs)
 
     def remove(self) -> None:
         """Remove all rules."""
-        self.put((), {})
+        self.set_blocked((), {})
 
 
 class ArrivalCounter:
@@ -253,12 +253,14 @@ def _filter(sources: list[str]) -> list[tuple[int, int, int, int]]:
     IPv6 addresses are matched by their last four bytes only; the rest is compared later.
     """
     words = [(":" in source, struct.unpack(">I", socket.inet_pton(_family(source), source)[-4:])[0]) for source in sources]
-    fours, sixes = [word for six, word in words if not six], [word for six, word in words if six]
-    load, equal, give = 0x20, 0x15, 0x06
+    ipv4_words, ipv6_words = [word for is_ipv6, word in words if not is_ipv6], [word for is_ipv6, word in words if is_ipv6]
+    load, equal, ret = 0x20, 0x15, 0x06
     # A step is (opcode, steps to skip if true, steps to skip if false, operand). Branch on the IP version, then compare
     # the source with each address. A match jumps to the last step, which accepts.
-    steps = [(0x30, 0, 0, 0), (0x54, 0, 0, 0xF0), (equal, 0, 1 + len(fours) + 1, 0x40)]
-    steps += [(load, 0, 0, 12)] + [(equal, len(fours) - 1 - i + 1 + 1 + len(sixes) + 1, 0, word) for i, word in enumerate(fours)]
-    steps += [(give, 0, 0, 0)]
-    steps += [(load, 0, 0, 20)] + [(equal, len(sixes) - 1 - i + 1, 0, word) for i, word in enumerate(sixes)]
-    return [*steps, (give, 0, 0, 0), (give, 0, 0, DATAGRAM_BYTES)]
+    steps = [(0x30, 0, 0, 0), (0x54, 0, 0, 0xF0), (equal, 0, 1 + len(ipv4_words) + 1, 0x40)]
+    steps += [(load, 0, 0, 12)] + [
+        (equal, len(ipv4_words) - 1 - i + 1 + 1 + len(ipv6_words) + 1, 0, word) for i, word in enumerate(ipv4_words)
+    ]
+    steps += [(ret, 0, 0, 0)]
+    steps += [(load, 0, 0, 20)] + [(equal, len(ipv6_words) - 1 - i + 1, 0, word) for i, word in enumerate(ipv6_words)]
+    return [*steps, (ret, 0, 0, 0), (ret, 0, 0, DATAGRAM_BYTES)]

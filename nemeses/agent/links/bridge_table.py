@@ -59,7 +59,7 @@ class BridgeTable:
         tables = json.loads(run_nft(["-j", "list", "tables"]))["nftables"]
         return any(item.get("table", {}).get("name") == self.name and item["table"]["family"] == "bridge" for item in tables)
 
-    def put(self, pairs: Iterable[AddressPair], netns_of: Mapping[str, str]) -> None:
+    def set_blocked(self, pairs: Iterable[AddressPair], netns_of: Mapping[str, str]) -> None:
         """Replace the set of blocked pairs in one transaction, which renews all leases and resets all counters."""
         wanted = list(pairs)
         try:
@@ -100,6 +100,6 @@ class BridgeTable:
                 found[plain(source), plain(destination)] = inner.get("counter", {}).get("packets", 0)
         return found
 
-    def present(self, pairs: set[AddressPair]) -> set[AddressPair]:
+    def installed(self, pairs: set[AddressPair]) -> set[AddressPair]:
         """Return those of the pairs that are found when the table is read back."""
         return pairs & set(self.counts())

@@ -52,140 +52,142 @@ class Cuts:
     """Manages the blocked links of one run."""
 
     def __init__(self, ledger: Ledger, mechanism: Mechanism) -> None:
-        self._ledger, self._by = ledger, mechanism
+        self._ledger, self._backend = ledger, mechanism
         self._others = OtherHarnesses(ledger.claims)
-        self._tokens: dict[str, Cut] = {}
-        self._put: set[AddressPair] = set()  # pairs that the mechanism currently blocks
+        self._faults: dict[str, Cut] = {}
+        self._installed: set[AddressPair] = set()  # pairs that the mechanism currently blocks
         self._places: dict[str, Place] = {}
         self._suspended: set[str] = set()  # ids of flapping faults whose links are currently up
         self._netns: dict[str, str] = {}  # address -> namespace of its node
         self._totals: dict[AddressPair, int] = {}  # dropped packets over all renewals, excluding our own probes
         self._probes: dict[AddressPair, int] = {}  # our probes since the last renewal
-        self._proved: set[Path] = set()  # paths on which probes arrived before they were blocked
-        self._closed: set[AddressPair] = set()  # pairs on which no probe arrives even when we do not block them
+        self._known_open: set[Path] = set()  # paths on which probes arrived before they were blocked
+        self._known_closed: set[AddressPair] = set()  # pairs on which no probe arrives even when we do not block them
         self.on_change: Callable[[set[AddressPair]], None] = lambda pairs: None  # called with the new set before it is applied
         self.degraded: Callable[[], set[AddressPair]] = set  # pairs with a degraded link, where a missing probe proves nothing
 
-    def cut(self, token: str, pairs: list[Pair], places: dict[str, Place]) -> dict[str, Any]:
+    def block(self, token: str, pairs: list[Pair], places: dict[str, Place]) -> dict[str, Any]:
         """Block these directed pairs of nodes, and return the evidence (see `plane.py`)."""
         self._places.update(places)
-        links = [self._link(source, destination, places) for source, destination in pairs]
+        links = [self._build_link(source, destination, places) for source, destination in pairs]
         possible = [link for link in links if not link.why_not]
-        already, theirs = self._wanted(), self._others.cut
+        already, theirs = self._desired_pairs(), self._others.blocked
         # Probe first: a missing probe afterwards proves something only if the path was open before.
         fresh = [path for link in possible for path in link.paths if (path.source, path.destination) not in already | theirs]
-        tried = probe(fresh, expect_arrival=True)
-        self._note_closed(fresh, tried)
-        open_before = tried.arrived | self._proved
+        probe_result = probe(fresh, expect_arrival=True)
+        self._note_closed(fresh, probe_result)
+        open_before = probe_result.arrived | self._known_open
         start = time.monotonic()
         base = dict(self._totals)
         if possible:
-            self._tokens[token] = Cut(possible, start, base)
-            self._renew(also=any(pair in already for link in possible for pair in link.addresses))
+            self._faults[token] = Cut(possible, start, base)
+            self._install(also=any(pair in already for link in possible for pair in link.addresses))
         applied = time.monotonic_ns()
         base.update(self._totals)  # exclude what older faults had dropped, which the renewal has just counted
-        here = self._by.present(self._wanted())
-        still_delivered = self._others.still_delivered(pair for link in possible for pair in link.addresses)
+        installed_pairs = self._backend.installed(self._desired_pairs())
+        still_delivered = self._others.wait_until_dropped(pair for link in possible for pair in link.addresses)
         paths = [path for link in possible for path in link.paths if (path.source, path.destination) not in theirs]
         after = probe(paths, expect_arrival=False)
         self.note_probes({(path.source, path.destination): number for path, number in after.sent.items()})
-        self._proved = open_before
-        shown = [self._proof(link, here, open_before, after.arrived, still_delivered) for link in links]
-        whys = [pair["why"] for pair in shown if pair.get("why")] or [link.waits for link in links if not in_place(shown) and link.waits]
+        self._known_open = open_before
+        results = [self._link_evidence(link, installed_pairs, open_before, after.arrived, still_delivered) for link in links]
+        reasons = [pair["why"] for pair in results if pair.get("why")] or [
+            link.waits for link in links if not in_place(results) and link.waits
+        ]
         evidence = {
-            "mechanism": self._by.mechanism,
-            "in_place": in_place(shown),
-            "pairs": shown,
+            "mechanism": self._backend.mechanism,
+            "in_place": in_place(results),
+            "pairs": results,
             "took_ms": round(applied / 1e6 - start * 1e3, 2),
             "applied_ns": applied,
         }
-        return {**evidence, **({"why": "; ".join(dict.fromkeys(whys))} if whys else {})}
+        return {**evidence, **({"why": "; ".join(dict.fromkeys(reasons))} if reasons else {})}
 
     def undo(self, token: str) -> dict[str, Any]:
         """End the fault with id `token` and return the evidence.
 
         It counts as exercised if the nodes' own packets were dropped. Pairs that sent none are listed as "idle".
         """
-        cut = self._tokens.pop(token, None)
+        cut = self._faults.pop(token, None)
         self._suspended.discard(token)
         if cut is None:
             return {"exercised": False, "in_place": True, "pairs": []}
         start = time.monotonic()
-        self._renew()
+        self._install()
         took_ms = (time.monotonic() - start) * 1e3
-        shown = []
+        results = []
         for link in cut.links:
             dropped = sum(self._totals.get(pair, 0) - cut.base.get(pair, 0) for pair in link.addresses)
-            shown.append({"src": link.source, "dst": link.destination, "dropped": max(0, dropped), **self._note(link)})
-        still = self._unprovable()
-        paths = [path for link in cut.links for path in link.paths if (path.source, path.destination) not in still]
+            results.append({"src": link.source, "dst": link.destination, "dropped": max(0, dropped), **self._foreign_block_note(link)})
+        unprovable = self._unprovable()
+        paths = [path for link in cut.links for path in link.paths if (path.source, path.destination) not in unprovable]
         arrived = probe(paths, expect_arrival=True)
-        silent = [path for path in paths if path not in arrived.arrived and path not in arrived.failed]
-        idle = [[pair["src"], pair["dst"]] for pair in shown if not pair["dropped"]]
+        unanswered = [path for path in paths if path not in arrived.arrived and path not in arrived.failed]
+        idle = [[pair["src"], pair["dst"]] for pair in results if not pair["dropped"]]
         evidence: dict[str, Any] = {
-            "exercised": len(idle) < len(shown),
-            "in_place": not silent,
-            "pairs": shown,
+            "exercised": len(idle) < len(results),
+            "in_place": not unanswered,
+            "pairs": results,
             "idle": idle,
             "lasted_s": round(time.monotonic() - cut.since, 3),
             "took_ms": round(took_ms, 2),
         }
-        if silent:
-            evidence["why"] = f"probes from {silent[0].source} to {silent[0].destination} still do not arrive"
+        if unanswered:
+            evidence["why"] = f"probes from {unanswered[0].source} to {unanswered[0].destination} still do not arrive"
         return evidence
 
-    def _note(self, link: Link) -> dict[str, Any]:
+    def _foreign_block_note(self, link: Link) -> dict[str, Any]:
         """Return {"note": ...} if another harness still blocks the link, otherwise {}."""
-        runs = self._others.who(link.addresses, "cut")
+        runs = self._others.runs_affecting(link.addresses, "cut")
         return {"note": f"another harness (run {', '.join(runs)}) still cuts it"} if runs else {}
 
     def _unprovable(self) -> set[AddressPair]:
         """Return the pairs on which a missing probe would currently prove nothing."""
-        return self._wanted() | self.degraded() | self._closed | self._others.cut | self._others.degraded
+        return self._desired_pairs() | self.degraded() | self._known_closed | self._others.blocked | self._others.degraded
 
-    def _note_closed(self, fresh: list[Path], tried: Tried) -> None:
+    def _note_closed(self, fresh: list[Path], probe_result: Tried) -> None:
         """Remember the pairs on which no probe arrived before the fault, say because of a firewall. None need arrive after it either."""
         for path in fresh:
             pair = (path.source, path.destination)
-            if path in tried.arrived:
-                self._closed.discard(pair)
-            elif path in tried.sent and path not in tried.failed and pair not in self.degraded() | self._others.degraded:
-                self._closed.add(pair)
+            if path in probe_result.arrived:
+                self._known_closed.discard(pair)
+            elif path in probe_result.sent and path not in probe_result.failed and pair not in self.degraded() | self._others.degraded:
+                self._known_closed.add(pair)
 
     def suspend(self, token: str, off: bool) -> None:
         """Unblock a fault's links temporarily if `off` is true, or block them again."""
         (self._suspended.add if off else self._suspended.discard)(token)
-        self._renew()
+        self._install()
 
     def paths(self, token: str) -> list[Path]:
         """Return the paths of a fault that can be probed, excluding those that any fault currently blocks or degrades."""
-        still = self._unprovable()
-        cut = self._tokens.get(token)
+        unprovable = self._unprovable()
+        cut = self._faults.get(token)
         paths = [path for link in cut.links for path in link.paths] if cut is not None else []
-        return [path for path in paths if (path.source, path.destination) not in still]
+        return [path for path in paths if (path.source, path.destination) not in unprovable]
 
-    def each_second(self) -> None:
+    def tick(self) -> None:
         """Renew all leases."""
-        if self._tokens:
+        if self._faults:
             try:
-                self._renew(also=True)
+                self._install(also=True)
             except (OSError, NftError):
                 pass  # retried every second, and a lease lasts longer than that
 
-    def renew(self, places: dict[str, Any]) -> None:
+    def reapply(self, places: dict[str, Any]) -> None:
         """Immediately block the new addresses and namespaces of restarted nodes."""
-        concerned = {node for cut in self._tokens.values() for link in cut.links for node in (link.source, link.destination)}
+        concerned = {node for cut in self._faults.values() for link in cut.links for node in (link.source, link.destination)}
         if not concerned & set(places):
             return
         self._places.update(places)
-        for token, cut in list(self._tokens.items()):
+        for token, cut in list(self._faults.items()):
             links = [self._updated(link, cut) for link in cut.links]
-            self._tokens[token] = cut._replace(links=links)
-        self._renew()
+            self._faults[token] = cut._replace(links=links)
+        self._install()
 
     def _updated(self, link: Link, cut: Cut) -> Link:
         """Return the link with its nodes' current addresses, carrying its drop count over. A node that is down keeps its old addresses."""
-        fresh = self._link(link.source, link.destination, self._places)
+        fresh = self._build_link(link.source, link.destination, self._places)
         if fresh.why_not or not fresh.addresses:
             return link
         gone = set(link.addresses) - set(fresh.addresses)
@@ -198,33 +200,33 @@ class Cuts:
     @property
     def on_bridge(self) -> bool:
         """Whether links are blocked by nft on the bridge."""
-        return isinstance(self._by, BridgeTable)
+        return isinstance(self._backend, BridgeTable)
 
     @property
-    def now(self) -> set[AddressPair]:
+    def blocked_pairs(self) -> set[AddressPair]:
         """The address pairs that are currently blocked."""
-        return self._wanted()
+        return self._desired_pairs()
 
     @property
-    def tokens(self) -> list[str]:
+    def fault_ids(self) -> list[str]:
         """The ids of the active faults."""
-        return list(self._tokens)
+        return list(self._faults)
 
-    def traces(self) -> list[str]:
+    def describe_active(self) -> list[str]:
         """Return a description of each pair whose packets are being dropped."""
         try:
-            return [f"packets from {source} to {destination} are dropped" for source, destination in sorted(self._by.counts())]
+            return [f"packets from {source} to {destination} are dropped" for source, destination in sorted(self._backend.counts())]
         except NftError:
             return []  # without the table nothing is dropped
 
-    def _link(self, source: str, destination: str, places: dict[str, Place]) -> Link:
+    def _build_link(self, source: str, destination: str, places: dict[str, Place]) -> Link:
         ours, theirs = places[source], places[destination]
         networks = {network for network, _ in ours["addresses"]} & {network for network, _ in theirs["addresses"]}
-        if isinstance(self._by, BridgeTable):  # packets of a network without a bridge here (macvlan, overlay) do not pass our rules
-            bare = [network for network in networks if not ours["bridges"].get(network) and not theirs["bridges"].get(network)]
-            if bare:
+        if isinstance(self._backend, BridgeTable):  # packets of a network without a bridge here (macvlan, overlay) do not pass our rules
+            unbridged = [network for network in networks if not ours["bridges"].get(network) and not theirs["bridges"].get(network)]
+            if unbridged:
                 return Link(
-                    source, destination, (), (), f"{source} and {destination} share the network {bare[0]}, which has no bridge here"
+                    source, destination, (), (), f"{source} and {destination} share the network {unbridged[0]}, which has no bridge here"
                 )
         if not networks and (waits := waits_for(places, source, destination)):
             return Link(source, destination, (), (), "", waits)
@@ -236,56 +238,58 @@ class Cuts:
             self._netns.update({plain(address): place["netns"] for _, address in place["addresses"]})
         mine = [(network, plain(address)) for network, address in ours["addresses"]]
         others = [(network, plain(address)) for network, address in theirs["addresses"]]
-        every = [(a, b, m == n and m in networks) for m, a in mine for n, b in others if (":" in a) == (":" in b)]
-        paths = [Path(a, b, ours["netns"], theirs["netns"]) for a, b, shared in every if shared and can_probe(a) and can_probe(b)]
-        return Link(source, destination, tuple((a, b) for a, b, _ in every), tuple(paths if ours["netns"] and theirs["netns"] else ()), "")
+        address_pairs = [(a, b, m == n and m in networks) for m, a in mine for n, b in others if (":" in a) == (":" in b)]
+        paths = [Path(a, b, ours["netns"], theirs["netns"]) for a, b, shared in address_pairs if shared and can_probe(a) and can_probe(b)]
+        return Link(
+            source, destination, tuple((a, b) for a, b, _ in address_pairs), tuple(paths if ours["netns"] and theirs["netns"] else ()), ""
+        )
 
     def _refusal(self, source: Place) -> str:
         """Return why an address of the source node must not be blocked on this ssh host, or ""."""
-        if isinstance(self._by, BridgeTable) or not self._by.own:
+        if isinstance(self._backend, BridgeTable) or not self._backend.on_host:
             return ""
         for address in (plain(address) for _, address in source["addresses"]):
             if is_own(address):
                 return f"{address} is an address of the receiving host itself"
-            if why := self._by.refuses(address):
+            if why := self._backend.refusal_reason(address):
                 return why
         return ""
 
-    def allow(self, connections: list[list[Any]]) -> None:
+    def protect(self, connections: list[list[Any]]) -> None:
         """On an ssh host, protect these ssh connections from being blocked."""
-        if not isinstance(self._by, BridgeTable):
-            self._by.allow(connections)
+        if not isinstance(self._backend, BridgeTable):
+            self._backend.protect(connections)
 
     def note_probes(self, sent: dict[AddressPair, int]) -> None:
         """Record probes that were sent on blocked pairs, so that they are not counted as the nodes' own packets."""
         for pair, number in sent.items():
             self._probes[pair] = self._probes.get(pair, 0) + number
 
-    def _wanted(self) -> set[AddressPair]:
-        cuts = [cut for token, cut in self._tokens.items() if token not in self._suspended]
+    def _desired_pairs(self) -> set[AddressPair]:
+        cuts = [cut for token, cut in self._faults.items() if token not in self._suspended]
         return {pair for cut in cuts for link in cut.links for pair in link.addresses}
 
-    def _renew(self, also: bool = False) -> None:
+    def _install(self, also: bool = False) -> None:
         """Install the current set of blocked pairs, after adding the mechanism's counters to the totals.
 
         If pairs are only added, the existing ones are left alone, unless `refresh_all` asks to renew their leases and counters too.
         """
-        wanted = self._wanted()
-        self._others.announce_cuts(wanted)
+        wanted = self._desired_pairs()
+        self._others.announce_blocked(wanted)
         self.on_change(wanted)
-        fresh = wanted - self._put
-        if isinstance(self._by, BridgeTable) and fresh and self._put <= wanted and not also:  # older pairs keep their counters
-            self._by.add(fresh)
-            self._put = wanted
+        fresh = wanted - self._installed
+        if isinstance(self._backend, BridgeTable) and fresh and self._installed <= wanted and not also:  # older pairs keep their counters
+            self._backend.add(fresh)
+            self._installed = wanted
             return
-        self._count()
-        if isinstance(self._by, BlackholeRules):
-            self._put_rules(self._by, wanted)
+        self._accumulate_counts()
+        if isinstance(self._backend, BlackholeRules):
+            self._install_rules(self._backend, wanted)
         else:
-            self._by.put(wanted, self._netns)
-        self._put = wanted
+            self._backend.set_blocked(wanted, self._netns)
+        self._installed = wanted
 
-    def _put_rules(self, rules: BlackholeRules, wanted: set[AddressPair]) -> None:
+    def _install_rules(self, rules: BlackholeRules, wanted: set[AddressPair]) -> None:
         """Install policy rules. They have no lease, so they are recorded in the ledger for as long as they exist."""
         known: dict[str, set[str]] = {key: set(how) for (kind, key), how in self._ledger.changes.items() if kind == BLACKHOLE}
         sources: dict[str, set[str]] = {}
@@ -293,28 +297,28 @@ class Cuts:
             sources.setdefault(self._netns.get(destination, ""), set()).add(source)
         for netns, new in sources.items():
             if not new <= known.get(netns, set()):
-                self._ledger.changing(BLACKHOLE, netns, sorted(new | known.get(netns, set())))
-        rules.put(wanted, self._netns, self._others.cut)
+                self._ledger.record_change(BLACKHOLE, netns, sorted(new | known.get(netns, set())))
+        rules.set_blocked(wanted, self._netns, self._others.blocked)
         for netns, old in known.items():
             if netns not in sources:
-                self._ledger.restored(BLACKHOLE, netns)
+                self._ledger.record_undone(BLACKHOLE, netns)
             elif old - sources[netns]:
-                self._ledger.changing(BLACKHOLE, netns, sorted(sources[netns]))
+                self._ledger.record_change(BLACKHOLE, netns, sorted(sources[netns]))
 
-    def _count(self) -> None:
-        for pair, packets in self._by.counts().items():
+    def _accumulate_counts(self) -> None:
+        for pair, packets in self._backend.counts().items():
             own = self._probes.get(pair, 0)
             self._totals[pair] = self._totals.get(pair, 0) + max(0, packets - own)
         self._probes.clear()
 
-    def _proof(
-        self, link: Link, here: set[AddressPair], before: set[Path], after: set[Path], still_delivered: dict[AddressPair, str]
+    def _link_evidence(
+        self, link: Link, installed_pairs: set[AddressPair], before: set[Path], after: set[Path], still_delivered: dict[AddressPair, str]
     ) -> dict[str, Any]:
         pair: dict[str, Any] = {"src": link.source, "dst": link.destination}
         if link.waits:
             return {**pair, "in_place": False, "waits": link.waits}
         why = link.why_not
-        if not why and not set(link.addresses) <= here:
+        if not why and not set(link.addresses) <= installed_pairs:
             why = f"the rule for {link.source} to {link.destination} does not read back from the kernel"
         runs = sorted({still_delivered[pair] for pair in link.addresses if pair in still_delivered})
         if not why and runs:
@@ -350,11 +354,11 @@ def choose(run: str, lease_s: float, ledger: Ledger) -> tuple[BridgeTable | Blac
     """Return (the first mechanism that works here or None, why the better ones do not work or "")."""
     table = BridgeTable(run, lease_s)
     try:
-        ledger.changing("bridge-table", run, None)
+        ledger.record_change("bridge-table", run, None)
         table.create()
         return table, ""
     except (NftError, OSError, ValueError) as error:
-        ledger.restored("bridge-table", run)
+        ledger.record_undone("bridge-table", run)
         refused = str(error)
     other = why_not()
     return (BlackholeRules(), refused) if not other else (None, f"{refused}; {other}")

@@ -68,8 +68,8 @@ def mechanism() -> dict[str, Any]:
         run_nft(["-f", "-"], TABLE.format(name=name))
         run_nft(["delete", "table", "inet", name])
     except NftError as error:
-        mend = "install nftables" if isinstance(error, NftMissing) else "a kernel whose nftables have inet tables (CONFIG_NF_TABLES_INET)"
-        return {"works": False, "why": str(error), "mend": mend}
+        hint = "install nftables" if isinstance(error, NftMissing) else "a kernel whose nftables have inet tables (CONFIG_NF_TABLES_INET)"
+        return {"works": False, "why": str(error), "mend": hint}
     return {"name": "nft drops answers of name servers in the node's namespace", "works": True}
 
 
@@ -84,7 +84,7 @@ class Dns:
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
-        self._tokens: dict[str, tuple[set[str], float]] = {}
+        self._faults: dict[str, tuple[set[str], float]] = {}
         self._blocked: dict[str, _Blocked] = {}
         self._places: dict[str, dict[str, Any]] = {}
         self.own_host = False  # the node is an ssh host, so its namespace is ours ("")
@@ -92,15 +92,15 @@ class Dns:
     def block(self, token: str, places: dict[str, dict[str, Any]]) -> dict[str, Any]:
         """Drop DNS answers to these nodes, and return the evidence (see `plane.py`)."""
         start = time.monotonic()
-        self._tokens[token] = (set(places), start)
-        shown, whys = {}, []
+        self._faults[token] = (set(places), start)
+        results, reasons = {}, []
         for node, place in places.items():
             why, proof = self._block(node, place)
-            shown[node] = {"pids": place["pids"], "in_place": not why, "proof": proof, **({"why": why} if why else {})}
-            whys += [why] if why else []
-        evidence = {"mechanism": "nft in the node's namespace", "in_place": not whys, "nodes": shown}
+            results[node] = {"pids": place["pids"], "in_place": not why, "proof": proof, **({"why": why} if why else {})}
+            reasons += [why] if why else []
+        evidence = {"mechanism": "nft in the node's namespace", "in_place": not reasons, "nodes": results}
         evidence["took_ms"] = round((time.monotonic() - start) * 1e3, 2)
-        return {**evidence, **({"why": "; ".join(whys)} if whys else {})}
+        return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
 
     def _block(self, node: str, place: dict[str, Any]) -> tuple[str, str]:
         """Drop DNS answers to one node. Return (the reason for a failure or "", the kind of proof)."""
@@ -109,40 +109,40 @@ class Dns:
             return f"{node} has no network namespace now", "none"
         self._places[node] = place
         known = self._blocked.get(node)
-        others = self._others(netns)
+        others = self._other_runs(netns)
         if known is None or known.netns != netns:
             answered = not others and _answers(place, stretch(ANSWER_S))
             name = table_of(self._ledger.run)
-            self._ledger.changing("names", netns, name)
+            self._ledger.record_change("names", netns, name)
             try:
                 with inside(netns):
                     run_nft(["-f", "-"], TABLE.format(name=name))
-                self._lease(netns)
-                self._ledger.claims.announce(SILENT, sorted({*self._announced(), _space(netns)}))
+                self._renew_lease(netns)
+                self._ledger.claims.announce(SILENT, sorted({*self._blocked_namespaces(), _space(netns)}))
             except NftError as error:
                 return f"{node}: {error}", "none"
             known = self._blocked[node] = _Blocked(netns, answered, 0)
-        before = self._dropped(netns)
+        before = self._count_dropped(netns)
         silent = bool(others) or not _answers(place, SILENCE_S)
-        self._blocked[node] = known._replace(base=known.base + self._dropped(netns) - before)
+        self._blocked[node] = known._replace(base=known.base + self._count_dropped(netns) - before)
         proof = "probe" if known.answered else "rule"
         return ("" if silent else f"{node}: its name server still answers"), proof
 
-    def _announced(self) -> list[int]:
+    def _blocked_namespaces(self) -> list[int]:
         """Return the namespaces in which we drop answers, to be announced to other harnesses."""
         return sorted({_space(blocked.netns) for blocked in self._blocked.values()} - {0})
 
-    def _others(self, netns: str) -> list[str]:
+    def _other_runs(self, netns: str) -> list[str]:
         """Return the other runs that drop answers in this namespace. While any does, a missing answer proves nothing."""
-        return sorted(run for run, spaces in self._ledger.claims.announced(SILENT).items() if _space(netns) in spaces)
+        return sorted(run for run, namespaces in self._ledger.claims.announced(SILENT).items() if _space(netns) in namespaces)
 
-    def _lease(self, netns: str) -> None:
+    def _renew_lease(self, netns: str) -> None:
         name = table_of(self._ledger.run)
         text = f"flush set inet {name} silent\nadd element inet {name} silent {{ {DNS} timeout {self._ledger.lease_s:g}s }}\n"
         with inside(netns):
             run_nft(["-f", "-"], text)
 
-    def _dropped(self, netns: str) -> int:
+    def _count_dropped(self, netns: str) -> int:
         """Return the number of answers dropped in this namespace."""
         try:
             with inside(netns):
@@ -154,55 +154,55 @@ class Dns:
 
     def undo(self, token: str) -> dict[str, Any]:
         """End the fault with id `token` and return the evidence. It was exercised if answers to the node's own queries were dropped."""
-        nodes, since = self._tokens.pop(token, (set(), 0.0))
-        still = {node for others, _ in self._tokens.values() for node in others}
-        shown: dict[str, Any] = {}
-        whys = []
+        nodes, since = self._faults.pop(token, (set(), 0.0))
+        still_blocked = {node for others, _ in self._faults.values() for node in others}
+        results: dict[str, Any] = {}
+        reasons = []
         for node in sorted(nodes & set(self._blocked)):
             blocked = self._blocked[node]
-            shown[node] = {"answers_dropped": max(0, self._dropped(blocked.netns) - blocked.base)}
-            if node in still:
+            results[node] = {"answers_dropped": max(0, self._count_dropped(blocked.netns) - blocked.base)}
+            if node in still_blocked:
                 continue
             self._blocked.pop(node)
             remove_table(blocked.netns, table_of(self._ledger.run))
-            self._ledger.restored("names", blocked.netns)
-            self._ledger.claims.announce(SILENT, self._announced())
-            if others := self._others(blocked.netns):
-                shown[node]["note"] = f"another harness (run {', '.join(others)}) still drops the answers"
+            self._ledger.record_undone("names", blocked.netns)
+            self._ledger.claims.announce(SILENT, self._blocked_namespaces())
+            if others := self._other_runs(blocked.netns):
+                results[node]["note"] = f"another harness (run {', '.join(others)}) still drops the answers"
             elif (
                 blocked.answered
                 and (not blocked.netns or os.path.exists(blocked.netns))
                 and not _answers(self._places[node], stretch(ANSWER_S))
             ):
-                whys.append(f"{node}: its name server does not answer, as it did before")
+                reasons.append(f"{node}: its name server does not answer, as it did before")
         evidence: dict[str, Any] = {
-            "exercised": any(each["answers_dropped"] for each in shown.values()),
-            "in_place": not whys,
-            "nodes": shown,
+            "exercised": any(each["answers_dropped"] for each in results.values()),
+            "in_place": not reasons,
+            "nodes": results,
             "lasted_s": round(time.monotonic() - since, 3) if nodes else 0.0,
         }
-        return {**evidence, **({"why": "; ".join(whys)} if whys else {})}
+        return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
 
-    def renew(self, places: dict[str, Any]) -> None:
+    def reapply(self, places: dict[str, Any]) -> None:
         """Drop answers in the new namespaces of restarted nodes too."""
-        wanted = {node for nodes, _ in self._tokens.values() for node in nodes}
+        wanted = {node for nodes, _ in self._faults.values() for node in nodes}
         for node in wanted & set(places):
             known = self._blocked.get(node)
             if known is None or known.netns != places[node]["netns"]:
                 self._block(node, places[node])
 
-    def each_second(self) -> None:
+    def tick(self) -> None:
         """Renew the leases."""
         for blocked in self._blocked.values():
             with contextlib.suppress(NftError, OSError):
-                self._lease(blocked.netns)
+                self._renew_lease(blocked.netns)
 
     @property
-    def tokens(self) -> list[str]:
+    def fault_ids(self) -> list[str]:
         """The ids of the active faults."""
-        return list(self._tokens)
+        return list(self._faults)
 
-    def traces(self) -> list[str]:
+    def describe_active(self) -> list[str]:
         """Return a description of each node that cannot resolve names."""
         return [f"{node} gets no answers from name servers" for node in sorted(self._blocked)]
 
@@ -220,14 +220,14 @@ def _answers(place: dict[str, Any], limit_s: float) -> bool:
     with contextlib.suppress(OSError):
         for server in _servers(place["pids"])[:2]:
             with inside(place["netns"]):
-                asker = socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, socket.SOCK_DGRAM)
-            with asker:
-                asker.setblocking(False)
-                number, until = os.urandom(2), time.monotonic() + limit_s
-                asker.connect((server, DNS))
-                asker.send(_question(number, [address for _, address in place["addresses"]]))
-                while select.select([asker], [], [], max(0.0, until - time.monotonic()))[0]:
-                    if asker.recv(4096)[:2] == number:
+                query_socket = socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, socket.SOCK_DGRAM)
+            with query_socket:
+                query_socket.setblocking(False)
+                query_id, until = os.urandom(2), time.monotonic() + limit_s
+                query_socket.connect((server, DNS))
+                query_socket.send(_question(query_id, [address for _, address in place["addresses"]]))
+                while select.select([query_socket], [], [], max(0.0, until - time.monotonic()))[0]:
+                    if query_socket.recv(4096)[:2] == query_id:
                         return True
     return False
 
@@ -239,9 +239,9 @@ def _servers(pids: list[int]) -> list[str]:
     return [each[1] for each in words if len(each) > 1 and each[0] == "nameserver"]
 
 
-def _question(number: bytes, addresses: list[str]) -> bytes:
+def _question(query_id: bytes, addresses: list[str]) -> bytes:
     """Build a reverse lookup of the node's own address, which Docker's resolver answers without asking another server."""
     own = next((address for address in addresses if ":" not in address), "127.0.0.1")
     labels = ipaddress.ip_address(own).reverse_pointer.split(".")
     name = b"".join(bytes((len(label),)) + label.encode() for label in labels) + b"\0"
-    return number + struct.pack(">HHHHH", 0x0100, 1, 0, 0, 0) + name + struct.pack(">HH", 12, 1)
+    return query_id + struct.pack(">HHHHH", 0x0100, 1, 0, 0, 0) + name + struct.pack(">HH", 12, 1)

@@ -26,7 +26,7 @@ class _Flap:
         self.down_s, self.up_s = down_s, up_s
         self.down, self.due = True, now + down_s
         self.downs, self.ups, self.late_ms, self.down_for_s, self.since = 1, 0, 0.0, 0.0, now
-        self.whole: bool | None = None  # whether probes arrived the first time the link was up; None until then
+        self.came_up: bool | None = None  # whether probes arrived the first time the link was up; None until then
 
 
 class Flaps:
@@ -34,7 +34,7 @@ class Flaps:
 
     def __init__(self, cuts: Cuts) -> None:
         self._cuts = cuts
-        self._tokens: dict[str, _Flap] = {}
+        self._faults: dict[str, _Flap] = {}
 
     def flap(self, ask: dict[str, Any]) -> dict[str, Any]:
         """Start blocking the pairs for "down_s" and unblocking them for "up_s" in turn. Return the evidence of the first block."""
@@ -42,19 +42,19 @@ class Flaps:
         if min(down_s, up_s) < SHORTEST_S:
             return {"mechanism": "", "in_place": False, "why": f"a link must be down, and up, for at least {SHORTEST_S:g} s", "pairs": []}
         start = time.monotonic()
-        found = self._cuts.cut(ask["token"], [(a, b) for a, b in ask["pairs"]], ask["nodes"])
-        if ask["token"] in self._cuts.tokens:
-            self._tokens[ask["token"]] = _Flap(down_s, up_s, start)
+        found = self._cuts.block(ask["token"], [(a, b) for a, b in ask["pairs"]], ask["nodes"])
+        if ask["token"] in self._cuts.fault_ids:
+            self._faults[ask["token"]] = _Flap(down_s, up_s, start)
         return {**found, "mechanism": f"{found['mechanism']}, on and off by the agent's clock"}
 
     @property
-    def due(self) -> float:
+    def next_due(self) -> float:
         """The time (time.monotonic) at which the next link goes up or down, or infinity."""
-        return min((flap.due for flap in self._tokens.values()), default=math.inf)
+        return min((flap.due for flap in self._faults.values()), default=math.inf)
 
-    def turn(self) -> None:
+    def run_due(self) -> None:
         """Toggle the links that are due."""
-        for token, flap in self._tokens.items():
+        for token, flap in self._faults.items():
             now = time.monotonic()
             if now < flap.due:
                 continue
@@ -68,37 +68,37 @@ class Flaps:
                 flap.down_for_s += now - flap.since
             flap.since = now
             flap.due = max(flap.due + (flap.down_s if flap.down else flap.up_s), now)
-            if not flap.down and flap.whole is None:
+            if not flap.down and flap.came_up is None:
                 paths = self._cuts.paths(token)
-                seen = probe(paths, expect_arrival=True)
-                flap.whole = all(path in seen.arrived or path in seen.failed for path in paths)
+                probe_result = probe(paths, expect_arrival=True)
+                flap.came_up = all(path in probe_result.arrived or path in probe_result.failed for path in paths)
 
     def undo(self, token: str) -> dict[str, Any]:
         """Stop toggling, and return how often the links went down and up, and the worst lateness. `Cuts` unblocks them."""
-        flap = self._tokens.pop(token, None)
+        flap = self._faults.pop(token, None)
         if flap is None:
             return {"exercised": False, "in_place": True}
-        lasted = flap.down_for_s + (time.monotonic() - flap.since if flap.down else 0.0)
-        figures: dict[str, Any] = {
+        total_down_s = flap.down_for_s + (time.monotonic() - flap.since if flap.down else 0.0)
+        statistics: dict[str, Any] = {
             "flaps": flap.ups,
             "downs": flap.downs,
-            "down_s": round(lasted, 3),
+            "down_s": round(total_down_s, 3),
             "late_ms_max": round(flap.late_ms, 1),
         }
-        why = {"why": "no probes arrived while the link was up", "void": True} if flap.whole is False else {}
-        return {"exercised": False, "in_place": True, **figures, **why}
+        why = {"why": "no probes arrived while the link was up", "void": True} if flap.came_up is False else {}
+        return {"exercised": False, "in_place": True, **statistics, **why}
 
-    def renew(self, places: dict[str, Any]) -> None:
+    def reapply(self, places: dict[str, Any]) -> None:
         """Do nothing: `Cuts` handles restarted nodes."""
 
-    def each_second(self) -> None:
+    def tick(self) -> None:
         """Do nothing: `Cuts` renews the leases."""
 
     @property
-    def tokens(self) -> list[str]:
+    def fault_ids(self) -> list[str]:
         """The ids of the active faults."""
-        return list(self._tokens)
+        return list(self._faults)
 
-    def traces(self) -> list[str]:
+    def describe_active(self) -> list[str]:
         """Return a description of each flapping fault, even while its links are up."""
-        return [f"the links of {token} flap" for token in self._tokens]
+        return [f"the links of {token} flap" for token in self._faults]

@@ -32,18 +32,18 @@ class HostProbes:
         self._sockets = {}
         failed = {}
         for address in addresses:
-            made = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM)
-            made.setblocking(False)
+            sock = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM)
+            sock.setblocking(False)
             try:
-                made.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # bypass degraded links, so that a missing probe means a blocked link
-                made.bind((address, 0))
-                self._sockets[address] = made
+                sock.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # bypass degraded links, so that a missing probe means a blocked link
+                sock.bind((address, 0))
+                self._sockets[address] = sock
             except OSError as error:
-                made.close()
+                sock.close()
                 failed[address] = error.strerror or str(error)
         return {"ports": {address: each.getsockname()[1] for address, each in self._sockets.items()}, "failed": failed}
 
-    def speak(self, nonce: str, paths: Sequence[Sequence[Any]]) -> dict[str, Any]:
+    def send(self, nonce: str, paths: Sequence[Sequence[Any]]) -> dict[str, Any]:
         """Send a few datagrams on each path (own address, peer's address, port). Return {"sent": [[source, destination, count]]}."""
         sent = {(str(source), str(destination)): 0 for source, destination, _ in paths}
         for number in range(ROUNDS):
@@ -57,7 +57,7 @@ class HostProbes:
                     continue  # not sent, so the path is not verified as open
         return {"sent": [[source, destination, count] for (source, destination), count in sent.items()]}
 
-    def heard(self, nonce: str, paths: Sequence[tuple[str, str]], wait_s: float) -> dict[str, Any]:
+    def collect(self, nonce: str, paths: Sequence[tuple[str, str]], wait_s: float) -> dict[str, Any]:
         """Wait up to `wait_s` for a datagram on each path (peer's address, own address). Return {"arrived": [[source, destination]]}."""
         wanted = set(paths)
         arrived: set[tuple[str, str]] = set()

@@ -28,15 +28,15 @@ class HostRounds(Rounds):
 
     def __init__(self, wanted: Iterable[Connection], ports: dict[str, Port]) -> None:
         super().__init__((), ports)
-        self.ends = {each.other for each in wanted}
+        self.ends = {each.flipped for each in wanted}
         self._raw: dict[int, socket.socket] = {}
 
     def run(self) -> None:
         """Query and reset the remote ends through raw IP sockets."""
         try:
             for family in {socket.AF_INET6 if ":" in end.own else socket.AF_INET for end in self.ends}:
-                self._raw[family] = made = socket.socket(family, socket.SOCK_RAW, socket.IPPROTO_RAW)
-                made.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # bypass degraded links
+                self._raw[family] = sock = socket.socket(family, socket.SOCK_RAW, socket.IPPROTO_RAW)
+                sock.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # bypass degraded links
             super().run()
         finally:
             for each in self._raw.values():
@@ -54,24 +54,24 @@ class HostResets:
     """This host's commands for connection resets. `keep` lists the harness's ssh connections."""
 
     def __init__(self, keep: Sequence[Any]) -> None:
-        self._keep = keep
+        self._protected = keep
         self._listeners: list[socket.socket] = []
         self.commands = {
-            "connections": lambda ask: {"connections": self.between(ask["addresses"])},
+            "connections": lambda ask: {"connections": self.connections_between(ask["addresses"])},
             "reset-far": lambda ask: self.reset([Connection(*each) for each in ask["connections"]]),
-            "door": lambda ask: self.door(ask["addresses"]),
-            "knock": lambda ask: self.knock(ask["paths"]),
+            "door": lambda ask: self.listen(ask["addresses"]),
+            "knock": lambda ask: self.try_connect(ask["paths"]),
         }
 
-    def between(self, addresses: Sequence[tuple[Sequence[str], Sequence[str]]]) -> list[Connection]:
+    def connections_between(self, addresses: Sequence[tuple[Sequence[str], Sequence[str]]]) -> list[Connection]:
         """Return the established connections between each (our addresses, a peer's addresses), except the harness's."""
-        every = connections("")
-        kept = {Connection(*connection_of(each)) for each in self._keep}
+        established = connections("")
+        protected = {Connection(*connection_of(each)) for each in self._protected}
         found = []
         for ours, theirs in addresses:
             mine, others = ({plain(address) for address in each} for each in (ours, theirs))
-            found += [each for each in every if each.own in mine and each.peer in others]
-        return sorted(each for each in set(found) if each not in kept and each.other not in kept)
+            found += [each for each in established if each.own in mine and each.peer in others]
+        return sorted(each for each in set(found) if each not in protected and each.flipped not in protected)
 
     def reset(self, wanted: Sequence[Connection]) -> dict[str, Any]:
         """Reset the remote end of each connection. Raise OSError if a peer cannot be reached."""
@@ -83,9 +83,9 @@ class HostResets:
             ports[peer] = Port(route.name, route.number, b"")
         rounds = HostRounds(wanted, ports)
         rounds.run()
-        return {"told": len(rounds.told)}
+        return {"told": len(rounds.resets_sent)}
 
-    def door(self, addresses: Sequence[str]) -> dict[str, Any]:
+    def listen(self, addresses: Sequence[str]) -> dict[str, Any]:
         """Listen for test connections at these addresses until the next call. Return {"ports": {address: port}}."""
         for each in self._listeners:
             each.close()
@@ -99,24 +99,24 @@ class HostResets:
                 ports[address] = made.getsockname()[1]
         return {"ports": ports}
 
-    def knock(self, paths: Sequence[tuple[str, str, int]]) -> dict[str, Any]:
+    def try_connect(self, paths: Sequence[tuple[str, str, int]]) -> dict[str, Any]:
         """Try to connect on each path (own address, peer's address, port). Return {"made": [[own address, peer's address]]}."""
-        made, trying = [], {}
+        made, pending = [], {}
         for source, destination, port in paths:
             each = socket.socket(socket.AF_INET6 if ":" in source else socket.AF_INET, socket.SOCK_STREAM)
             each.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # bypass degraded links
             each.setblocking(False)
-            trying[each] = [source, destination]
+            pending[each] = [source, destination]
             with contextlib.suppress(OSError):
                 each.bind((source, 0))
                 each.connect_ex((destination, port))
         deadline = time.monotonic() + FRESH_S
-        while trying and (left := deadline - time.monotonic()) > 0:
-            for each in select.select([], list(trying), [], left)[1]:
-                ends = trying.pop(each)
+        while pending and (left := deadline - time.monotonic()) > 0:
+            for each in select.select([], list(pending), [], left)[1]:
+                ends = pending.pop(each)
                 if not each.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
                     made.append(ends)
                 each.close()
-        for each in trying:
+        for each in pending:
             each.close()
         return {"made": made}

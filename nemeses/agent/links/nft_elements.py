@@ -61,15 +61,15 @@ def _where(table: str, name: str) -> bytes:
 
 
 def _socket() -> socket.socket:
-    made = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETFILTER)
-    made.settimeout(stretch(LIMIT_S))
-    return made
+    sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETFILTER)
+    sock.settimeout(stretch(LIMIT_S))
+    return sock
 
 
-def _messages(asker: socket.socket) -> Iterable[tuple[int, bytes]]:
+def _messages(netlink: socket.socket) -> Iterable[tuple[int, bytes]]:
     """Yield (type, body) for each message from Linux, forever."""
     while True:
-        data = asker.recv(1 << 18)
+        data = netlink.recv(1 << 18)
         while len(data) >= 16:
             length, kind = struct.unpack_from("=IH", data)
             yield kind, data[16:length]
@@ -83,38 +83,38 @@ def change(table: str, pairs: Iterable[AddressPair], lease_s: float, flush: bool
     for *names, family, _ in SETS:
         for name in names if flush else ():
             parts.append(_message(NFTABLES << 8 | DELETE_ELEMENT, REQUEST | ACK, len(parts), BRIDGE, 0, _where(table, name)))
-        mine = [pair for pair in wanted if (":" in pair[0]) == (family == socket.AF_INET6)]
+        family_pairs = [pair for pair in wanted if (":" in pair[0]) == (family == socket.AF_INET6)]
         elements = b""
-        for pair in sorted(mine):
+        for pair in sorted(family_pairs):
             key = b"".join(socket.inet_pton(family, address) for address in pair)
             body = _attribute(KEY | NESTED, _attribute(1, key)) + _attribute(TIMEOUT, struct.pack(">Q", int(lease_s * 1000)))
             elements += _attribute(1 | NESTED, body)
         for name in names if elements else ():
             body = _where(table, name) + _attribute(ELEMENTS | NESTED, elements)
             parts.append(_message(NFTABLES << 8 | NEW_ELEMENT, REQUEST | ACK | CREATE, len(parts), BRIDGE, 0, body))
-    asked = len(parts) - 1
-    if not asked:
+    pending_acks = len(parts) - 1
+    if not pending_acks:
         return
     parts.append(_message(END, REQUEST, len(parts), 0, NFTABLES))
-    with _socket() as asker:
-        asker.send(b"".join(parts))
-        for kind, body in _messages(asker):
+    with _socket() as netlink:
+        netlink.send(b"".join(parts))
+        for kind, body in _messages(netlink):
             if kind == ERROR:  # with code 0, this is an acknowledgement
                 (code,) = struct.unpack_from("=i", body)
                 if code:
                     raise OSError(-code, f"nf_tables: {os.strerror(-code)}")
-                asked -= 1
-                if not asked:
+                pending_acks -= 1
+                if not pending_acks:
                     return
 
 
 def counts(table: str) -> dict[AddressPair, int]:
     """Return the packet count of each pair in the table's sets. Raise OSError on failure."""
     found: dict[AddressPair, int] = {}
-    with _socket() as asker:
+    with _socket() as netlink:
         for number, (_, name, family, size) in enumerate(SETS, 1):
-            asker.send(_message(NFTABLES << 8 | GET_ELEMENT, REQUEST | DUMP, number, BRIDGE, 0, _where(table, name)))
-            for kind, body in _messages(asker):
+            netlink.send(_message(NFTABLES << 8 | GET_ELEMENT, REQUEST | DUMP, number, BRIDGE, 0, _where(table, name)))
+            for kind, body in _messages(netlink):
                 if kind == DONE:
                     break
                 if kind == ERROR:

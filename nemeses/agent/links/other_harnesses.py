@@ -26,31 +26,31 @@ class OtherHarnesses:
 
     def __init__(self, claims: Claims) -> None:
         self._claims = claims
-        self._mine: set[AddressPair] = set()
+        self._announced_blocks: set[AddressPair] = set()
 
     @property
-    def cut(self) -> set[AddressPair]:
+    def blocked(self) -> set[AddressPair]:
         """The pairs that other harnesses currently block."""
-        return set(self._by(CUT))
+        return set(self._runs_by_pair(CUT))
 
     @property
     def degraded(self) -> set[AddressPair]:
         """The pairs that other harnesses currently degrade."""
-        return set(self._by(DEGRADED))
+        return set(self._runs_by_pair(DEGRADED))
 
-    def _by(self, what: str) -> dict[AddressPair, str]:
+    def _runs_by_pair(self, what: str) -> dict[AddressPair, str]:
         return {(source, destination): run for run, pairs in self._claims.announced(what).items() for source, destination in pairs}
 
-    def who(self, pairs: Iterable[AddressPair], *what: str) -> list[str]:
+    def runs_affecting(self, pairs: Iterable[AddressPair], *what: str) -> list[str]:
         """Return the runs that have announced any of these pairs under one of the topics `what`."""
-        found = [self._by(each) for each in what]
+        found = [self._runs_by_pair(each) for each in what]
         return sorted({by[pair] for pair in pairs for by in found if pair in by})
 
-    def announce_cuts(self, pairs: Iterable[AddressPair]) -> None:
+    def announce_blocked(self, pairs: Iterable[AddressPair]) -> None:
         """Announce the full set of pairs that we block. Raise OSError on failure, unless pairs are only being removed."""
         wanted = set(pairs)
-        ending, self._mine = wanted <= self._mine, wanted
-        with contextlib.suppress(*([OSError] if ending else [])):
+        only_removing, self._announced_blocks = wanted <= self._announced_blocks, wanted
+        with contextlib.suppress(*([OSError] if only_removing else [])):
             self._claims.announce(CUT, _listed(wanted))
 
     def announce_degraded(self, pairs: Iterable[AddressPair], alone: Iterable[AddressPair] = ()) -> str:
@@ -60,24 +60,26 @@ class OtherHarnesses:
         """
         wanted = set(alone)
 
-        def taken(others: dict[str, Any]) -> str:
+        def conflicting_runs(others: dict[str, Any]) -> str:
             runs = [run for run, theirs in others.items() if any((source, destination) in wanted for source, destination in theirs)]
             return ", ".join(sorted(runs))
 
-        return self._claims.announce(DEGRADED, _listed(pairs), taken)
+        return self._claims.announce(DEGRADED, _listed(pairs), conflicting_runs)
 
     def announce_dropped(self, pairs: Iterable[AddressPair]) -> None:
         """Announce the pairs that we degrade but do not deliver, because other runs block them."""
         self._claims.announce(DROPPED, _listed(pairs))
 
-    def still_delivered(self, pairs: Iterable[AddressPair]) -> dict[AddressPair, str]:
+    def wait_until_dropped(self, pairs: Iterable[AddressPair]) -> dict[AddressPair, str]:
         """Wait until other runs' forwarders honour our block of these pairs. Return pair -> run for those that do not in time."""
         wanted, until = set(pairs), time.monotonic() + stretch(DROP_S)
         while True:
             dropped = self._claims.announced(DROPPED)
-            left = {pair: run for pair, run in self._by(DEGRADED).items() if pair in wanted and list(pair) not in dropped.get(run, [])}
-            if not left or time.monotonic() > until:
-                return left
+            pending = {
+                pair: run for pair, run in self._runs_by_pair(DEGRADED).items() if pair in wanted and list(pair) not in dropped.get(run, [])
+            }
+            if not pending or time.monotonic() > until:
+                return pending
             time.sleep(AGAIN_S)
 
 

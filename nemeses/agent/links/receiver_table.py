@@ -46,7 +46,7 @@ class InetTable:
     """One run's nft table on one host. It has the same interface as BridgeTable."""
 
     mechanism = "nft set at the receiver"
-    own = True
+    on_host = True
 
     def __init__(self, run: str, lease_s: float, keep: Iterable[Connection] = ()) -> None:
         self.name, self.lease_s = f"splitbrain_{run}", lease_s
@@ -58,7 +58,7 @@ class InetTable:
         self.remove()
         run_nft(["-f", "-"], TABLE.format(name=self.name, kept=KEPT) + kept("inet", self.name, self.keep))
 
-    def allow(self, connections: Iterable[Connection]) -> None:
+    def protect(self, connections: Iterable[Connection]) -> None:
         """Protect more ssh connections from being blocked."""
         run_nft(["-f", "-"], kept("inet", self.name, [connection_of(each) for each in connections]))
 
@@ -71,7 +71,7 @@ class InetTable:
         """Return True if the table exists."""
         return self.name in tables()
 
-    def put(self, pairs: Iterable[AddressPair], netns_of: Mapping[str, str]) -> None:
+    def set_blocked(self, pairs: Iterable[AddressPair], netns_of: Mapping[str, str]) -> None:
         """Replace the set of blocked sources in one transaction, which renews all leases and resets all counters."""
         self._pairs = sorted(pairs)
         by_set: dict[str, list[str]] = {name: [] for name in SETS}
@@ -93,14 +93,14 @@ class InetTable:
             for element in item["set"].get("elem", ()):
                 inner = element["elem"]
                 packets[plain(inner["val"])] = inner.get("counter", {}).get("packets", 0)
-        here = [pair for pair in self._pairs if pair[0] in packets]
-        return {pair: packets.pop(pair[0], 0) for pair in here}
+        installed_pairs = [pair for pair in self._pairs if pair[0] in packets]
+        return {pair: packets.pop(pair[0], 0) for pair in installed_pairs}
 
-    def present(self, pairs: set[AddressPair]) -> set[AddressPair]:
+    def installed(self, pairs: set[AddressPair]) -> set[AddressPair]:
         """Return those of the pairs that are found when the table is read back."""
         return pairs & set(self.counts())
 
-    def refuses(self, source: str) -> str:
+    def refusal_reason(self, source: str) -> str:
         """Return "", because this mechanism can block any source without harming ssh connections."""
         return ""
 
@@ -118,8 +118,8 @@ def kept(family: str, table: str, connections: Iterable[tuple[str, int, str, int
     """Return nft commands that protect these connections, in both directions: one node's host may be the ssh client of another."""
     lines = []
     for client, client_port, server, server_port in connections:
-        for way in ((client, client_port, server, server_port), (server, server_port, client, client_port)):
-            element = " . ".join(map(str, way))
+        for direction in ((client, client_port, server, server_port), (server, server_port, client, client_port)):
+            element = " . ".join(map(str, direction))
             lines.append(f"add element {family} {table} keep{6 if ':' in client else 4} {{ {element} }}\n")
     return "".join(lines)
 

@@ -42,7 +42,7 @@ class Connection(NamedTuple):
     peer_port: int
 
     @property
-    def other(self) -> Connection:
+    def flipped(self) -> Connection:
         """The same connection as seen from the other end."""
         return Connection(self.peer, self.peer_port, self.own, self.own_port)
 
@@ -116,62 +116,62 @@ class Resets:
     def __init__(
         self, degraded: Collection[AddressPair] = (), cutting: Callable[[Iterable[AddressPair]], list[str]] = lambda pairs: []
     ) -> None:
-        self._degraded, self._cutting = degraded, cutting
+        self._degraded, self._blocking_runs = degraded, cutting
 
     def reset(self, pairs: list[tuple[str, str]], places: dict[str, dict[str, Any]]) -> dict[str, Any]:
         """Reset every established connection between these pairs of nodes at both ends, and return the evidence (see `plane.py`)."""
         start = time.monotonic()
         ports = {node: ports_of(place["netns"]) for node, place in places.items()}
         wanted = {tuple(sorted(pair)) for pair in pairs}
-        before = {(a, b): self._between(places, ports, a, b) for a, b in wanted}
+        before = {(a, b): self._connections_between(places, ports, a, b) for a, b in wanted}
         known = {address: port for by_address in ports.values() for address, port in by_address.items()}
-        every = {each for found in before.values() for each in found}
+        all_connections = {each for found in before.values() for each in found}
         after = before
         for _ in range(TRIES):  # on a busy connection, the sequence number may move on before the RST arrives
             left = {each for found in after.values() for each in found}
             if not left:
                 break
             Rounds(left, known).run()
-            after = self._wait(before, places, ports)
-        shown = []
+            after = self._wait_for_close(before, places, ports)
+        results = []
         for (a, b), found in sorted(before.items()):
             left = after[a, b]
-            fresh = self._connects(places, ports, a, b)
+            connect_error = self._connect_error(places, ports, a, b)
             why = f"{len(left)} of {len(found)} connections between {a} and {b} are still there" if left else ""
-            why = why or (f"a new connection from {a} to {b} fails: {fresh}" if fresh else "")
+            why = why or (f"a new connection from {a} to {b} fails: {connect_error}" if connect_error else "")
             pair: dict[str, Any] = {"src": a, "dst": b, "before": len(found), "after": len(left), "in_place": not why}
-            shown.append({**pair, **({"why": why} if why else {})})
-        whys = [each["why"] for each in shown if each.get("why")]
+            results.append({**pair, **({"why": why} if why else {})})
+        reasons = [each["why"] for each in results if each.get("why")]
         evidence = {
             "mechanism": "RST to both ends",
-            "in_place": not whys,
-            "exercised": any(each["before"] > each["after"] for each in shown),
-            "pairs": shown,
-            "connections": len(every),
+            "in_place": not reasons,
+            "exercised": any(each["before"] > each["after"] for each in results),
+            "pairs": results,
+            "connections": len(all_connections),
             "took_ms": round((time.monotonic() - start) * 1e3, 2),
         }
-        return {**evidence, **({"why": "; ".join(whys)} if whys else {})}
+        return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
 
-    def _between(self, places: dict[str, Any], ports: dict[str, dict[str, Port]], a: str, b: str) -> set[Connection]:
+    def _connections_between(self, places: dict[str, Any], ports: dict[str, dict[str, Port]], a: str, b: str) -> set[Connection]:
         """Return the connections between nodes a and b, as seen from a. Only addresses on our veth pairs count."""
         if not places[a]["netns"] or not places[b]["netns"]:
             return set()
         theirs = {plain(address) for _, address in places[b]["addresses"]} & set(ports[b])
         mine = {plain(address) for _, address in places[a]["addresses"]} & set(ports[a])
         seen = {each for each in connections(places[a]["netns"]) if each.own in mine and each.peer in theirs}
-        far = {each.other for each in connections(places[b]["netns"]) if each.own in theirs and each.peer in mine}
-        return seen | far
+        from_peer = {each.flipped for each in connections(places[b]["netns"]) if each.own in theirs and each.peer in mine}
+        return seen | from_peer
 
-    def _wait(self, before: dict[Any, set[Connection]], places: dict[str, Any], ports: Any) -> dict[Any, set[Connection]]:
+    def _wait_for_close(self, before: dict[Any, set[Connection]], places: dict[str, Any], ports: Any) -> dict[Any, set[Connection]]:
         """Wait briefly for the connections to disappear, and return those that remain."""
         deadline = time.monotonic() + ENDED_S
         while True:
-            after = {pair: self._between(places, ports, *pair) & found if found else set() for pair, found in before.items()}
+            after = {pair: self._connections_between(places, ports, *pair) & found if found else set() for pair, found in before.items()}
             if time.monotonic() > deadline or not any(after.values()):
                 return after
             time.sleep(0.01)
 
-    def _connects(self, places: dict[str, Any], ports: Any, a: str, b: str) -> str:
+    def _connect_error(self, places: dict[str, Any], ports: Any, a: str, b: str) -> str:
         """Try a new connection from a to b. Return the error, or "" if it succeeds or cannot be tried."""
         shared = [
             (plain(x), plain(y))
@@ -179,8 +179,8 @@ class Resets:
             for n, y in places[b]["addresses"]
             if m == n and (":" in x) == (":" in y)
         ]
-        whole = [(x, y) for x, y in shared if (x, y) not in self._degraded and (y, x) not in self._degraded]
-        usable = [(x, y) for x, y in whole if x in ports[a] and y in ports[b] and not y.startswith("fe80")]
+        healthy = [(x, y) for x, y in shared if (x, y) not in self._degraded and (y, x) not in self._degraded]
+        usable = [(x, y) for x, y in healthy if x in ports[a] and y in ports[b] and not y.startswith("fe80")]
         if not usable:
             return ""
         family = socket.AF_INET6 if ":" in usable[0][0] else socket.AF_INET
@@ -195,7 +195,7 @@ class Resets:
             try:
                 client.connect(server.getsockname())
             except OSError as error:
-                runs = self._cutting([usable[0], usable[0][::-1]])
+                runs = self._blocking_runs([usable[0], usable[0][::-1]])
                 return f"another harness (run {', '.join(runs)}) cuts them off" if runs else error.strerror or str(error)
         return ""
 
@@ -204,8 +204,8 @@ class Rounds:
     """Queries each end of the connections for its next sequence number, and sends it an RST with that number."""
 
     def __init__(self, wanted: Iterable[Connection], ports: dict[str, Port]) -> None:
-        self.ends = {each for connection in wanted for each in (connection, connection.other)}
-        self.told: dict[Connection, int] = {}  # end -> number of RSTs sent to it
+        self.ends = {each for connection in wanted for each in (connection, connection.flipped)}
+        self.resets_sent: dict[Connection, int] = {}  # end -> number of RSTs sent to it
         self.ports = ports
 
     def run(self) -> None:
@@ -220,11 +220,11 @@ class Rounds:
                 bind_to(reader, number, ALL)
                 bind_to(writers[number], number, 0)
             for _ in range(ROUNDS):
-                silent = [end for end in self.ends if end not in self.told]
-                if not silent:
+                unanswered = [end for end in self.ends if end not in self.resets_sent]
+                if not unanswered:
                     return
-                for end in silent:
-                    self._send(writers, end, segment(end.other, self._macs(end), SYN, 0))
+                for end in unanswered:
+                    self._send(writers, end, segment(end.flipped, self._macs(end), SYN, 0))
                 self._listen(readers, writers, time.monotonic() + ROUND_S)
         finally:
             for each in (*readers.values(), *writers.values()):
@@ -241,14 +241,14 @@ class Rounds:
     def _listen(self, readers: dict[int, socket.socket], writers: dict[int, socket.socket], until: float) -> None:
         """Answer every acknowledgement with an RST. On a busy connection, each acknowledgement carries a newer number."""
         while (left := until - time.monotonic()) > 0:
-            quiet = QUIET_S if len(self.told) == len(self.ends) else left
+            quiet = QUIET_S if len(self.resets_sent) == len(self.ends) else left
             ready = select.select(list(readers.values()), [], [], min(left, quiet))[0]
-            if not ready and len(self.told) == len(self.ends):
+            if not ready and len(self.resets_sent) == len(self.ends):
                 return
             for reader in ready:
                 with contextlib.suppress(OSError):
                     seen = read(reader.recv(2048))
                     if seen is not None and seen.connection in self.ends and seen.flags & ACK and not seen.flags & (SYN | RST):
                         end = seen.connection
-                        self._send(writers, end, segment(end.other, self._macs(end), RST, seen.acknowledged))
-                        self.told[end] = self.told.get(end, 0) + 1
+                        self._send(writers, end, segment(end.flipped, self._macs(end), RST, seen.acknowledged))
+                        self.resets_sent[end] = self.resets_sent.get(end, 0) + 1

@@ -38,8 +38,8 @@ def on_the_wire(data: bytes) -> list[bytes]:
         return [data]
     if flags & NEEDS_CHECKSUM:
         at = start + offset
-        made = checksum(frame[start:]) or 0xFFFF  # for UDP 0 would mean "none"; for TCP both are the same number
-        frame = frame[:at] + made.to_bytes(2, "big") + frame[at + 2 :]
+        value = checksum(frame[start:]) or 0xFFFF  # for UDP 0 would mean "none"; for TCP both are the same number
+        frame = frame[:at] + value.to_bytes(2, "big") + frame[at + 2 :]
     return [BARE + frame]
 
 
@@ -60,25 +60,25 @@ def _segments(frame: bytes, kind: int, size: int, start: int) -> list[bytes]:
             if at:
                 header[13] &= ~CWR & 0xFF
             header[16:18] = b"\0\0"
-        before = _network(network, number, length + len(piece))
+        headers = _network(network, number, length + len(piece))
         field = 6 if kind == UDP else 16
-        made = checksum(_pseudo(before, length + len(piece), 17 if kind == UDP else 6) + bytes(header) + piece) or 0xFFFF
-        header[field : field + 2] = made.to_bytes(2, "big")
-        parts.append(before + bytes(header) + piece)
+        value = checksum(_pseudo(headers, length + len(piece), 17 if kind == UDP else 6) + bytes(header) + piece) or 0xFFFF
+        header[field : field + 2] = value.to_bytes(2, "big")
+        parts.append(headers + bytes(header) + piece)
     return parts
 
 
 def _network(network: bytes, number: int, length: int) -> bytes:
     """Return the Ethernet and IP headers for the segment with this number, which carries `length` bytes."""
-    made = bytearray(network)
-    if made[ETHERNET] >> 4 == 6:
-        made[18:20] = (len(made) - ETHERNET - 40 + length).to_bytes(2, "big")
-        return bytes(made)
-    made[16:18] = (len(made) - ETHERNET + length).to_bytes(2, "big")
-    made[18:20] = ((int.from_bytes(made[18:20], "big") + number) & 0xFFFF).to_bytes(2, "big")
-    made[24:26] = b"\0\0"
-    made[24:26] = checksum(bytes(made[ETHERNET:])).to_bytes(2, "big")
-    return bytes(made)
+    headers = bytearray(network)
+    if headers[ETHERNET] >> 4 == 6:
+        headers[18:20] = (len(headers) - ETHERNET - 40 + length).to_bytes(2, "big")
+        return bytes(headers)
+    headers[16:18] = (len(headers) - ETHERNET + length).to_bytes(2, "big")
+    headers[18:20] = ((int.from_bytes(headers[18:20], "big") + number) & 0xFFFF).to_bytes(2, "big")
+    headers[24:26] = b"\0\0"
+    headers[24:26] = checksum(bytes(headers[ETHERNET:])).to_bytes(2, "big")
+    return bytes(headers)
 
 
 def _pseudo(network: bytes, length: int, protocol: int) -> bytes:

@@ -21,22 +21,22 @@ def inside(path: str) -> Iterator[None]:
     if not path:
         yield
         return
-    home = os.open("/proc/self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+    own_fd = os.open("/proc/self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
     try:
-        there = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        other_fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
-            _enter(there)
+            _enter(other_fd)
         finally:
-            os.close(there)
+            os.close(other_fd)
         try:
             yield
         finally:
             try:
-                _enter(home)
+                _enter(own_fd)
             except OSError:
                 os._exit(70)  # whatever we did next would affect the wrong namespace
     finally:
-        os.close(home)
+        os.close(own_fd)
 
 
 def _enter(fd: int) -> None:

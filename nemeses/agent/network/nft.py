@@ -42,9 +42,9 @@ def run_nft(arguments: list[str], text: str = "") -> str:
     return done.stdout
 
 
-def _reason(said: str) -> str:
+def _reason(stderr: str) -> str:
     """Return only the first error message. The others follow from it, and the quoted lines are just our own input."""
-    first = said.partition("Error: ")[2] or said
+    first = stderr.partition("Error: ")[2] or stderr
     return " ".join(first.partition("\n")[0].split())[:300]
 
 

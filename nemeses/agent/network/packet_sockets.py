@@ -28,17 +28,17 @@ def packet_socket(listen: bool, outgoing: bool = False) -> socket.socket:
 
     With `outgoing`, it also reads the frames that leave through the interface.
     """
-    made = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
-    made.setsockopt(SOL_PACKET, VNET_HDR, 1)
-    made.setblocking(False)
+    sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
+    sock.setsockopt(SOL_PACKET, VNET_HDR, 1)
+    sock.setblocking(False)
     if listen:
-        made.setsockopt(socket.SOL_SOCKET, RCVBUF_FORCE, BUFFER_BYTES)
+        sock.setsockopt(socket.SOL_SOCKET, RCVBUF_FORCE, BUFFER_BYTES)
         with contextlib.suppress(OSError):  # missing before Linux 4.20; our filters accept no outgoing frames anyway
-            made.setsockopt(SOL_PACKET, IGNORE_OUTGOING, not outgoing)
+            sock.setsockopt(SOL_PACKET, IGNORE_OUTGOING, not outgoing)
     else:
-        made.setsockopt(SOL_PACKET, QDISC_BYPASS, 1)  # skip the port's queues and filters, so that no frame is intercepted twice
-        made.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # for nft's egress hook, which is not skipped
-    return made
+        sock.setsockopt(SOL_PACKET, QDISC_BYPASS, 1)  # skip the port's queues and filters, so that no frame is intercepted twice
+        sock.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # for nft's egress hook, which is not skipped
+    return sock
 
 
 def bind_to(made: socket.socket, index: int, protocol: int) -> None:
@@ -48,25 +48,41 @@ def bind_to(made: socket.socket, index: int, protocol: int) -> None:
 
 def only_to(destinations: list[bytes]) -> bytes:
     """Return a classic BPF program that accepts frames to these addresses. IPv6 is matched by the last four bytes only."""
-    fours, sixes = ([word[-4:] for word in destinations if len(word) == size] for size in (4, 16))
-    half, load, equal, give = 0x28, 0x20, 0x15, 0x06
-    steps = [(half, 0, 0, 12), (equal, 0, len(fours) + 2, IP4), (load, 0, 0, 30)]
-    steps += [(equal, len(fours) - 1 - i + 1 + 2 + len(sixes) + 1, 0, int.from_bytes(word, "big")) for i, word in enumerate(fours)]
-    steps += [(give, 0, 0, 0), (equal, 0, len(sixes) + 1, IP6), (load, 0, 0, 50)]
-    steps += [(equal, len(sixes) - 1 - i + 1, 0, int.from_bytes(word, "big")) for i, word in enumerate(sixes)]
-    steps += [(give, 0, 0, 0), (give, 0, 0, 0xFFFFFFFF)]
+    ipv4_words, ipv6_words = ([word[-4:] for word in destinations if len(word) == size] for size in (4, 16))
+    load_half, load, equal, ret = 0x28, 0x20, 0x15, 0x06
+    steps = [(load_half, 0, 0, 12), (equal, 0, len(ipv4_words) + 2, IP4), (load, 0, 0, 30)]
+    steps += [
+        (equal, len(ipv4_words) - 1 - i + 1 + 2 + len(ipv6_words) + 1, 0, int.from_bytes(word, "big")) for i, word in enumerate(ipv4_words)
+    ]
+    steps += [(ret, 0, 0, 0), (equal, 0, len(ipv6_words) + 1, IP6), (load, 0, 0, 50)]
+    steps += [(equal, len(ipv6_words) - 1 - i + 1, 0, int.from_bytes(word, "big")) for i, word in enumerate(ipv6_words)]
+    steps += [(ret, 0, 0, 0), (ret, 0, 0, 0xFFFFFFFF)]
     return b"".join(struct.pack("HBBI", *step) for step in steps)
 
 
 def only_from_tcp(sources: list[bytes]) -> bytes:
     """Return a classic BPF program that accepts TCP from these addresses. IPv6 is matched by the last four bytes only."""
-    fours, sixes = ([word[-4:] for word in sources if len(word) == size] for size in (4, 16))
-    half, byte, load, equal, give = 0x28, 0x30, 0x20, 0x15, 0x06
-    steps = [(half, 0, 0, 12), (equal, 0, len(fours) + 4, IP4), (byte, 0, 0, 23), (equal, 0, len(fours) + 1, 6), (load, 0, 0, 26)]
-    steps += [(equal, len(fours) - 1 - i + 1 + 4 + len(sixes) + 1, 0, int.from_bytes(word, "big")) for i, word in enumerate(fours)]
-    steps += [(give, 0, 0, 0), (equal, 0, len(sixes) + 3, IP6), (byte, 0, 0, 20), (equal, 0, len(sixes) + 1, 6), (load, 0, 0, 34)]
-    steps += [(equal, len(sixes) - 1 - i + 1, 0, int.from_bytes(word, "big")) for i, word in enumerate(sixes)]
-    steps += [(give, 0, 0, 0), (give, 0, 0, 0xFFFFFFFF)]
+    ipv4_words, ipv6_words = ([word[-4:] for word in sources if len(word) == size] for size in (4, 16))
+    load_half, load_byte, load, equal, ret = 0x28, 0x30, 0x20, 0x15, 0x06
+    steps = [
+        (load_half, 0, 0, 12),
+        (equal, 0, len(ipv4_words) + 4, IP4),
+        (load_byte, 0, 0, 23),
+        (equal, 0, len(ipv4_words) + 1, 6),
+        (load, 0, 0, 26),
+    ]
+    steps += [
+        (equal, len(ipv4_words) - 1 - i + 1 + 4 + len(ipv6_words) + 1, 0, int.from_bytes(word, "big")) for i, word in enumerate(ipv4_words)
+    ]
+    steps += [
+        (ret, 0, 0, 0),
+        (equal, 0, len(ipv6_words) + 3, IP6),
+        (load_byte, 0, 0, 20),
+        (equal, 0, len(ipv6_words) + 1, 6),
+        (load, 0, 0, 34),
+    ]
+    steps += [(equal, len(ipv6_words) - 1 - i + 1, 0, int.from_bytes(word, "big")) for i, word in enumerate(ipv6_words)]
+    steps += [(ret, 0, 0, 0), (ret, 0, 0, 0xFFFFFFFF)]
     return b"".join(struct.pack("HBBI", *step) for step in steps)
 
 

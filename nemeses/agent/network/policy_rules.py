@@ -36,10 +36,10 @@ class Rule(NamedTuple):
 def listed() -> list[Rule]:
     """Return the IP rules of the current network namespace. Raise OSError on failure."""
     found = []
-    for fixed, given in dump(GETRULE, bytes(12)):
-        if fixed[0] in (socket.AF_INET, socket.AF_INET6):
-            source = plain(socket.inet_ntop(fixed[0], given[SOURCE])) if SOURCE in given else ""
-            found.append(Rule(fixed[0], int.from_bytes(given.get(PRIORITY, b""), sys.byteorder), fixed[7], source, fixed[4]))
+    for header, attrs in dump(GETRULE, bytes(12)):
+        if header[0] in (socket.AF_INET, socket.AF_INET6):
+            source = plain(socket.inet_ntop(header[0], attrs[SOURCE])) if SOURCE in attrs else ""
+            found.append(Rule(header[0], int.from_bytes(attrs.get(PRIORITY, b""), sys.byteorder), header[7], source, header[4]))
     return found
 
 
@@ -49,7 +49,7 @@ class Rules:
     def __init__(self) -> None:
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0)  # NETLINK_ROUTE
         self._socket.settimeout(2.0)
-        self._number = 0
+        self._sequence = 0
 
     def __enter__(self) -> Rules:
         return self
@@ -59,21 +59,23 @@ class Rules:
 
     def add(self, family: int, priority: int, action: int, source: str | None = None, table: int = 0) -> None:
         """Add a rule; no-op if it exists."""
-        self._ask(NEWRULE, REQUEST | ACK | EXCLUSIVE | CREATE, family, priority, action, source, table, errno.EEXIST)
+        self._request(NEWRULE, REQUEST | ACK | EXCLUSIVE | CREATE, family, priority, action, source, table, errno.EEXIST)
 
     def delete(self, family: int, priority: int, action: int, source: str | None = None, table: int = 0) -> None:
         """Delete a rule; no-op if it does not exist."""
-        self._ask(DELRULE, REQUEST | ACK, family, priority, action, source, table, errno.ENOENT)
+        self._request(DELRULE, REQUEST | ACK, family, priority, action, source, table, errno.ENOENT)
 
-    def _ask(self, kind: int, flags: int, family: int, priority: int, action: int, source: str | None, table: int, fine: int) -> None:
+    def _request(
+        self, kind: int, flags: int, family: int, priority: int, action: int, source: str | None, table: int, tolerated_errno: int
+    ) -> None:
         address = socket.inet_pton(family, source) if source else b""
         body = struct.pack("=BBBBBBBBI", family, 0, len(address) * 8, 0, table, 0, 0, action, 0)
         body += struct.pack("=HHI", 8, PRIORITY, priority)
         if address:
             body += struct.pack("=HH", 4 + len(address), SOURCE) + address
-        self._number += 1
-        self._socket.send(struct.pack("=IHHII", 16 + len(body), kind, flags, self._number, 0) + body)
+        self._sequence += 1
+        self._socket.send(struct.pack("=IHHII", 16 + len(body), kind, flags, self._sequence, 0) + body)
         answer = self._socket.recv(8192)
         (code,) = struct.unpack_from("=i", answer, 16)
-        if code and -code != fine:
+        if code and -code != tolerated_errno:
             raise OSError(-code, os.strerror(-code))

@@ -41,17 +41,17 @@ class Interface(NamedTuple):
 def dump(kind: int, asked: bytes) -> list[tuple[bytes, dict[int, bytes]]]:
     """Send a netlink dump request with the header `asked`, and return (header, attributes) for each object. Raise OSError on failure."""
     header = len(asked)
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as asker:
-        asker.settimeout(2.0)
-        asker.send(struct.pack("=IHHII", 16 + header, kind, DUMP, 1, 0) + asked)
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as netlink:
+        netlink.settimeout(2.0)
+        netlink.send(struct.pack("=IHHII", 16 + header, kind, DUMP, 1, 0) + asked)
         found: list[tuple[bytes, dict[int, bytes]]] = []
         while True:
-            data = asker.recv(ANSWER_BYTES)
+            data = netlink.recv(ANSWER_BYTES)
             while len(data) >= 16:
-                length, what = struct.unpack_from("=IH", data)
-                if what == DONE:
+                length, message_type = struct.unpack_from("=IH", data)
+                if message_type == DONE:
                     return found
-                if what == ERROR:
+                if message_type == ERROR:
                     code = -struct.unpack_from("=i", data, 16)[0]
                     raise OSError(code, os.strerror(code))
                 body = data[16:length]
@@ -72,20 +72,20 @@ def attributes(data: bytes) -> dict[int, bytes]:
 def interfaces() -> dict[int, Interface]:
     """Return the interfaces of the current network namespace, by index."""
     found = {}
-    for fixed, given in dump(GET_LINK, bytes(16)):
+    for fixed, attrs in dump(GET_LINK, bytes(16)):
         (index,) = struct.unpack_from("=i", fixed, 4)
-        peer = struct.unpack("=I", given[IFLA_LINK])[0] if IFLA_LINK in given else 0
-        found[index] = Interface(given[IFLA_NAME].rstrip(b"\0").decode(), peer, given.get(IFLA_ADDRESS, b""))
+        peer = struct.unpack("=I", attrs[IFLA_LINK])[0] if IFLA_LINK in attrs else 0
+        found[index] = Interface(attrs[IFLA_NAME].rstrip(b"\0").decode(), peer, attrs.get(IFLA_ADDRESS, b""))
     return found
 
 
 def addresses() -> set[str]:
     """Return all IP addresses in the current network namespace. Raise OSError on failure."""
-    return {address for _, given in dump(GET_ADDRESS, bytes(8)) if (address := _address(given))}
+    return {address for _, attrs in dump(GET_ADDRESS, bytes(8)) if (address := _address(attrs))}
 
 
-def _address(given: dict[int, bytes]) -> str:
-    raw = given.get(IFA_LOCAL) or given.get(IFA_ADDRESS)
+def _address(attrs: dict[int, bytes]) -> str:
+    raw = attrs.get(IFA_LOCAL) or attrs.get(IFA_ADDRESS)
     return plain(socket.inet_ntop(socket.AF_INET6 if len(raw) == 16 else socket.AF_INET, raw)) if raw else ""
 
 
@@ -95,14 +95,14 @@ def ports_of(netns: str) -> dict[str, Port]:
         return {}
     outer = interfaces()
     with inside(netns):
-        inner, every = interfaces(), dump(GET_ADDRESS, bytes(8))
+        inner, address_entries = interfaces(), dump(GET_ADDRESS, bytes(8))
     found = {}
-    for fixed, given in every:
+    for fixed, attrs in address_entries:
         (index,) = struct.unpack_from("=I", fixed, 4)
-        address, mine = _address(given), inner.get(index)
-        theirs = outer.get(mine.peer) if mine is not None else None
-        if address and mine is not None and theirs is not None and theirs.peer == index and mine.peer != index:
-            found[address] = Port(theirs.name, mine.peer, mine.mac)
+        address, node_end = _address(attrs), inner.get(index)
+        our_end = outer.get(node_end.peer) if node_end is not None else None
+        if address and node_end is not None and our_end is not None and our_end.peer == index and node_end.peer != index:
+            found[address] = Port(our_end.name, node_end.peer, node_end.mac)
     return found
 
 

@@ -67,14 +67,14 @@ def _open(sockets: dict[tuple[str, str], socket.socket], netns: str, address: st
     if (netns, address) in sockets:
         return
     with inside(netns):
-        made = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM)
+        sock = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM)
     try:
-        made.setblocking(False)
-        made.bind((address, 0))
+        sock.setblocking(False)
+        sock.bind((address, 0))
     except OSError:
-        made.close()
+        sock.close()
         raise
-    sockets[netns, address] = made
+    sockets[netns, address] = sock
 
 
 def _exchange(paths: list[Path], sockets: dict[tuple[str, str], socket.socket], result: Tried, expect_arrival: bool) -> None:

@@ -29,18 +29,18 @@ class Route(NamedTuple):
 def route_to(address: str, source: str = "") -> Route:
     """Return the route to an address, optionally from a given source address. Raise OSError if there is none."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    words = [(DESTINATION, address), *([(SOURCE, source)] if source else [])]
+    address_attributes = [(DESTINATION, address), *([(SOURCE, source)] if source else [])]
     bits = 128 if family == socket.AF_INET6 else 32
     body = struct.pack("=BBBBBBBBI", family, bits, bits if source else 0, 0, 0, 0, 0, 0, 0)
-    for kind, each in words:
+    for kind, each in address_attributes:
         raw = socket.inet_pton(family, each)
         body += struct.pack("=HH", 4 + len(raw), kind) + raw
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as asker:
-        asker.settimeout(2.0)
-        asker.send(struct.pack("=IHHII", 16 + len(body), GET_ROUTE, REQUEST, 1, 0) + body)
-        answer = asker.recv(ANSWER_BYTES)
-    (what,) = struct.unpack_from("=H", answer, 4)
-    if what == ERROR:
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as netlink:
+        netlink.settimeout(2.0)
+        netlink.send(struct.pack("=IHHII", 16 + len(body), GET_ROUTE, REQUEST, 1, 0) + body)
+        answer = netlink.recv(ANSWER_BYTES)
+    (message_type,) = struct.unpack_from("=H", answer, 4)
+    if message_type == ERROR:
         code = -struct.unpack_from("=i", answer, 16)[0]
         raise OSError(code, f"no route to {address}: {os.strerror(code)}")
     kind, found = answer[16 + 7], attributes(answer[28 : struct.unpack_from("=I", answer)[0]])
@@ -51,8 +51,8 @@ def route_to(address: str, source: str = "") -> Route:
 
 def _interface(number: int) -> tuple[str, bool]:
     """Return an interface's name, and whether it is Ethernet."""
-    for fixed, given in dump(GET_LINK, bytes(16)):
+    for fixed, attrs in dump(GET_LINK, bytes(16)):
         kind, index = struct.unpack_from("=Hi", fixed, 2)
         if index == number:
-            return given[IFLA_NAME].rstrip(b"\0").decode(), kind == ETHERNET
+            return attrs[IFLA_NAME].rstrip(b"\0").decode(), kind == ETHERNET
     raise OSError(f"interface {number} is gone")

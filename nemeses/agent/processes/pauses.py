@@ -69,123 +69,132 @@ class Pauses:
 
     def __init__(self, ledger: Ledger) -> None:
         self._claims = ledger.claims
-        self._tokens: dict[str, Pause] = {}
+        self._faults: dict[str, Pause] = {}
         self.exempt: Callable[[Process, bool], None] = lambda process, on: None  # suspends or resumes the CPU throttle for a process
 
     def pause(self, token: str, places: dict[str, dict[str, Any]]) -> dict[str, Any]:
         """Stop every process of the nodes, repeating until none runs, and return the evidence."""
         start = time.monotonic()
-        held: dict[str, set[Process]] = {node: set() for node in places}
-        self._tokens[token] = Pause(held, start, {})
-        running, least = True, 0.0
-        while (running or time.monotonic() - start < least) and time.monotonic() - start < stretch(STOP_LIMIT_S):
+        paused: dict[str, set[Process]] = {node: set() for node in places}
+        self._faults[token] = Pause(paused, start, {})
+        running, min_wait_s = True, 0.0
+        while (running or time.monotonic() - start < min_wait_s) and time.monotonic() - start < stretch(STOP_LIMIT_S):
             running = False
             for node, place in places.items():
                 found = members(place["pids"], place["netns"])
-                running = running or any(process not in held[node] or not stopped(process.pid) for process in found)
-                self._stop(found, held[node])  # a process may have forked meanwhile; the next pass finds the child
-                if any(self._claims.others("turns", where_of(process)) for process in found):
-                    least = TURNS_END_S  # another harness's CPU throttle keeps continuing the process until it sees our claim
+                running = running or any(process not in paused[node] or not stopped(process.pid) for process in found)
+                self._stop(found, paused[node])  # a process may have forked meanwhile; the next pass finds the child
+                if any(self._claims.other_claimants("turns", where_of(process)) for process in found):
+                    min_wait_s = TURNS_END_S  # another harness's CPU throttle keeps continuing the process until it sees our claim
             if running:
                 time.sleep(LOOK_EVERY_S)
-        shown = {node: self._proof(node, processes) for node, processes in held.items()}
-        whys = [each["why"] for each in shown.values() if each.get("why")]
-        evidence = {"mechanism": "SIGSTOP", "in_place": not whys, "nodes": shown, "took_ms": round((time.monotonic() - start) * 1e3, 2)}
-        return {**evidence, **({"why": "; ".join(whys)} if whys else {})}
+        results = {node: self._verify(node, processes) for node, processes in paused.items()}
+        reasons = [each["why"] for each in results.values() if each.get("why")]
+        evidence = {
+            "mechanism": "SIGSTOP",
+            "in_place": not reasons,
+            "nodes": results,
+            "took_ms": round((time.monotonic() - start) * 1e3, 2),
+        }
+        return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
 
-    def _stop(self, processes: list[Process], held: set[Process]) -> None:
+    def _stop(self, processes: list[Process], paused: set[Process]) -> None:
         for process in processes:
             self.exempt(process, True)
-        self._claims.take("stop", {where_of(process): 1 for process in processes})
-        held.update(processes)
+        self._claims.acquire("stop", {where_of(process): 1 for process in processes})
+        paused.update(processes)
 
-    def _proof(self, node: str, processes: set[Process]) -> dict[str, Any]:
-        alive = sorted(process.pid for process in processes if process.alive())
+    def _verify(self, node: str, processes: set[Process]) -> dict[str, Any]:
+        alive = sorted(process.pid for process in processes if process.is_alive())
         if not alive:
             return {"pids": [], "in_place": False, "why": f"{node} has no process to stop: its service is down"}
-        run = [pid for pid in alive if not stopped(pid)]
-        proof: dict[str, Any] = {"pids": alive, "in_place": not run}
-        return {**proof, "why": f"{node}: process {run[0]} still runs after {stretch(STOP_LIMIT_S):g} s of SIGSTOP"} if run else proof
+        still_running = [pid for pid in alive if not stopped(pid)]
+        proof: dict[str, Any] = {"pids": alive, "in_place": not still_running}
+        return (
+            {**proof, "why": f"{node}: process {still_running[0]} still runs after {stretch(STOP_LIMIT_S):g} s of SIGSTOP"}
+            if still_running
+            else proof
+        )
 
     def undo(self, token: str) -> dict[str, Any]:
         """End the fault with id `token`, continuing the processes that no other fault keeps stopped. Return the evidence.
 
         It counts as exercised if a node had processes and they stayed stopped until the end.
         """
-        pause = self._tokens.pop(token, None)
+        pause = self._faults.pop(token, None)
         if pause is None:
             return {"exercised": False, "in_place": True, "nodes": {}}
-        self._look(pause)
-        lasted = time.monotonic() - pause.since
-        shown: dict[str, Any] = {}
+        self._check_still_stopped(pause)
+        duration = time.monotonic() - pause.since
+        results: dict[str, Any] = {}
         for node, processes in pause.nodes.items():
-            alive = [process for process in processes if process.alive()]
+            alive = [process for process in processes if process.is_alive()]
             unread = unread_bytes(alive[0].pid) if alive else 0
-            shown[node] = {"held": bool(processes) and node not in pause.broken, "stopped": len(processes), "unread_bytes": unread}
-        others = {process for other in self._tokens.values() for processes in other.nodes.values() for process in processes}
-        left, notes = self._continue({node: processes - others for node, processes in pause.nodes.items()})
+            results[node] = {"held": bool(processes) and node not in pause.broken, "stopped": len(processes), "unread_bytes": unread}
+        others = {process for other in self._faults.values() for processes in other.nodes.values() for process in processes}
+        failures, notes = self._continue({node: processes - others for node, processes in pause.nodes.items()})
         for node, note in notes.items():
-            shown[node]["note"] = note
+            results[node]["note"] = note
         evidence = {
-            "exercised": any(each["held"] for each in shown.values()),
-            "in_place": not left,
-            "nodes": shown,
-            "lasted_s": round(lasted, 3),
+            "exercised": any(each["held"] for each in results.values()),
+            "in_place": not failures,
+            "nodes": results,
+            "lasted_s": round(duration, 3),
         }
-        whys = left or list(pause.broken.values())
-        return {**evidence, **({"why": "; ".join(whys)} if whys else {})}
+        reasons = failures or list(pause.broken.values())
+        return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
 
     def _continue(self, nodes: dict[str, set[Process]]) -> tuple[list[str], dict[str, str]]:
         """Release our claims on these processes. Return (failures, node -> why it is still stopped)."""
-        mine = {where_of(process): (node, process) for node, processes in nodes.items() for process in processes}
-        ended = self._claims.drop("stop", mine)
-        free = {where: mine[where][1] for where, each in ended.items() if each.value is False and not each.why}
+        by_key = {where_of(process): (node, process) for node, processes in nodes.items() for process in processes}
+        ended = self._claims.release("stop", by_key)
+        resumed = {where: by_key[where][1] for where, each in ended.items() if each.value is False and not each.why}
         deadline = time.monotonic() + stretch(GO_LIMIT_S)
         while (
-            still := [where for where, process in free.items() if process.alive() and stopped(process.pid)]
+            still_stopped := [where for where, process in resumed.items() if process.is_alive() and stopped(process.pid)]
         ) and time.monotonic() < deadline:
             time.sleep(LOOK_EVERY_S)
-        for _, process in mine.values():
+        for _, process in by_key.values():
             self.exempt(process, False)
         # Another harness may have stopped a process again just now.
-        pids = sorted(free[where].pid for where in still if not self._claims.others("stop", where))
-        left = [f"processes {pids} are still stopped"] if pids else []
+        pids = sorted(resumed[where].pid for where in still_stopped if not self._claims.other_claimants("stop", where))
+        failures = [f"processes {pids} are still stopped"] if pids else []
         notes = {}
         for where, each in ended.items():
             if each.others:
-                notes[mine[where][0]] = f"it is still stopped: another harness (run {', '.join(each.others)}) pauses it too"
+                notes[by_key[where][0]] = f"it is still stopped: another harness (run {', '.join(each.others)}) pauses it too"
             elif each.value:
-                notes.setdefault(mine[where][0], "processes that were stopped before the fault are still stopped")
-        return left + [each.why for each in ended.values() if each.why], notes
+                notes.setdefault(by_key[where][0], "processes that were stopped before the fault are still stopped")
+        return failures + [each.why for each in ended.values() if each.why], notes
 
-    def renew(self, places: dict[str, Any]) -> None:
+    def reapply(self, places: dict[str, Any]) -> None:
         """Record that a paused node was restarted. It is left running, because whoever starts a node waits until it serves."""
-        for pause in self._tokens.values():
+        for pause in self._faults.values():
             for node in pause.nodes.keys() & places.keys():
-                held = pause.nodes[node]
-                if all(process.alive() for process in held):
+                paused = pause.nodes[node]
+                if all(process.is_alive() for process in paused):
                     continue  # extra processes, such as a health check, do not mean a restart
-                if any(process not in held for process in members(places[node]["pids"], places[node]["netns"])):
+                if any(process not in paused for process in members(places[node]["pids"], places[node]["netns"])):
                     pause.broken[node] = f"{node} was started again during the pause, and ran"
 
-    def each_second(self) -> None:
+    def tick(self) -> None:
         """Record any paused nodes that someone else has continued."""
-        for pause in self._tokens.values():
-            self._look(pause)
+        for pause in self._faults.values():
+            self._check_still_stopped(pause)
 
-    def _look(self, pause: Pause) -> None:
+    def _check_still_stopped(self, pause: Pause) -> None:
         for node, processes in pause.nodes.items():
-            if any(process.alive() and not stopped(process.pid) for process in processes):
+            if any(process.is_alive() and not stopped(process.pid) for process in processes):
                 pause.broken.setdefault(node, f"{node} was continued by somebody else before the end of the pause")
 
     @property
-    def tokens(self) -> list[str]:
+    def fault_ids(self) -> list[str]:
         """The ids of the active faults."""
-        return list(self._tokens)
+        return list(self._faults)
 
-    def traces(self) -> list[str]:
+    def describe_active(self) -> list[str]:
         """Return a description of each process that this run keeps stopped."""
-        return [f"process {process_at(where).pid} is stopped" for _, where, _ in self._claims.mine("stop")]
+        return [f"process {process_at(where).pid} is stopped" for _, where, _ in self._claims.own_claims("stop")]
 
 
 def pause_mechanism() -> dict[str, Any]:

@@ -22,15 +22,15 @@ class Process(NamedTuple):
     pid: int
     started: int
 
-    def alive(self) -> bool:
+    def is_alive(self) -> bool:
         """Return True if this process exists and is not a zombie."""
         found = stat(self.pid)
         return found is not None and found.started == self.started and found.state not in "ZX"
 
-    def dying(self) -> bool:
+    def is_dying(self) -> bool:
         """Return True if the process has been killed or is exiting, but still exists. Exiting needs a CPU, so it can take a while."""
         found = stat(self.pid)
-        if found is None or not self.alive():
+        if found is None or not self.is_alive():
             return False
         try:
             with open(f"/proc/{self.pid}/status") as file:
@@ -76,13 +76,13 @@ def halted(pid: int) -> bool:
     return _all_in(pid, "TZX")
 
 
-def _all_in(pid: int, letters: str) -> bool:
+def _all_in(pid: int, allowed_states: str) -> bool:
     try:
         threads = os.listdir(f"/proc/{pid}/task")
     except (FileNotFoundError, ProcessLookupError):
         return True
     states = (stat(pid, int(tid)) for tid in threads)
-    return all(state is None or state.state in letters for state in states)
+    return all(state is None or state.state in allowed_states for state in states)
 
 
 def namespace(pid: int, kind: str) -> str:
@@ -114,26 +114,30 @@ def members(seeds: Iterable[int], netns: str) -> list[Process]:
     consists of the seeds and their descendants. The agent and its watchdog are never included.
     """
     seeds = [pid for pid in seeds if stat(pid) is not None]
-    never = {os.getpid(), os.getppid()}
+    excluded = {os.getpid(), os.getppid()}
     network = netns_of_path(netns)
     if network and network != namespace(os.getpid(), "net"):
         own = namespace(os.getpid(), "pid")
-        spaces = {namespace(pid, "pid") for pid in seeds} - {own, ""}
-        pids = {pid for pid in all_pids() if namespace(pid, "net") == network and (not spaces or namespace(pid, "pid") in spaces)}
+        pid_namespaces = {namespace(pid, "pid") for pid in seeds} - {own, ""}
+        pids = {
+            pid
+            for pid in all_pids()
+            if namespace(pid, "net") == network and (not pid_namespaces or namespace(pid, "pid") in pid_namespaces)
+        }
         pids = _own(pids, seeds)
     else:
         pids = descendants(seeds)
-    found = (identify(pid) for pid in sorted((pids | set(seeds)) - never))
+    found = (identify(pid) for pid in sorted((pids | set(seeds)) - excluded))
     return [process for process in found if process is not None]
 
 
 def _own(pids: set[int], seeds: list[int]) -> set[int]:
     """Return the pids that are in the seeds' control groups or descend from the seeds, or all if a limit has moved the seeds."""
-    homes = {_group(pid) for pid in seeds}
-    if not homes or MOVED in homes:
+    seed_groups = {_group(pid) for pid in seeds}
+    if not seed_groups or MOVED in seed_groups:
         return pids
-    strange = {pid for pid in pids.difference(seeds) if _group(pid) not in (MOVED, *homes)}
-    return pids - (strange - descendants(seeds)) if strange else pids
+    outsiders = {pid for pid in pids.difference(seeds) if _group(pid) not in (MOVED, *seed_groups)}
+    return pids - (outsiders - descendants(seeds)) if outsiders else pids
 
 
 def _group(pid: int) -> frozenset[str]:
@@ -158,12 +162,12 @@ def descendants(seeds: Iterable[int]) -> set[int]:
         found = stat(pid)
         if found is not None:
             children.setdefault(found.parent, []).append(pid)
-    todo, result = list(wanted), set()
-    while todo:
-        for child in children.get(todo.pop(), ()):
+    pending, result = list(wanted), set()
+    while pending:
+        for child in children.get(pending.pop(), ()):
             if child not in result:
                 result.add(child)
-                todo.append(child)
+                pending.append(child)
     return result
 
 

@@ -35,42 +35,42 @@ class ProcessValue(Kind):
 
     def original(self, where: str, now: Any, entries: Mapping[str, Entry]) -> Any:
         """Return the parent's original if the process inherited a value that we set, otherwise its current value."""
-        giver = self._giver(
+        source_entry = self._inherited_from(
             process_at(where), now, {key.partition(" ")[2]: entries[key] for key in entries if key.startswith(f"{self.name} ")}
         )
-        return now if giver is None else giver["was"]
+        return now if source_entry is None else source_entry["was"]
 
     def restore_children(self, ended: Mapping[str, Entry], entries: Mapping[str, Entry]) -> dict[str, str]:
         """Restore unclaimed processes that inherited one of the `ended` values. Return the reasons for failures, by key."""
-        whys = {}
+        reasons = {}
         for process in relatives(ended):
             where = where_of(process)
             if where in ended or f"{self.name} {where}" in entries:
                 continue
             try:
-                giver = self._giver(process, self.read(where), ended)
-                if giver is not None:
-                    self.write(where, giver["was"])
+                source_entry = self._inherited_from(process, self.read(where), ended)
+                if source_entry is not None:
+                    self.write(where, source_entry["was"])
             except GONE:
                 continue
             except Exception as error:
-                whys[where] = describe(error)
-        return whys
+                reasons[where] = describe(error)
+        return reasons
 
-    def _giver(self, process: Process, now: Any, known: Mapping[str, Entry]) -> Entry | None:
+    def _inherited_from(self, process: Process, now: Any, known: Mapping[str, Entry]) -> Entry | None:
         """Return the entry of the claimed process from which this one inherited its value, or None if the value is its own."""
         found = stat(process.pid)
         parent = identify(found.parent) if found is not None else None
-        mine = known.get(where_of(parent)) if parent is not None else None
-        if mine is not None:
-            return mine if self.inherited(process, now, mine) else None
+        parent_entry = known.get(where_of(parent)) if parent is not None else None
+        if parent_entry is not None:
+            return parent_entry if self.is_inherited(process, now, parent_entry) else None
         # The parent is not claimed, perhaps because the real one has exited. Try the claimed processes of the same pid
         # namespace, and those that are gone.
-        space = namespace(process.pid, "pid")
-        near = (entry for where, entry in known.items() if namespace(int(where.partition(":")[0]), "pid") in (space, ""))
-        return next((entry for entry in near if self.inherited(process, now, entry)), None)
+        pid_namespace = namespace(process.pid, "pid")
+        candidates = (entry for where, entry in known.items() if namespace(int(where.partition(":")[0]), "pid") in (pid_namespace, ""))
+        return next((entry for entry in candidates if self.is_inherited(process, now, entry)), None)
 
-    def inherited(self, process: Process, now: Any, entry: Entry) -> bool:
+    def is_inherited(self, process: Process, now: Any, entry: Entry) -> bool:
         """Return True if the process has a value that we set for the process in `entry`."""
         return now in entry["ours"] and now != entry["was"]
 
@@ -82,6 +82,6 @@ class ProcessValue(Kind):
 def relatives(places: Iterable[str]) -> list[Process]:
     """Return the processes that may have inherited from those with these keys: their descendants, and all others in their containers."""
     pids = [int(where.partition(":")[0]) for where in places]
-    spaces = {namespace(pid, "pid") for pid in pids} - {"", namespace(os.getpid(), "pid")}
-    found = descendants(pids) | ({pid for pid in all_pids() if namespace(pid, "pid") in spaces} if spaces else set())
+    pid_namespaces = {namespace(pid, "pid") for pid in pids} - {"", namespace(os.getpid(), "pid")}
+    found = descendants(pids) | ({pid for pid in all_pids() if namespace(pid, "pid") in pid_namespaces} if pid_namespaces else set())
     return [process for process in map(identify, sorted(found)) if process is not None]

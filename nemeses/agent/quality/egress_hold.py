@@ -73,7 +73,7 @@ class EgressHold:
     kind, verdict = "bridge", 'fwd to "{sink}"'  # the sink's interface type, and the nft statement that sends packets there
 
     def __init__(self, run: str, lease_s: float, ledger: Ledger, keep: list[Connection]) -> None:
-        self.table, self.lease_s, self._ledger, self._keep = table_of(run), lease_s, ledger, keep
+        self.table, self.lease_s, self._ledger, self._protected = table_of(run), lease_s, ledger, keep
         self._sink, self.sink = sink_of(run), 0
         self._ports: set[int] = set()
 
@@ -82,7 +82,7 @@ class EgressHold:
         """The ledger records (kind, key, undo data) of what is installed, to be undone in reverse order."""
         return [("sink", self._sink, None), ("egress", self.table, None)] if self.sink else []
 
-    def put_held(self, pairs: Mapping[AddressPair, Port]) -> None:
+    def set_intercepted(self, pairs: Mapping[AddressPair, Port]) -> None:
         """Replace the set of intercepted pairs in one transaction, which also renews their leases. Raise OSError on failure."""
         if not pairs:
             self._remove()
@@ -90,14 +90,14 @@ class EgressHold:
         text = ""
         if not self.sink:
             for kind, key, how in (("sink", self._sink, None), ("egress", self.table, None)):
-                self._ledger.changing(kind, key, how)
+                self._ledger.record_change(kind, key, how)
             self.sink = make_sink(self._sink, self.kind)
             text = SETS.format(name=self.table)
         verdict = self.verdict.format(sink=self._sink)
         for port in {port.number: port for port in pairs.values() if port.number not in self._ports}.values():
             text += CHAIN.format(name=self.table, number=port.number, interface=port.name, mark=PASS, verdict=verdict)
         text += "".join(f"flush set netdev {self.table} {name}\n" for name in ("keep4", "keep6", "held4", "held6"))
-        text += kept("netdev", self.table, [connection_of(each) for each in self._keep])
+        text += kept("netdev", self.table, [connection_of(each) for each in self._protected])
         for name, size in (("held4", 4), ("held6", 6)):
             items = [f"{a} . {b} timeout {self.lease_s:g}s" for a, b in sorted(pairs) if (":" in a) == (size == 6)]
             text += f"add element netdev {self.table} {name} {{ {', '.join(items)} }}\n" if items else ""
@@ -112,7 +112,7 @@ class EgressHold:
     def _remove(self) -> None:
         for kind, key, how in reversed(self.changes):
             UNDO[kind](key, how)
-            self._ledger.restored(kind, key)
+            self._ledger.record_undone(kind, key)
         self.sink, self._ports = 0, set()
 
 
@@ -123,40 +123,40 @@ class FilterHold(TcHold):
 
     def __init__(self, run: str, ledger: Ledger, keep: list[Connection]) -> None:
         super().__init__(run, ledger)
-        self._keep = keep
+        self._protected = keep
 
     @property
     def sink(self) -> int:  # type: ignore[override]
         """The index of the interface to which packets are redirected."""
-        return self._index
+        return self._sink_index
 
     def _redirect(self, index: int, preference: int, source: bytes, destination: bytes) -> None:
         """Add one BPF filter for the pair. It includes the exceptions, so that they need no filters of their own."""
-        program = chosen(source, destination, [connection_of(each) for each in self._keep])
+        program = chosen(source, destination, [connection_of(each) for each in self._protected])
         options = attribute(BPF_LENGTH, struct.pack("=H", len(program) // 8)) + attribute(BPF_PROGRAM, program)
-        redirect("bpf", options, BPF_ACTIONS, index, preference, len(source), self._index)
+        redirect("bpf", options, BPF_ACTIONS, index, preference, len(source), self._sink_index)
 
 
 def chosen(source: bytes, destination: bytes, keep: Iterable[tuple[str, int, str, int]]) -> bytes:
     """Return a classic BPF program that matches packets from `source` to `destination`, except those of the connections in `keep`."""
-    six = len(source) == 16
+    is_ipv6 = len(source) == 16
     ends = [((packed(a), m), (packed(b), n)) for a, m, b, n in keep]
     ports = [m << 16 | n for one, other in ends for (a, m), (b, n) in ((one, other), (other, one)) if (a, b) == (source, destination)]
     # (opcode, label if true, if false, operand)
     steps: list[tuple[int, str, str, int]] = [(WORD, "", "", SKB_MARK), (EQUAL, "no", "", PASS)]
-    for at, address in ((22 if six else 26, source), (38 if six else 30, destination)):
+    for at, address in ((22 if is_ipv6 else 26, source), (38 if is_ipv6 else 30, destination)):
         for i in range(0, len(address), 4):
             steps += [(WORD, "", "", at + i), (EQUAL, "", "no", int.from_bytes(address[i : i + 4], "big"))]
-    if six:  # do not match ICMPv6 (58) neighbour solicitations (135) and advertisements (136)
+    if is_ipv6:  # do not match ICMPv6 (58) neighbour solicitations (135) and advertisements (136)
         steps += [(BYTE, "", "", 20), (EQUAL, "", "tcp", 58), (BYTE, "", "", 54), (EQUAL, "no", "", 135), (EQUAL, "no", "yes", 136)]
     tcp = len(steps)
-    steps += [(BYTE, "", "", 20 if six else 23), (EQUAL, "", "yes", 6)]
-    steps += [(WORD, "", "", 54)] if six else [(HEADER_LENGTH, "", "", 14), (WORD_BEHIND, "", "", 14)]
+    steps += [(BYTE, "", "", 20 if is_ipv6 else 23), (EQUAL, "", "yes", 6)]
+    steps += [(WORD, "", "", 54)] if is_ipv6 else [(HEADER_LENGTH, "", "", 14), (WORD_BEHIND, "", "", 14)]
     steps += [(EQUAL, "no", "", each) for each in ports]
-    places = {"tcp": tcp, "yes": len(steps), "no": len(steps) + 1}
+    labels = {"tcp": tcp, "yes": len(steps), "no": len(steps) + 1}
     steps += [(GIVE, "", "", 0xFFFFFFFF), (GIVE, "", "", 0)]
     return b"".join(
-        struct.pack("HBBI", code, *(places[word] - number if word else 0 for word in (yes, no)), value)
+        struct.pack("HBBI", code, *(labels[label] - number if label else 0 for label in (yes, no)), value)
         for number, (code, yes, no, value) in enumerate(steps, 1)
     )
 
@@ -164,14 +164,14 @@ def chosen(source: bytes, destination: bytes, keep: Iterable[tuple[str, int, str
 def choose_hold(run: str, lease_s: float, ledger: Ledger, keep: list[Connection]) -> tuple[EgressHold | FilterHold | None, str]:
     """Return (the first interceptor that works on this host or None, why the better ones do not work or "")."""
     refused: list[str] = []
-    holds = (EgressHold(run, lease_s, ledger, keep), FilterHold(run, ledger, keep))
-    for hold in holds:
+    interceptors = (EgressHold(run, lease_s, ledger, keep), FilterHold(run, ledger, keep))
+    for interceptor in interceptors:
         try:
-            hold.put_held({NOBODY: LOOPBACK})
-            hold.put_held({})
-            return hold, "; ".join(refused)
+            interceptor.set_intercepted({NOBODY: LOOPBACK})
+            interceptor.set_intercepted({})
+            return interceptor, "; ".join(refused)
         except OSError as error:
-            refused.append(f"{hold.name}: {error.strerror or error}")
+            refused.append(f"{interceptor.name}: {error.strerror or error}")
             with contextlib.suppress(OSError):
-                hold.put_held({})
+                interceptor.set_intercepted({})
     return None, "; ".join(refused)

@@ -39,24 +39,24 @@ class Forwarder:
     """Degrades and forwards the frames of all degraded links of one run."""
 
     def __init__(self) -> None:
-        self.lines: dict[Key, tuple[Line, int]] = {}  # key -> (the link's model, the port on which it is delivered)
+        self.links: dict[Key, tuple[Line, int]] = {}  # key -> (the link's model, the port on which it is delivered)
         self.names: dict[Key, tuple[str, str]] = {}
         self.readers: dict[int, socket.socket] = {}
         self.writers: dict[int, socket.socket] = {}
-        self.cut: set[tuple[bytes, bytes]] = set()
+        self.blocked: set[tuple[bytes, bytes]] = set()
         self.queue: list[tuple[float, int, bytes, Key]] = []
-        self.number = 0
+        self.sequence = 0
         self.sink = 0  # the interface to which originals are redirected; 0: they are read on the senders' ports
         self.changes: list[Any] = []  # [kind, key, undo data] for removing the interception
 
-    def set(self, ask: dict[str, Any]) -> None:
+    def configure(self, ask: dict[str, Any]) -> None:
         """Replace the set of links. Remaining links keep their counters, and the queued frames of removed links are delivered at once."""
         self.changes, self.sink = ask["changes"], ask["sink"]
-        self.cut = {(packed(source), packed(destination)) for source, destination in ask["cut"]}
+        self.blocked = {(packed(source), packed(destination)) for source, destination in ask["cut"]}
         wanted: dict[Key, tuple[Line, int]] = {}
         for each in ask["lines"]:
             key = (each["from"], packed(each["source"]), packed(each["destination"]))
-            quality, known = quality_of(each["quality"]), self.lines.get(key)
+            quality, known = quality_of(each["quality"]), self.links.get(key)
             line = known[0] if known is not None and known[0].quality == quality else None
             if line is None:
                 line = Line(quality, Random(f"{each['source']} {each['destination']}"))
@@ -66,15 +66,15 @@ class Forwarder:
             self.names[key] = (each["source"], each["destination"])
         ended = [item for item in self.queue if item[3] not in wanted]
         for item in sorted(ended):
-            self._put(item[2], item[3])
+            self._inject(item[2], item[3])
         self.queue = [item for item in self.queue if item[3] in wanted]
         heapq.heapify(self.queue)
-        self.lines = wanted
-        self._listen()
+        self.links = wanted
+        self._update_sockets()
 
-    def _listen(self) -> None:
+    def _update_sockets(self) -> None:
         by_port: dict[int, list[bytes]] = {}
-        for index, _, destination in self.lines:
+        for index, _, destination in self.links:
             by_port.setdefault(index, []).append(destination)
         for index in set(self.readers) - set(by_port):
             self.readers.pop(index).close()
@@ -86,10 +86,10 @@ class Forwarder:
                 self.readers[index] = reader
             else:
                 attach(self.readers[index], only_to(sorted(destinations)))
-        goes_to = {to for _, to in self.lines.values()}
-        for index in set(self.writers) - goes_to:
+        output_ports = {to for _, to in self.links.values()}
+        for index in set(self.writers) - output_ports:
             self.writers.pop(index).close()
-        for index in goes_to - set(self.writers):
+        for index in output_ports - set(self.writers):
             writer = packet_socket(listen=False)
             bind_to(writer, index, 0)
             self.writers[index] = writer
@@ -103,30 +103,30 @@ class Forwarder:
             except OSError:  # nothing more, or the port is gone with its node
                 return
             source, destination = addresses(data[VNET : VNET + 54])
-            found = self.lines.get((index, source, destination))
-            if found is None or (source, destination) in self.cut:
+            found = self.links.get((index, source, destination))
+            if found is None or (source, destination) in self.blocked:
                 continue
             now = time.monotonic()
             for frame in on_the_wire(data):
-                for due, made in found[0].take(frame, now, VNET):
+                for due, degraded_frame in found[0].process(frame, now, VNET):
                     if due <= now and not self.queue:
-                        self._put(made, (index, source, destination))
+                        self._inject(degraded_frame, (index, source, destination))
                     elif len(self.queue) < MOST_WAITING:
-                        self.number += 1
-                        heapq.heappush(self.queue, (due, self.number, made, (index, source, destination)))
+                        self.sequence += 1
+                        heapq.heappush(self.queue, (due, self.sequence, degraded_frame, (index, source, destination)))
 
     def deliver(self) -> float:
         """Deliver the frames that are due, and return the seconds until the next one."""
         now = time.monotonic()
         while self.queue and self.queue[0][0] <= now:
             _, _, frame, key = heapq.heappop(self.queue)
-            self._put(frame, key)
+            self._inject(frame, key)
         return self.queue[0][0] - now if self.queue else NEVER_S
 
-    def _put(self, frame: bytes, key: Key) -> None:
-        if key[1:] in self.cut:  # blocking a link also drops its queued frames
+    def _inject(self, frame: bytes, key: Key) -> None:
+        if key[1:] in self.blocked:  # blocking a link also drops its queued frames
             return
-        found = self.lines.get(key)
+        found = self.links.get(key)
         writer = self.writers.get(found[1]) if found is not None else None
         if writer is not None:
             with contextlib.suppress(OSError):  # the queue is full, or the port is gone: the frame is lost
@@ -134,7 +134,7 @@ class Forwarder:
 
     def counts(self) -> list[Any]:
         """Return [source, destination, counters] for each link."""
-        return [[*self.names[key], line.counts] for key, (line, _) in self.lines.items()]
+        return [[*self.names[key], line.counts] for key, (line, _) in self.links.items()]
 
 
 def run(pipe: socket.socket) -> None:
@@ -152,7 +152,7 @@ def run(pipe: socket.socket) -> None:
 
 
 def _serve(forwarder: Forwarder, pipe: socket.socket) -> None:
-    rest = b""
+    partial_line = b""
     while True:
         wait = forwarder.deliver()
         ready = select.select([pipe, *forwarder.readers.values()], [], [], max(0.0, wait))[0]
@@ -164,7 +164,7 @@ def _serve(forwarder: Forwarder, pipe: socket.socket) -> None:
         data = pipe.recv(1 << 16)
         if not data:
             return
-        *lines, rest = (rest + data).split(b"\n")
+        *lines, partial_line = (partial_line + data).split(b"\n")
         for line in lines:
             pipe.sendall(json.dumps(_do(forwarder, json.loads(line))).encode() + b"\n")
 
@@ -173,7 +173,7 @@ def _do(forwarder: Forwarder, ask: dict[str, Any]) -> Any:
     if "counts" in ask:
         return forwarder.counts()
     try:
-        forwarder.set(ask)
+        forwarder.configure(ask)
     except OSError as error:
         return {"error": f"a packet socket on a node's port: {error}"}
     return {}

@@ -38,14 +38,14 @@ class MarkHold(EgressHold):
         """The ledger records (kind, key, undo data) of what is installed, to be undone in reverse order."""
         return [*super().changes, *(("tc", str(index), how) for index, how in self._filters.items())]
 
-    def put_held(self, pairs: Mapping[AddressPair, Port]) -> None:
+    def set_intercepted(self, pairs: Mapping[AddressPair, Port]) -> None:
         """Replace the set of redirected pairs in one transaction, which also renews their leases. Raise OSError on failure."""
-        super().put_held(pairs)
+        super().set_intercepted(pairs)
         try:
             for index in sorted({port.number for port in pairs.values()} - set(self._filters)):
                 self._filters[index] = how = open_port(index, self._ledger)
                 how["filters"] = [[FIRST, 0]]
-                self._ledger.changing("tc", str(index), how)
+                self._ledger.record_change("tc", str(index), how)
                 steps = [(WORD, 0, 0, SKB_MARK), (EQUAL, 0, 1, MARKED), (GIVE, 0, 0, 0xFFFFFFFF), (GIVE, 0, 0, 0)]
                 program = b"".join(struct.pack("HBBI", *step) for step in steps)
                 options = attribute(BPF_LENGTH, struct.pack("=H", len(steps))) + attribute(BPF_PROGRAM, program)
@@ -67,22 +67,22 @@ class HostNetem(Netem):
 
     def __init__(self, run: str, lease_s: float, ledger: Ledger, keep: list[Connection]) -> None:
         super().__init__(run, ledger)
-        self._hold, self._name = MarkHold(run, lease_s, ledger, keep), sink_of(run)
-        self._held: dict[AddressPair, Port] = {}
+        self._redirector, self._ifb_name = MarkHold(run, lease_s, ledger, keep), sink_of(run)
+        self._redirected: dict[AddressPair, Port] = {}
 
-    def put(self, degraded: dict[AddressPair, Degraded]) -> None:
+    def set_degraded(self, degraded: dict[AddressPair, Degraded]) -> None:
         """Replace the set of degraded pairs. Until its queues are installed, the ifb lets everything through."""
-        self._held = {pair: each.destination for pair, each in degraded.items()}
+        self._redirected = {pair: each.destination for pair, each in degraded.items()}
         if degraded:
-            self._hold.put_held(self._held)
+            self._redirector.set_intercepted(self._redirected)
         try:
-            through = Port(self._name, self._hold.sink, b"")
-            super().put({pair: each._replace(destination=through) for pair, each in degraded.items()})
+            ifb_port = Port(self._ifb_name, self._redirector.sink, b"")
+            super().set_degraded({pair: each._replace(destination=ifb_port) for pair, each in degraded.items()})
         finally:
             if not degraded:
-                self._hold.put_held({})
+                self._redirector.set_intercepted({})
 
-    def each_second(self) -> None:
+    def tick(self) -> None:
         """Renew the leases. Raise OSError on failure."""
-        if self._held:
-            self._hold.put_held(self._held)
+        if self._redirected:
+            self._redirector.set_intercepted(self._redirected)

@@ -39,21 +39,24 @@ class HostLinks(Shapes):
         if others:  # each run would degrade the other's packets again, so neither would know its links' quality
             raise OSError(f"another run degrades links of this host (by {others[0]}); if it has died, `splitbrain heal` removes that")
         found = super().shape(token, pairs, given, places)
-        wanted = self._wanted()
-        return {**found, "prove": [[*pair, *ends, wanted[ends].quality._asdict()] for pair in pairs for ends in self._tried(*pair, wanted)]}
+        wanted = self._desired_state()
+        return {
+            **found,
+            "prove": [[*pair, *ends, wanted[ends].quality._asdict()] for pair in pairs for ends in self._pairs_to_measure(*pair, wanted)],
+        }
 
-    def _tried(self, source: str, destination: str, wanted: Any) -> list[AddressPair]:
+    def _pairs_to_measure(self, source: str, destination: str, wanted: Any) -> list[AddressPair]:
         """Return the address pairs to measure with probe bursts: those that the nodes use to reach each other."""
-        return [(a, b) for a, b in self._on_shared(source, destination) if (a, b) in wanted]
+        return [(a, b) for a, b in self._shared_network_pairs(source, destination) if (a, b) in wanted]
 
-    def proved(self, token: str) -> dict[str, Any]:
+    def start_counting(self, token: str) -> dict[str, Any]:
         """Start counting the nodes' own packets, now that the harness has finished measuring."""
         counts = self._counts()
-        if token in self._tokens:
-            self._tokens[token].base.update(counts)
+        if token in self._faults:
+            self._faults[token].base.update(counts)
         return {"seen": [[*pair, found["seen"]] for pair, found in counts.items()]}
 
-    def _learn(self, places: dict[str, Any]) -> None:
+    def _update_nodes(self, places: dict[str, Any]) -> None:
         self._places.update(places)
         every = {node: [plain(address) for _, address in place["addresses"] if can_probe(address)] for node, place in places.items()}
         routes = {address: _route(address) for addresses in every.values() for address in addresses}
@@ -66,28 +69,28 @@ class HostLinks(Shapes):
             usable = {address: route for address, route in found.items() if isinstance(route, Route) and (route.own or route.ethernet)}
             self._ports[node] = {address: Port(route.name, route.number, b"") for address, route in usable.items()}
 
-    def _on_shared(self, source: str, destination: str) -> list[AddressPair]:
-        return [(a, b) for a, b in super()._shared(source, destination) if can_probe(a) and can_probe(b)]
+    def _shared_network_pairs(self, source: str, destination: str) -> list[AddressPair]:
+        return [(a, b) for a, b in super()._address_pairs(source, destination) if can_probe(a) and can_probe(b)]
 
-    def _shared(self, source: str, destination: str) -> list[AddressPair]:
+    def _address_pairs(self, source: str, destination: str) -> list[AddressPair]:
         """Return every combination of the two nodes' addresses, since packets may use any of them."""
         mine, theirs = ([plain(address) for _, address in self._places[node]["addresses"]] for node in (source, destination))
         return [(a, b) for a in mine for b in theirs if (":" in a) == (":" in b)]
 
-    def _why_not(self, source: str, destination: str) -> str:
-        pairs = self._on_shared(source, destination)
+    def _unavailable_reason(self, source: str, destination: str) -> str:
+        pairs = self._shared_network_pairs(source, destination)
         if not pairs:
             return f"{source} and {destination} have no addresses of the same family for each other"
         for a, b in pairs:
-            here, there = self._routes[a], self._routes[b]
-            if isinstance(there, str) or isinstance(here, str):
-                return f"{source} to {destination}: {there if isinstance(there, str) else here}"
-            if there.own:
+            source_route, destination_route = self._routes[a], self._routes[b]
+            if isinstance(destination_route, str) or isinstance(source_route, str):
+                return f"{source} to {destination}: {destination_route if isinstance(destination_route, str) else source_route}"
+            if destination_route.own:
                 return f"{source} to {destination}: {b} is an address of the sending host itself"
-            if not here.own:
+            if not source_route.own:
                 return f"{source} to {destination}: {a} is not an address of the sending host"
-            if not there.ethernet:
-                return f"{source} to {destination}: packets leave by {there.name}, whose frames are not Ethernet's"
+            if not destination_route.ethernet:
+                return f"{source} to {destination}: packets leave by {destination_route.name}, whose frames are not Ethernet's"
         return ""
 
     def _paths(self, source: str, destination: str) -> list[Path]:
@@ -107,14 +110,16 @@ def choose_host_links(
     run: str, lease_s: float, ledger: Ledger, keep: list[Connection]
 ) -> tuple[HostLinks | None, dict[str, dict[str, Any]]]:
     """Return (the manager, or None if no mechanism works; effect -> mechanism). `keep` lists connections to protect."""
-    refused = netem_trial.why_not(HostNetem("try", lease_s, Ledger(), []))
-    no_packets = no_socket()
-    hold, why = (None, no_packets) if no_packets else choose_hold(run, lease_s, ledger, keep)
-    second = Userspace(hold) if hold is not None else None
-    if not refused:
-        way = NetemFirst(HostNetem(run, lease_s, ledger, keep), second, why)
-        return HostLinks(way, run, OtherHarnesses(ledger.claims)), every(netem_mechanism(way.mechanism, "" if second is not None else why))
-    why = "; ".join(each for each in (refused, why) if each)
-    if second is None:
-        return None, every({"works": False, "why": why, "mend": MEND if no_packets else "install nftables"})
-    return HostLinks(second, run, OtherHarnesses(ledger.claims)), every({"name": second.mechanism, "works": True, "why": why})
+    netem_error = netem_trial.why_not(HostNetem("try", lease_s, Ledger(), []))
+    socket_error = no_socket()
+    interceptor, why = (None, socket_error) if socket_error else choose_hold(run, lease_s, ledger, keep)
+    fallback = Userspace(interceptor) if interceptor is not None else None
+    if not netem_error:
+        way = NetemFirst(HostNetem(run, lease_s, ledger, keep), fallback, why)
+        return HostLinks(way, run, OtherHarnesses(ledger.claims)), every(
+            netem_mechanism(way.mechanism, "" if fallback is not None else why)
+        )
+    why = "; ".join(each for each in (netem_error, why) if each)
+    if fallback is None:
+        return None, every({"works": False, "why": why, "mend": MEND if socket_error else "install nftables"})
+    return HostLinks(fallback, run, OtherHarnesses(ledger.claims)), every({"name": fallback.mechanism, "works": True, "why": why})

@@ -40,11 +40,11 @@ class Trains:
 
     def __init__(self) -> None:
         self._readers: dict[str, tuple[float, dict[str, socket.socket]]] = {}
-        self._came: dict[str, dict[int, list[Came]]] = {}
+        self._received: dict[str, dict[int, list[Came]]] = {}
         self.commands = {
             "train-listen": lambda ask: self.listen(ask["nonce"], ask["addresses"]),
             "train-send": lambda ask: self.send(bytes.fromhex(ask["nonce"]), ask["paths"]),
-            "train-heard": lambda ask: self.heard(ask["nonce"], ask["paths"], ask["whole"], ask["last"]),
+            "train-heard": lambda ask: self.collect(ask["nonce"], ask["paths"], ask["whole"], ask["last"]),
         }
 
     def listen(self, nonce: str, addresses: Sequence[str]) -> dict[str, Any]:
@@ -52,7 +52,7 @@ class Trains:
         for old in [old for old, (since, _) in self._readers.items() if time.monotonic() - since > FORGOTTEN_S]:
             self._close(old)
         readers: dict[str, socket.socket] = {}
-        self._readers[nonce], self._came[nonce] = (time.monotonic(), readers), {}
+        self._readers[nonce], self._received[nonce] = (time.monotonic(), readers), {}
         for address in addresses:
             with contextlib.suppress(OSError):
                 readers[address] = bound("", address)
@@ -60,7 +60,7 @@ class Trains:
         return {"ports": {address: each.getsockname()[1] for address, each in readers.items()}}
 
     def _close(self, nonce: str) -> None:
-        self._came.pop(nonce, None)
+        self._received.pop(nonce, None)
         for each in self._readers.pop(nonce, (0.0, {}))[1].values():
             each.close()
 
@@ -70,16 +70,16 @@ class Trains:
         Return {"sent": [[index, count]], "within_s": the time after which missing probes count as lost}.
         """
         qualities = [quality_of(path[4]) for path in paths]
-        trains: list[tuple[Any, ...]] = [(*path[:4], train_for(quality)) for path, quality in zip(paths, qualities)]
+        bursts: list[tuple[Any, ...]] = [(*path[:4], train_for(quality)) for path, quality in zip(paths, qualities)]
         sent = {path[0]: 0 for path in paths}
         writers: dict[str, socket.socket] = {}
         try:
             for source in {path[1] for path in paths}:
                 writers[source] = bound("", source)
-            for number in range(max((train.number for *_, train in trains), default=0)):
-                for index, source, destination, port, train in trains:
-                    if number < train.number:
-                        sent[index] += _send(writers[source], (destination, port), nonce, index, number, train)
+            for number in range(max((burst.number for *_, burst in bursts), default=0)):
+                for index, source, destination, port, burst in bursts:
+                    if number < burst.number:
+                        sent[index] += _send(writers[source], (destination, port), nonce, index, number, burst)
                 time.sleep(APART_S)
         finally:
             for each in writers.values():
@@ -87,40 +87,44 @@ class Trains:
         longest = max((q.delay_ms + q.jitter_ms) / 1e3 + takes_s(train_for(q), q) for q in qualities)
         return {"sent": [[index, number] for index, number in sent.items()], "within_s": longest + GRACE_S}
 
-    def heard(self, nonce: str, paths: Sequence[Sequence[Any]], whole: bool, last: bool) -> dict[str, Any]:
+    def collect(self, nonce: str, paths: Sequence[Sequence[Any]], whole: bool, last: bool) -> dict[str, Any]:
         """Check the arrivals on each path (index, quality, count sent, description). Return {"paths": [[index, result of `check_burst`]]}.
 
         With `whole`, check that the links are healthy again instead of degraded. Unless `last` is true, return no paths while probes may
         still arrive.
         """
-        came = self._came.get(nonce, {})
+        came = self._received.get(nonce, {})
         for reader in self._readers.get(nonce, (0.0, {}))[1].values():
             _take(reader, bytes.fromhex(nonce), came)
-        asked = [(index, quality_of(quality), sent, words) for index, quality, sent, words in paths]
-        if not last and not all(_settled(came.get(index, ()), quality, sent) for index, quality, sent, _ in asked):
+        requests = [(index, quality_of(quality), sent, description) for index, quality, sent, description in paths]
+        if not last and not all(_settled(came.get(index, ()), quality, sent) for index, quality, sent, _ in requests):
             return {"paths": []}
         self._close(nonce)
-        return {"paths": [[index, judged(words, quality, sent, came.get(index, ()), whole)] for index, quality, sent, words in asked]}
+        return {
+            "paths": [
+                [index, judged(description, quality, sent, came.get(index, ()), whole)] for index, quality, sent, description in requests
+            ]
+        }
 
 
-def _send(made: socket.socket, to: tuple[str, int], nonce: bytes, index: int, number: int, train: Train) -> bool:
+def _send(sock: socket.socket, to: tuple[str, int], nonce: bytes, index: int, number: int, burst: Train) -> bool:
     """Send one probe, sometimes preceded by a baseline probe. Return False if it could not be sent."""
     if number < FIRST or not number % EACH:
-        made.setsockopt(socket.SOL_SOCKET, MARK, PASS)
-        _say(made, to, HEAD.pack(nonce, index, number | SPARED, time.monotonic()))
-        made.setsockopt(socket.SOL_SOCKET, MARK, 0)
-    return _say(made, to, HEAD.pack(nonce, index, number, time.monotonic()).ljust(train.size, b"\x55"))
+        sock.setsockopt(socket.SOL_SOCKET, MARK, PASS)
+        _say(sock, to, HEAD.pack(nonce, index, number | SPARED, time.monotonic()))
+        sock.setsockopt(socket.SOL_SOCKET, MARK, 0)
+    return _say(sock, to, HEAD.pack(nonce, index, number, time.monotonic()).ljust(burst.size, b"\x55"))
 
 
-def _say(made: socket.socket, to: tuple[str, int], data: bytes) -> bool:
+def _say(sock: socket.socket, to: tuple[str, int], data: bytes) -> bool:
     try:
-        made.sendto(data, to)
+        sock.sendto(data, to)
     except OSError:  # the queue is full: it counts as not sent
         return False
     return True
 
 
-def _take(ready: socket.socket, nonce: bytes, came: dict[int, list[Came]]) -> None:
+def _take(ready: socket.socket, nonce: bytes, received: dict[int, list[Came]]) -> None:
     while True:
         try:
             data, extra, _, _ = ready.recvmsg(2048, 64)
@@ -131,30 +135,30 @@ def _take(ready: socket.socket, nonce: bytes, came: dict[int, list[Came]]) -> No
             continue
         mark, index, number, sent_at = HEAD.unpack_from(data)
         if mark == nonce:
-            came.setdefault(index, []).append(Came(number, sent_at, at[0] + at[1] / 1e9, not data[HEAD.size :].strip(b"\x55")))
+            received.setdefault(index, []).append(Came(number, sent_at, at[0] + at[1] / 1e9, not data[HEAD.size :].strip(b"\x55")))
 
 
-def _settled(came: Sequence[Came], quality: Quality, sent: int) -> bool:
+def _settled(received: Sequence[Came], quality: Quality, sent: int) -> bool:
     """Return True if all probes have arrived, and neither duplicates nor corrupted ones are expected."""
-    return not quality.duplicate and not quality.corrupt and len({each.number for each in came if each.number < SPARED}) >= sent
+    return not quality.duplicate and not quality.corrupt and len({each.number for each in received if each.number < SPARED}) >= sent
 
 
 def judged(between: str, quality: Quality, sent: int, came: Sequence[Came], whole: bool) -> dict[str, Any]:
     """Check a burst against the quality. Return {"reached": baseline probes arrived, "why": the mismatch or "", "proof", "measured"}."""
-    spared = [each.at - each.sent_at for each in came if each.number >= SPARED]
-    if not spared:
+    baseline_delays = [each.at - each.sent_at for each in came if each.number >= SPARED]
+    if not baseline_delays:
         return {"reached": False, "why": "", "proof": "rule"}
-    train: Train = train_for(quality)
-    found, apart = Arrivals(train), min(spared)  # the difference of the clocks, plus the delay without the fault
+    burst: Train = train_for(quality)
+    found, baseline = Arrivals(burst), min(baseline_delays)  # the difference of the clocks, plus the delay without the fault
     found.sent = sent
     for each in came:
-        now = each.at - apart
+        now = each.at - baseline
         if each.number >= SPARED:
             continue
-        if not each.whole or each.number >= train.number or not now - 60 < each.sent_at < now + SLACK_S:
+        if not each.whole or each.number >= burst.number or not now - 60 < each.sent_at < now + SLACK_S:
             found.broken += 1
         else:
-            found.take(each.number, each.sent_at, now)
-    seen = found.seen()
-    why = not_whole(between, seen) if whole else misfit(quality, train, seen)
-    return {"reached": True, "why": why, "proof": "probe" if enough(train, quality) else "rule", "measured": seen.figures()}
+            found.add(each.number, each.sent_at, now)
+    measurement = found.measurement()
+    why = not_whole(between, measurement) if whole else misfit(quality, burst, measurement)
+    return {"reached": True, "why": why, "proof": "probe" if enough(burst, quality) else "rule", "measured": measurement.summary()}

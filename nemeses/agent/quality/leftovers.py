@@ -21,9 +21,9 @@ from .tc_hold import EGRESS, GET_FILTER, PROTOCOL, U32_ACTIONS, drop_filter, rem
 def heal_links(run: str, pids: list[int]) -> tuple[list[str], list[str]]:
     """Remove a run's leftovers on links. Return descriptions of (what was removed, what could not be)."""
     done: list[str] = []
-    left: list[str] = []
-    held = ("bridge", f"splitbrain_{run}_held", remove_table)
-    for family, table, remove in (held, ("netdev", egress_hold.table_of(run), egress_hold.remove_table)):
+    failures: list[str] = []
+    bridge_table = ("bridge", f"splitbrain_{run}_held", remove_table)
+    for family, table, remove in (bridge_table, ("netdev", egress_hold.table_of(run), egress_hold.remove_table)):
         try:
             run_nft(["list", "table", family, table])
             remove(table)
@@ -31,13 +31,13 @@ def heal_links(run: str, pids: list[int]) -> tuple[list[str], list[str]]:
         except NftError:
             pass  # no table, or no nft and so no table of ours
         except OSError as error:
-            left.append(f"the table {table}: {error}")
+            failures.append(f"the table {table}: {error}")
     for pid in pids:
         try:
             if dns.remove_table(f"/proc/{pid}/ns/net", dns.table_of(run)):
                 done.append(f"the table {dns.table_of(run)} at process {pid}")
         except OSError as error:
-            left.append(f"the table {dns.table_of(run)} at process {pid}: {error}")
+            failures.append(f"the table {dns.table_of(run)} at process {pid}: {error}")
     try:
         sink = socket.if_nametoindex(sink_of(run))
     except OSError:
@@ -49,11 +49,11 @@ def heal_links(run: str, pids: list[int]) -> tuple[list[str], list[str]]:
                 netem.remove(interface.name, netem.root_of(run))
                 done.append(f"netem on {interface.name}")
         except OSError as error:
-            left.append(f"filters and queues of {interface.name}: {error}")
+            failures.append(f"filters and queues of {interface.name}: {error}")
     if sink:
         remove_sink(sink_of(run))
         done.append(f"the interface {sink_of(run)}")
-    return done, left
+    return done, failures
 
 
 def _drop_filters(number: int, sink: int) -> int:
@@ -65,10 +65,10 @@ def _drop_filters(number: int, sink: int) -> int:
             return 0
         raise
     ours = set()
-    for fixed, given in found:
-        (info,) = struct.unpack_from("=I", fixed, 16)
-        actions = egress_hold.BPF_ACTIONS if given.get(1, b"") == b"bpf\0" else U32_ACTIONS
-        action = attributes(attributes(given.get(2, b"")).get(actions, b"")).get(1, b"")
+    for header, attrs in found:
+        (info,) = struct.unpack_from("=I", header, 16)
+        actions = egress_hold.BPF_ACTIONS if attrs.get(1, b"") == b"bpf\0" else U32_ACTIONS
+        action = attributes(attributes(attrs.get(2, b"")).get(actions, b"")).get(1, b"")
         mirred = attributes(attributes(action).get(2, b"")).get(2, b"")
         if len(mirred) >= 28 and struct.unpack_from("=I", mirred, 24)[0] == sink:
             ours.add((info >> 16, socket.ntohs(info & 0xFFFF)))

@@ -55,11 +55,11 @@ class Seen(NamedTuple):
     delays_ms: tuple[float, ...]
     span_s: float
 
-    def figures(self) -> dict[str, object]:
+    def summary(self) -> dict[str, object]:
         """Return the measurements for the evidence, with the median delay."""
-        middle = sorted(self.delays_ms)[len(self.delays_ms) // 2] if self.delays_ms else None
+        median = sorted(self.delays_ms)[len(self.delays_ms) // 2] if self.delays_ms else None
         shown = {"sent": self.sent, "arrived": self.arrived, "copies": self.copies, "broken": self.broken, "overtaken": self.overtaken}
-        return {**shown, "delay_ms": None if middle is None else round(middle, 2), "span_ms": round(self.span_s * 1e3, 1)}
+        return {**shown, "delay_ms": None if median is None else round(median, 2), "span_ms": round(self.span_s * 1e3, 1)}
 
 
 def train_for(quality: Quality) -> Train:
@@ -68,8 +68,8 @@ def train_for(quality: Quality) -> Train:
     for name in ("loss", "duplicate", "reorder", "corrupt"):
         chance = getattr(quality, name)
         if 0 < chance < 1:
-            often = chance * (1 - quality.correlation)
-            count = max(count, math.ceil(math.log(UNLIKELY) / math.log(1 - often)) if often < 1 else 1)
+            effective_chance = chance * (1 - quality.correlation)
+            count = max(count, math.ceil(math.log(UNLIKELY) / math.log(1 - effective_chance)) if effective_chance < 1 else 1)
     count = min(count, LONGEST)
     if not quality.rate_kbit:
         return Train(count, SMALL)
@@ -84,8 +84,8 @@ def takes_s(train: Train, quality: Quality) -> float:
 
 def enough(train: Train, quality: Quality) -> bool:
     """Return True if the burst would miss an effect by chance at most once in a million times."""
-    free = train_for(quality._replace(rate_kbit=0.0)).number
-    return train.number >= free and free < LONGEST
+    unlimited_count = train_for(quality._replace(rate_kbit=0.0)).number
+    return train.number >= unlimited_count and unlimited_count < LONGEST
 
 
 def misfit(quality: Quality, train: Train, seen: Seen) -> str:
@@ -96,9 +96,9 @@ def misfit(quality: Quality, train: Train, seen: Seen) -> str:
     if not seen.arrived:
         return f"none of {seen.sent} probes arrived"
     ordered = sorted(seen.delays_ms)
-    shown = ordered[-1] if quality.reorder else ordered[len(ordered) // 2]
-    if shown < quality.delay_ms - quality.jitter_ms - SLACK_MS:
-        return f"probes took {shown:.1f} ms, a delay of {quality.delay_ms:g} ms was asked for"
+    delay_ms = ordered[-1] if quality.reorder else ordered[len(ordered) // 2]
+    if delay_ms < quality.delay_ms - quality.jitter_ms - SLACK_MS:
+        return f"probes took {delay_ms:.1f} ms, a delay of {quality.delay_ms:g} ms was asked for"
     if quality.rate_kbit and quality.loss < 0.5 and seen.arrived > 1:
         needed = takes_s(train, quality) * (seen.arrived - 1) / train.number
         if needed > 0.02 and seen.span_s < 0.6 * needed:
@@ -129,33 +129,33 @@ def not_whole(between: str, seen: Seen) -> str:
 def bound(netns: str, address: str) -> socket.socket:
     """Open a probe socket on this address, which also receives corrupted IPv4 datagrams."""
     with inside(netns):
-        made = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM)
+        sock = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM)
     try:
-        made.setblocking(False)
+        sock.setblocking(False)
         if ":" not in address:
-            made.setsockopt(socket.SOL_SOCKET, NO_CHECK, 1)
+            sock.setsockopt(socket.SOL_SOCKET, NO_CHECK, 1)
         for option in (33, 8):  # SO_RCVBUFFORCE, else SO_RCVBUF
             with contextlib.suppress(OSError):
-                made.setsockopt(socket.SOL_SOCKET, option, BUFFER_BYTES)
+                sock.setsockopt(socket.SOL_SOCKET, option, BUFFER_BYTES)
                 break
-        made.bind((address, 0))
+        sock.bind((address, 0))
     except OSError:
-        made.close()
+        sock.close()
         raise
-    return made
+    return sock
 
 
 class Arrivals:
     """Accumulates the probes that arrive on one path."""
 
     def __init__(self, train: Train) -> None:
-        self.train = train
+        self.burst = train
         self.times: dict[int, float] = {}
         self.delays: list[float] = []
         self.sent = self.copies = self.broken = self.overtaken = 0
         self.highest = -1
 
-    def take(self, number: int, sent_at: float, now: float) -> None:
+    def add(self, number: int, sent_at: float, now: float) -> None:
         if number in self.times:
             self.copies += 1
             return
@@ -164,14 +164,14 @@ class Arrivals:
         self.overtaken += number < self.highest
         self.highest = max(self.highest, number)
 
-    def seen(self) -> Seen:
+    def measurement(self) -> Seen:
         span = max(self.times.values()) - min(self.times.values()) if self.times else 0.0
         return Seen(self.sent, len(self.times), self.copies, self.broken, self.overtaken, tuple(self.delays), span)
 
 
 def measure(wanted: dict[Path, Quality]) -> tuple[dict[Path, Seen], dict[Path, str]]:
     """Send a burst on all paths at once. Return (the measurements, why some paths could not be tried)."""
-    trains = {path: train_for(quality) for path, quality in wanted.items()}
+    bursts = {path: train_for(quality) for path, quality in wanted.items()}
     failed: dict[Path, str] = {}
     sockets: dict[tuple[str, str], socket.socket] = {}
     try:
@@ -183,12 +183,12 @@ def measure(wanted: dict[Path, Quality]) -> tuple[dict[Path, Seen], dict[Path, s
             except OSError as error:
                 failed[path] = f"{path.source} to {path.destination}: {error.strerror or error}"
         paths = [path for path in wanted if path not in failed]
-        arrivals = {path: Arrivals(trains[path]) for path in paths}
+        arrivals = {path: Arrivals(bursts[path]) for path in paths}
         _exchange(paths, sockets, arrivals, wanted)
     finally:
         for each in sockets.values():
             each.close()
-    return {path: each.seen() for path, each in arrivals.items()}, failed
+    return {path: each.measurement() for path, each in arrivals.items()}, failed
 
 
 def _exchange(
@@ -208,9 +208,9 @@ def _exchange(
                 return
 
     latest = 0.0
-    for number in range(max(each.train.number for each in arrivals.values())):
+    for number in range(max(each.burst.number for each in arrivals.values())):
         for index, path in enumerate(paths):
-            train = arrivals[path].train
+            train = arrivals[path].burst
             if number >= train.number:
                 continue
             now = time.monotonic()
@@ -241,11 +241,11 @@ def _take(ready: socket.socket, nonce: bytes, paths: list[Path], arrivals: dict[
         now = time.monotonic()
         if len(data) < HEAD.size:
             continue
-        mark, index, number, sent_at = HEAD.unpack_from(data)
-        if mark != nonce or index >= len(paths):
+        probe_nonce, index, number, sent_at = HEAD.unpack_from(data)
+        if probe_nonce != nonce or index >= len(paths):
             continue
         found = arrivals[paths[index]]
-        if data[HEAD.size :].strip(b"\x55") or number >= found.train.number or not now - 60 < sent_at <= now:
+        if data[HEAD.size :].strip(b"\x55") or number >= found.burst.number or not now - 60 < sent_at <= now:
             found.broken += 1
         else:
-            found.take(number, sent_at, now)
+            found.add(number, sent_at, now)

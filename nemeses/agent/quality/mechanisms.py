@@ -29,23 +29,23 @@ def choose_shapes(
     run: str, lease_s: float, ledger: Ledger, bridge_table: bool, cut_now: Callable[[], set[AddressPair]]
 ) -> tuple[Shapes | None, dict[str, dict[str, Any]]]:
     """Return (the manager, or None if no mechanism works; effect -> mechanism). `bridge_table` says that nft works on the bridge."""
-    refused = netem_trial.why_not(Netem("try", Ledger()))
-    second, why, mend = _userspace(run, lease_s, ledger, bridge_table)
-    if not refused:
-        return Shapes(NetemFirst(Netem(run, ledger), second, why), cut_now, OtherHarnesses(ledger.claims)), every(
+    netem_error = netem_trial.why_not(Netem("try", Ledger()))
+    fallback, why, hint = _userspace(run, lease_s, ledger, bridge_table)
+    if not netem_error:
+        return Shapes(NetemFirst(Netem(run, ledger), fallback, why), cut_now, OtherHarnesses(ledger.claims)), every(
             netem_mechanism(Netem.mechanism, why)
         )
-    if second is None:
-        return None, every({"works": False, "why": f"{refused}; {why}", "mend": mend})
-    return Shapes(second, cut_now, OtherHarnesses(ledger.claims)), every({"name": second.mechanism, "works": True, "why": refused})
+    if fallback is None:
+        return None, every({"works": False, "why": f"{netem_error}; {why}", "mend": hint})
+    return Shapes(fallback, cut_now, OtherHarnesses(ledger.claims)), every({"name": fallback.mechanism, "works": True, "why": netem_error})
 
 
 def _userspace(run: str, lease_s: float, ledger: Ledger, bridge_table: bool) -> tuple[Userspace | None, str, str]:
     """Return (the userspace mechanism, "", ""), or (None, why it is unavailable, a hint)."""
-    if no_packets := no_socket():
-        return None, no_packets, MEND
-    if not bridge_table and (no_hold := tc_hold.why_not()):
-        return None, no_hold, "install nftables, or a kernel with netem"
+    if socket_error := no_socket():
+        return None, socket_error, MEND
+    if not bridge_table and (tc_error := tc_hold.why_not()):
+        return None, tc_error, "install nftables, or a kernel with netem"
     return Userspace(NftHold(run, lease_s, ledger) if bridge_table else tc_hold.TcHold(run, ledger)), "", ""
 
 

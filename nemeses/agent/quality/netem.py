@@ -71,32 +71,32 @@ def is_on(port: str, run: str) -> bool:
 
 def words(quality: Quality) -> str:
     """Return the netem arguments for a quality. Correlated loss becomes a two-state chain, because netem's correlation changes the mean."""
-    said = f"limit {LIMIT_PACKETS}"
+    arguments = f"limit {LIMIT_PACKETS}"
     if quality.delay_ms or quality.jitter_ms:
-        said += f" delay {quality.delay_ms:g}ms" + (f" {quality.jitter_ms:g}ms" if quality.jitter_ms else "")
+        arguments += f" delay {quality.delay_ms:g}ms" + (f" {quality.jitter_ms:g}ms" if quality.jitter_ms else "")
     if quality.loss and quality.correlation and quality.loss < 1:
-        come, go = quality.loss * (1 - quality.correlation), (1 - quality.loss) * (1 - quality.correlation)
-        said += f" loss gemodel {come * 100:g}% {go * 100:g}%"
+        enter_loss, leave_loss = quality.loss * (1 - quality.correlation), (1 - quality.loss) * (1 - quality.correlation)
+        arguments += f" loss gemodel {enter_loss * 100:g}% {leave_loss * 100:g}%"
     elif quality.loss:
-        said += f" loss {quality.loss * 100:g}%"
+        arguments += f" loss {quality.loss * 100:g}%"
     for name in ("duplicate", "corrupt"):
         if chance := getattr(quality, name):
-            said += f" {name} {chance * 100:g}%"
+            arguments += f" {name} {chance * 100:g}%"
     if quality.reorder and quality.delay_ms:
-        said += f" reorder {quality.reorder * 100:g}%"
-    return said + (f" rate {quality.rate_kbit:g}kbit" if quality.rate_kbit else "")
+        arguments += f" reorder {quality.reorder * 100:g}%"
+    return arguments + (f" rate {quality.rate_kbit:g}kbit" if quality.rate_kbit else "")
 
 
 def commands(port: str, root: str, number: int, pair: AddressPair, quality: Quality) -> list[str]:
     """Return the tc commands that create one pair's class, queue and filter on a port."""
     source, destination = pair
     protocol, match, size = ("ipv6", "ip6", 128) if ":" in source else ("ip", "ip", 32)
-    at = f"{root}{number:x}"
+    class_id = f"{root}{number:x}"
     return [
-        f"class add dev {port} parent {root} classid {at} htb rate {UNLIMITED} quantum 60000",
-        f"qdisc add dev {port} parent {at} netem {words(quality)}",
+        f"class add dev {port} parent {root} classid {class_id} htb rate {UNLIMITED} quantum 60000",
+        f"qdisc add dev {port} parent {class_id} netem {words(quality)}",
         f"filter add dev {port} parent {root} protocol {protocol} prio {number} u32"
-        f" match {match} src {source}/{size} match {match} dst {destination}/{size} flowid {at}",
+        f" match {match} src {source}/{size} match {match} dst {destination}/{size} flowid {class_id}",
     ]
 
 
@@ -122,9 +122,9 @@ class Netem:
     def __init__(self, run: str, ledger: Ledger) -> None:
         self._root, self._ledger = root_of(run), ledger
         self._ports: dict[Place, dict[AddressPair, Quality]] = {}
-        self._carried: dict[AddressPair, dict[str, int]] = {}  # counts of queues that were replaced when another pair changed
+        self._earlier_counts: dict[AddressPair, dict[str, int]] = {}  # counts of queues that were replaced when another pair changed
 
-    def put(self, degraded: dict[AddressPair, Degraded]) -> None:
+    def set_degraded(self, degraded: dict[AddressPair, Degraded]) -> None:
         """Replace the set of degraded pairs, leaving ports whose pairs are unchanged alone.
 
         Raise OSError on failure. The refused port then has none of our queues, and other ports may already have their new ones.
@@ -135,17 +135,17 @@ class Netem:
         stale = [port for port, pairs in self._ports.items() if wanted.get(port) != pairs]
         if stale:
             counted = self.counts()
-            self._carried.update({pair: counted[pair] for port in stale for pair in self._ports[port]})
-        self._carried = {pair: counts for pair, counts in self._carried.items() if pair in degraded}
+            self._earlier_counts.update({pair: counted[pair] for port in stale for pair in self._ports[port]})
+        self._earlier_counts = {pair: counts for pair, counts in self._earlier_counts.items() if pair in degraded}
         for port in stale:
             self._clear(port)
         for port in wanted.keys() - self._ports.keys():
-            self._fill(port, wanted[port])
+            self._install_port(port, wanted[port])
 
-    def _fill(self, port: Place, pairs: dict[AddressPair, Quality]) -> None:
+    def _install_port(self, port: Place, pairs: dict[AddressPair, Quality]) -> None:
         """Create all of a port's queues, or none."""
         name = port[0]
-        self._ledger.changing("netem", name, self._root)
+        self._ledger.record_change("netem", name, self._root)
         remove(name, self._root)
         lines = [f"qdisc add dev {name} root handle {self._root} htb"]
         for number, (pair, quality) in enumerate(sorted(pairs.items()), 1):
@@ -160,25 +160,25 @@ class Netem:
     def _clear(self, port: Place) -> None:
         self._ports.pop(port, None)
         remove(port[0], self._root)
-        self._ledger.restored("netem", port[0])
+        self._ledger.record_undone("netem", port[0])
 
-    def cut(self, pairs: Iterable[AddressPair]) -> None:
+    def set_blocked(self, pairs: Iterable[AddressPair]) -> None:
         """Do nothing: blocked packets are dropped before they reach our queue."""
 
-    def each_second(self) -> None:
+    def tick(self) -> None:
         """Do nothing: queues have no leases."""
 
     def counts(self) -> dict[AddressPair, dict[str, int]]:
         """Return netem's packet counters for each pair. Those of corrupted, duplicated and reordered packets are estimates."""
-        found = dict(self._carried)
+        found = dict(self._earlier_counts)
         for (port, _), pairs in self._ports.items():
-            shown = {each.get("parent"): each for each in _show(port) if each.get("kind") == "netem"}
+            qdiscs = {each.get("parent"): each for each in _show(port) if each.get("kind") == "netem"}
             for number, (pair, quality) in enumerate(sorted(pairs.items()), 1):
-                each = shown.get(f"{self._root}{number:x}", {})
+                each = qdiscs.get(f"{self._root}{number:x}", {})
                 passed, lost = int(each.get("packets", 0)), int(each.get("drops", 0))
                 counts = {"seen": passed + lost, "lost": lost, "delayed": passed if quality.delay_ms or quality.jitter_ms else 0}
                 counts["limited"] = passed if quality.rate_kbit else 0
                 for name, chance in (("duplicated", "duplicate"), ("corrupted", "corrupt"), ("reordered", "reorder")):
                     counts[name] = int(passed * getattr(quality, chance))
-                found[pair] = {name: number + self._carried.get(pair, {}).get(name, 0) for name, number in counts.items()}
+                found[pair] = {name: number + self._earlier_counts.get(pair, {}).get(name, 0) for name, number in counts.items()}
         return found

@@ -25,55 +25,57 @@ class NetemFirst:
     by_port = True
 
     def __init__(self, netem: Netem, second: Userspace | None, why_no_second: str) -> None:
-        self._netem, self._second, self._why_no_second = netem, second, why_no_second
-        self._now: Netem | Userspace = netem
-        self._carried: Counts = {}  # netem's packet counts from before the fallback took over
+        self._netem, self._fallback, self._no_fallback_reason = netem, second, why_no_second
+        self._active: Netem | Userspace = netem
+        self._earlier_counts: Counts = {}  # netem's packet counts from before the fallback took over
 
     @property
     def mechanism(self) -> str:
         """The name of the mechanism in use."""
-        return self._now.mechanism
+        return self._active.mechanism
 
-    def put(self, degraded: dict[AddressPair, Degraded]) -> None:
+    def set_degraded(self, degraded: dict[AddressPair, Degraded]) -> None:
         """Replace the set of degraded pairs. Raise OSError on failure, after which no link is degraded until the next call."""
-        if self._now is self._netem:
+        if self._active is self._netem:
             try:
-                self._netem.put(degraded)
+                self._netem.set_degraded(degraded)
             except OSError as error:
                 counted = self._netem.counts()
-                self._take_over(degraded, str(error))
-                self._carried = counted
+                self._switch_to_fallback(degraded, str(error))
+                self._earlier_counts = counted
         else:
-            self._now.put(degraded)
+            self._active.set_degraded(degraded)
             if not degraded:
-                self._now = self._netem
-        self._carried = {pair: counts for pair, counts in self._carried.items() if pair in degraded}
+                self._active = self._netem
+        self._earlier_counts = {pair: counts for pair, counts in self._earlier_counts.items() if pair in degraded}
 
-    def _take_over(self, degraded: dict[AddressPair, Degraded], refused: str) -> None:
-        self._netem.put({})
-        if self._second is None:
-            raise OSError(f"the kernel's netem refuses these links together ({refused}), and there is no other way: {self._why_no_second}")
+    def _switch_to_fallback(self, degraded: dict[AddressPair, Degraded], refused: str) -> None:
+        self._netem.set_degraded({})
+        if self._fallback is None:
+            raise OSError(
+                f"the kernel's netem refuses these links together ({refused}), and there is no other way: {self._no_fallback_reason}"
+            )
         try:
-            self._second.put(degraded)
+            self._fallback.set_degraded(degraded)
         except OSError as error:
             with contextlib.suppress(OSError):
-                self._second.put({})
+                self._fallback.set_degraded({})
             raise OSError(f"{refused}; {error}") from None
-        self._now = self._second
+        self._active = self._fallback
 
-    def cut(self, pairs: Iterable[AddressPair]) -> None:
+    def set_blocked(self, pairs: Iterable[AddressPair]) -> None:
         """Tell the fallback which pairs are blocked, so that it does not deliver their packets."""
-        if self._second is not None:
-            self._second.cut(pairs)
+        if self._fallback is not None:
+            self._fallback.set_blocked(pairs)
 
     def counts(self) -> Counts:
         """Return the packet counters of each pair, summed over both mechanisms."""
-        found = self._now.counts()
-        for pair, before in self._carried.items():
-            mine = found.setdefault(pair, {})
-            mine.update({name: number + mine.get(name, 0) for name, number in before.items()})
+        found = self._active.counts()
+        for pair, before in self._earlier_counts.items():
+            totals = found.setdefault(pair, {})
+            totals.update({name: number + totals.get(name, 0) for name, number in before.items()})
         return found
 
-    def each_second(self) -> None:
+    def tick(self) -> None:
         """Renew leases. Raise OSError if the mechanism has stopped working."""
-        self._now.each_second()
+        self._active.tick()

@@ -39,23 +39,23 @@ TRIED = (  # each group is tried at once on one port; duplication is separate, b
 
 def why_not(way: Netem) -> str:
     """Try out an unused Netem instance in a child process. Return "" if all effects work, otherwise the reason."""
-    reading, writing = os.pipe()
+    read_end, write_end = os.pipe()
     child = os.fork()
     if child == 0:
-        os.close(reading)
-        said = "it was not tried to the end"
+        os.close(read_end)
+        reason = "it was not tried to the end"
         try:
-            said = _try(way)
+            reason = _try(way)
         except OSError as error:
-            said = error.strerror or str(error)
+            reason = error.strerror or str(error)
         finally:
-            os.write(writing, said.encode())
+            os.write(write_end, reason.encode())
             os._exit(0)
-    os.close(writing)
-    with os.fdopen(reading) as pipe:
-        said = pipe.read()
+    os.close(write_end)
+    with os.fdopen(read_end) as pipe:
+        reason = pipe.read()
     os.waitpid(child, 0)
-    return said and f"netem: {said}"
+    return reason and f"netem: {reason}"
 
 
 def _try(way: Netem) -> str:
@@ -65,9 +65,9 @@ def _try(way: Netem) -> str:
         fcntl.ioctl(any_socket, SIFFLAGS, struct.pack("16sh14x", b"lo", UP))
     for qualities in TRIED:
         paths = {Path(f"127.0.1.{number}", f"127.0.2.{number}", "", ""): quality for number, quality in enumerate(qualities, 1)}
-        way.put({(path.source, path.destination): Degraded(quality, LOOPBACK, LOOPBACK) for path, quality in paths.items()})
-        seen, failed = measure(paths)
+        way.set_degraded({(path.source, path.destination): Degraded(quality, LOOPBACK, LOOPBACK) for path, quality in paths.items()})
+        measurements, failed = measure(paths)
         for path, quality in paths.items():
-            if why := failed.get(path) or misfit(quality, train_for(quality), seen[path]):
+            if why := failed.get(path) or misfit(quality, train_for(quality), measurements[path]):
                 return why
     return ""

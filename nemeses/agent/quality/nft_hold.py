@@ -48,21 +48,21 @@ class NftHold:
 
     def __init__(self, run: str, lease_s: float, ledger: Ledger) -> None:
         self.table, self.lease_s, self._ledger = f"splitbrain_{run}_held", lease_s, ledger
-        self._made = False
+        self._created = False
 
     @property
     def changes(self) -> list[tuple[str, str, Any]]:
         """The ledger records (kind, key, undo data) of what is currently installed."""
-        return [("held", self.table, None)] if self._made else []
+        return [("held", self.table, None)] if self._created else []
 
-    def put_held(self, pairs: Mapping[AddressPair, Port]) -> None:
+    def set_intercepted(self, pairs: Mapping[AddressPair, Port]) -> None:
         """Replace the set of intercepted pairs in one transaction, which also renews their leases. Raise OSError on failure."""
-        if not pairs and not self._made:
+        if not pairs and not self._created:
             return
         text = ""
-        if not self._made:
-            self._ledger.changing("held", self.table, None)
-            self._made = True
+        if not self._created:
+            self._ledger.record_change("held", self.table, None)
+            self._created = True
             text = TABLE.format(name=self.table)
         by_family: dict[str, list[str]] = {"held4": [], "held6": []}
         for source, destination in sorted(pairs):
@@ -74,10 +74,10 @@ class NftHold:
             run_nft(["-f", "-"], text)
             if not pairs:
                 remove_table(self.table)
-                self._made = False
-                self._ledger.restored("held", self.table)
+                self._created = False
+                self._ledger.record_undone("held", self.table)
         except NftError as error:
             with contextlib.suppress(OSError):
                 remove_table(self.table)
-            self._made = False
+            self._created = False
             raise OSError(str(error)) from None

@@ -39,28 +39,28 @@ CHANCES = ("loss", "duplicate", "reorder", "corrupt")
 
 def quality_of(given: dict[str, Any]) -> Quality:
     """Build a Quality from JSON data. Raise ValueError for an invalid number."""
-    made = Quality(**{key: float(value) for key, value in given.items()})
-    if not all(0 <= getattr(made, name) <= 1 for name in (*CHANCES, "correlation")):
+    quality = Quality(**{key: float(value) for key, value in given.items()})
+    if not all(0 <= getattr(quality, name) <= 1 for name in (*CHANCES, "correlation")):
         raise ValueError("a chance lies between 0 and 1")
-    if min(made.delay_ms, made.jitter_ms, made.rate_kbit) < 0:
+    if min(quality.delay_ms, quality.jitter_ms, quality.rate_kbit) < 0:
         raise ValueError("a delay, a jitter or a rate is not below 0")
-    return made
+    return quality
 
 
 def combined(qualities: Iterable[Quality]) -> Quality:
     """Combine several faults on one link: delays add up, probabilities are independent, and the lowest rate applies."""
-    every = list(qualities)
+    all_qualities = list(qualities)
     chances = {}
     for name in CHANCES:
-        spared = 1.0
-        for each in every:
-            spared *= 1 - getattr(each, name)
-        chances[name] = round(1 - spared, 12)
+        unaffected = 1.0
+        for each in all_qualities:
+            unaffected *= 1 - getattr(each, name)
+        chances[name] = round(1 - unaffected, 12)
     return Quality(
-        delay_ms=sum(each.delay_ms for each in every),
-        jitter_ms=sum(each.jitter_ms for each in every),
-        correlation=max((each.correlation for each in every), default=0.0),
-        rate_kbit=min((each.rate_kbit for each in every if each.rate_kbit), default=0.0),
+        delay_ms=sum(each.delay_ms for each in all_qualities),
+        jitter_ms=sum(each.jitter_ms for each in all_qualities),
+        correlation=max((each.correlation for each in all_qualities), default=0.0),
+        rate_kbit=min((each.rate_kbit for each in all_qualities if each.rate_kbit), default=0.0),
         **chances,
     )
 
@@ -83,53 +83,55 @@ class Line:
 
     def __init__(self, quality: Quality, rng: Random) -> None:
         self.quality, self._rng = quality, rng
-        self._lost, self._doubled, self._first, self._broken = (Dice(getattr(quality, name), quality.correlation, rng) for name in CHANCES)
-        self._free = self._last = 0.0
+        self._should_drop, self._should_duplicate, self._should_skip_delay, self._should_corrupt = (
+            Dice(getattr(quality, name), quality.correlation, rng) for name in CHANCES
+        )
+        self._link_free_at = self._last_delivery = 0.0
         self.counts = dict.fromkeys(("seen", "lost", "duplicated", "reordered", "corrupted", "delayed", "limited", "overflowed"), 0)
 
-    def take(self, frame: bytes, now: float, head: int = 0) -> list[tuple[float, bytes]]:
+    def process(self, frame: bytes, now: float, head: int = 0) -> list[tuple[float, bytes]]:
         """Return (delivery time, frame) for each copy of this frame to deliver. The frame is preceded by `head` bytes of header."""
         quality, counts = self.quality, self.counts
         counts["seen"] += 1
-        if self._lost():
+        if self._should_drop():
             counts["lost"] += 1
             return []
-        if self._broken():
-            frame = self._break(frame, head)
+        if self._should_corrupt():
+            frame = self._flip_bit(frame, head)
             counts["corrupted"] += 1
-        due = self._due(now)
+        due = self._delivery_time(now)
         if quality.rate_kbit:
-            sent = self._sent(len(frame) - head, now)
+            sent = self._transmit(len(frame) - head, now)
             if sent is None:
                 counts["overflowed"] += 1
                 return []
             due += sent - now
-        copies = 1 + self._doubled()
+        copies = 1 + self._should_duplicate()
         counts["duplicated"] += copies - 1
         return [(due, frame)] * copies
 
-    def _due(self, now: float) -> float:
+    def _delivery_time(self, now: float) -> float:
         quality = self.quality
         if not quality.delay_ms and not quality.jitter_ms:
             return now
-        if self._first():
+        if self._should_skip_delay():
             self.counts["reordered"] += 1
             return now
         self.counts["delayed"] += 1
-        spread = self._rng.uniform(-1, 1) * quality.jitter_ms if quality.jitter_ms else 0.0
+        jitter = self._rng.uniform(-1, 1) * quality.jitter_ms if quality.jitter_ms else 0.0
         # Jitter must not reorder frames, because reordering is a separate effect.
-        self._last = max(self._last, now + max(0.0, quality.delay_ms + spread) / 1e3)
-        return self._last
+        self._last_delivery = max(self._last_delivery, now + max(0.0, quality.delay_ms + jitter) / 1e3)
+        return self._last_delivery
 
-    def _sent(self, size: int, now: float) -> float | None:
+    def _transmit(self, size: int, now: float) -> float | None:
         """Return when the frame's last bit leaves the rate-limited link, or None if the queue is full."""
-        begin = max(self._free, now)
+        begin = max(self._link_free_at, now)
         if begin - now > QUEUE_S:
             return None
         self.counts["limited"] += 1
-        self._free = begin + size * 8 / (self.quality.rate_kbit * 1e3)
-        return self._free
+        self._link_free_at = begin + size * 8 / (self.quality.rate_kbit * 1e3)
+        return self._link_free_at
 
-    def _break(self, frame: bytes, head: int) -> bytes:
+    def _flip_bit(self, frame: bytes, head: int) -> bytes:
         at = self._rng.randrange(head + MAC_BYTES, len(frame))
         return frame[:at] + bytes((frame[at] ^ 1 << self._rng.randrange(8),)) + frame[at + 1 :]

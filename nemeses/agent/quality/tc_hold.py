@@ -41,13 +41,13 @@ def attribute(kind: int, data: bytes) -> bytes:
     return struct.pack("=HH", 4 + len(data), kind) + data + bytes(-len(data) % 4)
 
 
-def _ask(kind: int, flags: int, body: bytes, fine: tuple[int, ...] = ()) -> int:
+def _ask(kind: int, flags: int, body: bytes, tolerated: tuple[int, ...] = ()) -> int:
     """Send one netlink request. Return 0, or the error number if it is in `tolerated`; raise OSError for any other error."""
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as asker:
-        asker.settimeout(2.0)
-        asker.send(struct.pack("=IHHII", 16 + len(body), kind, REQUEST | ACK | flags, 1, 0) + body)
-        code = -int(struct.unpack_from("=i", asker.recv(8192), 16)[0])
-    if code and code not in fine:
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as netlink:
+        netlink.settimeout(2.0)
+        netlink.send(struct.pack("=IHHII", 16 + len(body), kind, REQUEST | ACK | flags, 1, 0) + body)
+        code = -int(struct.unpack_from("=i", netlink.recv(8192), 16)[0])
+    if code and code not in tolerated:
         raise OSError(code, os.strerror(code))
     return code
 
@@ -106,11 +106,11 @@ def _filtered(index: int) -> bool:
 
 def open_port(index: int, ledger: Ledger) -> dict[str, Any]:
     """Create the clsact qdisc on a port if it has none, and return the undo data for `undo_port`."""
-    ledger.changing("tc", str(index), {"made": False, "filters": []})
+    ledger.record_change("tc", str(index), {"made": False, "filters": []})
     body = _traffic(index, CLSACT_HANDLE, CLSACT, 0) + attribute(1, b"clsact\0")
-    there = _ask(NEW_QDISC, CREATE | EXCLUSIVE, body, (errno.EEXIST,))
-    how = {"made": not there, "filters": []}
-    ledger.changing("tc", str(index), how)
+    already_exists = _ask(NEW_QDISC, CREATE | EXCLUSIVE, body, (errno.EEXIST,))
+    how = {"made": not already_exists, "filters": []}
+    ledger.record_change("tc", str(index), how)
     return how
 
 
@@ -126,8 +126,8 @@ UNDO["sink"] = remove_sink
 
 def make_sink(name: str, kind: str = "bridge") -> int:
     """Create the sink interface unless it exists, and return its index."""
-    linked = attribute(18 | NESTED, attribute(1, kind.encode() + b"\0"))
-    body = struct.pack("=BxHiII", 0, 0, 0, 1, 1) + attribute(3, name.encode() + b"\0") + linked  # up
+    link_info = attribute(18 | NESTED, attribute(1, kind.encode() + b"\0"))
+    body = struct.pack("=BxHiII", 0, 0, 0, 1, 1) + attribute(3, name.encode() + b"\0") + link_info  # up
     _ask(NEW_LINK, CREATE | EXCLUSIVE, body, (errno.EEXIST,))
     return socket.if_nametoindex(name)
 
@@ -145,35 +145,35 @@ class TcHold:
 
     def __init__(self, run: str, ledger: Ledger) -> None:
         self._sink, self._ledger = sink_of(run), ledger
-        self._held: dict[AddressPair, tuple[int, int]] = {}  # pair -> (port index, filter preference)
+        self._filters: dict[AddressPair, tuple[int, int]] = {}  # pair -> (port index, filter preference)
         self._ports: dict[int, dict[str, Any]] = {}
-        self._index = 0
+        self._sink_index = 0
 
     @property
     def changes(self) -> list[tuple[str, str, Any]]:
         """The ledger records (kind, key, undo data) of what is currently installed."""
-        sink = [("sink", self._sink, None)] if self._index else []
+        sink = [("sink", self._sink, None)] if self._sink_index else []
         return sink + [("tc", str(index), how) for index, how in self._ports.items()]
 
-    def put_held(self, pairs: Mapping[AddressPair, Port]) -> None:
+    def set_intercepted(self, pairs: Mapping[AddressPair, Port]) -> None:
         """Replace the set of intercepted pairs, filter by filter. Raise OSError on failure."""
-        if pairs and not self._index:
-            self._ledger.changing("sink", self._sink, None)
-            self._index = make_sink(self._sink)
-        for pair in [pair for pair, (index, _) in self._held.items() if pair not in pairs or pairs[pair].number != index]:
+        if pairs and not self._sink_index:
+            self._ledger.record_change("sink", self._sink, None)
+            self._sink_index = make_sink(self._sink)
+        for pair in [pair for pair, (index, _) in self._filters.items() if pair not in pairs or pairs[pair].number != index]:
             self._release(pair)
         for pair, port in pairs.items():
-            if pair not in self._held:
-                self._hold(pair, port.number)
-        for index in set(self._ports) - {index for index, _ in self._held.values()}:
+            if pair not in self._filters:
+                self._intercept(pair, port.number)
+        for index in set(self._ports) - {index for index, _ in self._filters.values()}:
             undo_port(str(index), self._ports.pop(index))
-            self._ledger.restored("tc", str(index))
-        if not pairs and self._index:
+            self._ledger.record_undone("tc", str(index))
+        if not pairs and self._sink_index:
             remove_sink(self._sink)
-            self._ledger.restored("sink", self._sink)
-            self._index = 0
+            self._ledger.record_undone("sink", self._sink)
+            self._sink_index = 0
 
-    def _hold(self, pair: AddressPair, index: int) -> None:
+    def _intercept(self, pair: AddressPair, index: int) -> None:
         source, destination = (socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address) for address in pair)
         if index not in self._ports:
             self._ports[index] = open_port(index, self._ledger)
@@ -181,15 +181,15 @@ class TcHold:
         taken = {preference for preference, _ in how["filters"]}
         preference = next(number for number in range(FIRST, 0xFFFF) if number not in taken)
         how["filters"] = [*how["filters"], [preference, len(source)]]
-        self._ledger.changing("tc", str(index), how)
+        self._ledger.record_change("tc", str(index), how)
         self._redirect(index, preference, source, destination)
-        self._held[pair] = (index, preference)
+        self._filters[pair] = (index, preference)
 
     def _redirect(self, index: int, preference: int, source: bytes, destination: bytes) -> None:
-        _filter(index, preference, source, destination, self._index)
+        _filter(index, preference, source, destination, self._sink_index)
 
     def _release(self, pair: AddressPair) -> None:
-        index, preference = self._held.pop(pair)
+        index, preference = self._filters.pop(pair)
         size = 16 if ":" in pair[0] else 4
         with contextlib.suppress(OSError):  # at the latest, the filter disappears with its port
             drop_filter(index, preference, size)

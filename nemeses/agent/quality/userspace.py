@@ -46,7 +46,7 @@ class Hold(Protocol):
         """The ledger records (kind, key, undo data) of what is currently installed."""
         ...
 
-    def put_held(self, pairs: Mapping[AddressPair, Port]) -> None:
+    def set_intercepted(self, pairs: Mapping[AddressPair, Port]) -> None:
         """Replace the set of intercepted pairs (pair -> the destination's port), and renew their leases."""
         ...
 
@@ -57,15 +57,15 @@ class Userspace:
     by_port = False
 
     def __init__(self, hold: Hold) -> None:
-        self._hold = hold
+        self._interceptor = hold
         self.mechanism = f"userspace netem (packet sockets; originals held by {hold.name})"
         self._pipe: socket.socket | None = None
         self._pid = 0
-        self._rest = b""
+        self._buffer = b""
         self._degraded: dict[AddressPair, Degraded] = {}
-        self._cut: set[AddressPair] = set()
+        self._blocked: set[AddressPair] = set()
 
-    def put(self, degraded: dict[AddressPair, Degraded]) -> None:
+    def set_degraded(self, degraded: dict[AddressPair, Degraded]) -> None:
         """Replace the set of degraded pairs. Frames may be lost for a few milliseconds. Raise OSError on failure."""
         if degraded and self._pipe is None:
             self._start()
@@ -74,40 +74,40 @@ class Userspace:
         ending, before = set(self._degraded) - set(degraded), self._degraded
         self._degraded = degraded
         if ending:  # deliver the queued frames before letting the originals through again
-            self._tell()
+            self._send_config()
         try:
-            self._hold.put_held({pair: each.destination for pair, each in degraded.items()})
+            self._interceptor.set_intercepted({pair: each.destination for pair, each in degraded.items()})
             if not ending:
-                self._tell()
+                self._send_config()
         except BaseException:
             self._degraded = before
             raise
 
-    def cut(self, pairs: Iterable[AddressPair]) -> None:
+    def set_blocked(self, pairs: Iterable[AddressPair]) -> None:
         """Replace the set of blocked pairs, whose packets must not be delivered."""
-        self._cut = set(pairs)
+        self._blocked = set(pairs)
         if self._degraded:
-            self._tell()
+            self._send_config()
 
-    def each_second(self) -> None:
+    def tick(self) -> None:
         """Renew the leases. Raise OSError if the forwarder has exited."""
         if self._degraded:
             self.counts()
-            self._hold.put_held({pair: each.destination for pair, each in self._degraded.items()})
+            self._interceptor.set_intercepted({pair: each.destination for pair, each in self._degraded.items()})
 
     def counts(self) -> dict[AddressPair, dict[str, int]]:
         """Return the frame counters of each pair. If the forwarder has exited, let the originals through again and raise OSError."""
         if self._pipe is None or not self._degraded:
             return {}
         try:
-            return {(source, destination): counts for source, destination, counts in self._ask({"counts": 1})}
+            return {(source, destination): counts for source, destination, counts in self._request({"counts": 1})}
         except OSError:
             self._degraded = {}
-            self._hold.put_held({})
+            self._interceptor.set_intercepted({})
             raise
 
-    def _tell(self) -> None:
-        sink = self._hold.sink
+    def _send_config(self) -> None:
+        sink = self._interceptor.sink
         lines = [
             {
                 "source": source,
@@ -118,47 +118,47 @@ class Userspace:
             }
             for (source, destination), each in self._degraded.items()
         ]
-        cut = [list(pair) for pair in self._cut if pair in self._degraded]
-        answer = self._ask({"lines": lines, "cut": cut, "changes": self._hold.changes, "sink": sink})
+        cut = [list(pair) for pair in self._blocked if pair in self._degraded]
+        answer = self._request({"lines": lines, "cut": cut, "changes": self._interceptor.changes, "sink": sink})
         if "error" in answer:
             raise OSError(answer["error"])
 
-    def _ask(self, ask: dict[str, Any]) -> Any:
+    def _request(self, request: dict[str, Any]) -> Any:
         assert self._pipe is not None
         try:
-            self._pipe.sendall(json.dumps(ask).encode() + b"\n")
-            while b"\n" not in self._rest:
+            self._pipe.sendall(json.dumps(request).encode() + b"\n")
+            while b"\n" not in self._buffer:
                 data = self._pipe.recv(1 << 16)
                 if not data:
                     raise OSError("it ended")
-                self._rest += data
+                self._buffer += data
         except OSError as error:
             self._pipe.close()
-            self._pipe, self._rest = None, b""
+            self._pipe, self._buffer = None, b""
             with contextlib.suppress(ChildProcessError):
                 os.waitpid(self._pid, os.WNOHANG)
             raise OSError(f"the process that degrades links is gone: {error}") from None
-        line, _, self._rest = self._rest.partition(b"\n")
+        line, _, self._buffer = self._buffer.partition(b"\n")
         return json.loads(line)
 
     def _start(self) -> None:
-        ours, theirs = socket.socketpair()
-        ours.settimeout(stretch(ANSWER_LIMIT_S))
+        parent_end, child_end = socket.socketpair()
+        parent_end.settimeout(stretch(ANSWER_LIMIT_S))
         self._pid = os.fork()
         if self._pid == 0:
             try:
-                _let_go(theirs.fileno())
-                run(theirs)
+                _let_go(child_end.fileno())
+                run(child_end)
             finally:
                 os._exit(0)
-        theirs.close()
-        self._pipe = ours
+        child_end.close()
+        self._pipe = parent_end
 
 
 def _let_go(keep: int) -> None:
     """Close all inherited descriptors except `keep`, so that the agent's pipes close when the agent exits."""
-    nothing = os.open("/dev/null", os.O_RDWR)
+    devnull = os.open("/dev/null", os.O_RDWR)
     for number in (0, 1, 2):
-        os.dup2(nothing, number)
+        os.dup2(devnull, number)
     os.closerange(3, keep)
     os.closerange(keep + 1, 65536)

@@ -72,65 +72,65 @@ class Claims:
     """The claims of one run. A value is identified by its kind and a key, `where`, such as a process or a control group."""
 
     def __init__(self) -> None:
-        self._holds = False  # whether this run has a lease in the record
-        self._many = 100  # stale entries are pruned when the record has more than twice this many
-        self.begin("", 8.0)
+        self._has_lease = False  # whether this run has a lease in the record
+        self._prune_threshold = 100  # stale entries are pruned when the record has more than twice this many
+        self.configure("", 8.0)
 
-    def begin(self, run: str, lease_s: float, place: str = "") -> None:
+    def configure(self, run: str, lease_s: float, place: str = "") -> None:
         """Set the run id, the duration of its lease, and the record's location ("" for the default, shared one)."""
         self.run, self.lease_s, self.record = run, lease_s, Record(place)
 
-    def take(self, kind: str, wants: Mapping[str, Any]) -> dict[str, Taken]:
+    def acquire(self, kind: str, wants: Mapping[str, Any]) -> dict[str, Taken]:
         """Claim values of one kind and apply the combined claims. `wants` maps each key to what this run requests.
 
         Return the results by key, omitting values that no longer exist.
         """
-        rule = KINDS[kind]
+        value_kind = KINDS[kind]
         # Callers repeat their claims many times a second. If all are still in force, skip the lock and the write.
-        done = self._standing(rule, wants)
-        if len(done) == len(wants):
-            return done
-        done = {}
-        with self.record.changing() as content:
-            self._renew(content)
+        results = self._claims_in_force(value_kind, wants)
+        if len(results) == len(wants):
+            return results
+        results = {}
+        with self.record.transaction() as content:
+            self._extend_lease(content)
             entries, values = content["things"], {}
             for where, want in wants.items():
                 try:
-                    entry, changed = _look(rule, where, entries)
+                    entry, changed = _look(value_kind, where, entries)
                 except Exception as error:
-                    done[where] = Taken(None, None, (), describe(error))
+                    results[where] = Taken(None, None, (), describe(error))
                     continue
                 if entry is not None:
                     changed = changed or entry["by"].get(self.run) != want
                     entry["by"][self.run] = want
-                    values[where] = _plan(rule, entry, changed)
+                    values[where] = _plan(value_kind, entry, changed)
             # Write-ahead: the originals and the planned values are in the record before any value changes.
             self.record.save(content)
             for where, value in values.items():
                 entry = entries[f"{kind} {where}"]
                 others = tuple(sorted(set(entry["by"]) - {self.run}))
-                why = _put(rule, where, entries, value)
+                why = _put(value_kind, where, entries, value)
                 if why is not None:
-                    done[where] = Taken(entry["was"], value, others, why)
-        return done
+                    results[where] = Taken(entry["was"], value, others, why)
+        return results
 
-    def _standing(self, rule: Kind, wants: Mapping[str, Any]) -> dict[str, Taken]:
+    def _claims_in_force(self, value_kind: Kind, wants: Mapping[str, Any]) -> dict[str, Taken]:
         """Return the requested claims that are already in force, stopping at the first one that is not."""
         entries, found = self.record.read()["things"], dict[str, Taken]()
         for where, want in wants.items():
-            entry = entries.get(f"{rule.name} {where}")
+            entry = entries.get(f"{value_kind.name} {where}")
             # Two values in "ours" mean that a write failed or was interrupted.
             if entry is None or entry["by"].get(self.run) != want or len(entry["ours"]) != 1:
                 break
             try:
-                if entry["ours"][0] not in (None, rule.read(where)):  # None: a kind that claimants write themselves
+                if entry["ours"][0] not in (None, value_kind.read(where)):  # None: a kind that claimants write themselves
                     break
             except Exception:
                 break
             found[where] = Taken(entry["was"], entry["ours"][0], tuple(sorted(set(entry["by"]) - {self.run})))
         return found
 
-    def drop(self, kind: str, places: Iterable[str]) -> dict[str, Dropped]:
+    def release(self, kind: str, places: Iterable[str]) -> dict[str, Dropped]:
         """Release this run's claims on these keys, leaving other runs' claims in force.
 
         Return the results by key, omitting values that no longer exist.
@@ -138,20 +138,20 @@ class Claims:
         wanted = [where for where in places if self.run in self.record.read()["things"].get(f"{kind} {where}", {"by": ()})["by"]]
         if not wanted:
             return {}
-        with self.record.changing() as content:
+        with self.record.transaction() as content:
             wanted = [where for where in wanted if f"{kind} {where}" in content["things"]]  # another run may have removed some meanwhile
-            done = self._drop(content, self.run, kind, wanted)
-            self._forget(content)
-        return done
+            results = self._release(content, self.run, kind, wanted)
+            self._drop_unused_lease(content)
+        return results
 
-    def end(self, run: str | None = None) -> tuple[list[str], list[str]]:
+    def release_all(self, run: str | None = None) -> tuple[list[str], list[str]]:
         """Release all claims of a run, by default this one. Return descriptions of (what was restored, what could not be)."""
         run = self.run if run is None else run
-        given: list[str] = []
-        left: list[str] = []
+        restored: list[str] = []
+        failures: list[str] = []
         if not _concerns(self.record.read(), run):
-            return given, left
-        with self.record.changing() as content:
+            return restored, failures
+        with self.record.transaction() as content:
             by_kind: dict[str, list[str]] = {}
             for key, entry in content["things"].items():
                 if run in entry["by"] or not entry["by"]:  # an entry without claims is left from an interrupted restore
@@ -159,15 +159,17 @@ class Claims:
                     by_kind.setdefault(kind, []).append(where)
             for kind, places in by_kind.items():
                 if kind not in KINDS:
-                    left += [f"{kind} {where}: only the version of Splitbrain that changed it can restore it" for where in places]
+                    failures += [f"{kind} {where}: only the version of Splitbrain that changed it can restore it" for where in places]
                     continue
-                for where, dropped in self._drop(content, run, kind, places).items():
-                    (left if dropped.why else given).append(f"{KINDS[kind].describe(where)}" + (f": {dropped.why}" if dropped.why else ""))
+                for where, dropped in self._release(content, run, kind, places).items():
+                    (failures if dropped.why else restored).append(
+                        f"{KINDS[kind].describe(where)}" + (f": {dropped.why}" if dropped.why else "")
+                    )
             # After a failure the run stays in the record, so that another harness retries once its lease has expired.
-            if not left:
+            if not failures:
                 content["runs"].pop(run, None)
-        self._holds = self._holds and run != self.run
-        return given, left
+        self._has_lease = self._has_lease and run != self.run
+        return restored, failures
 
     def renew(self) -> None:
         """Renew this run's lease and release the claims of dead runs. Called every second.
@@ -175,19 +177,19 @@ class Claims:
         Raise LeaseLost if another harness has removed this run from the record.
         """
         content, now = self.record.read(), time.monotonic()
-        if self._holds and self.run not in content["runs"]:
+        if self._has_lease and self.run not in content["runs"]:
             raise LeaseLost
-        dead = [run for run, about in content["runs"].items() if about["until"] + GRACE_S < now and run != self.run]
-        if self._holds:
-            with self.record.changing() as content:
-                self._renew(content)
-                if len(content["things"]) > 2 * self._many:
+        dead = [run for run, run_info in content["runs"].items() if run_info["until"] + GRACE_S < now and run != self.run]
+        if self._has_lease:
+            with self.record.transaction() as content:
+                self._extend_lease(content)
+                if len(content["things"]) > 2 * self._prune_threshold:
                     _tidy(content["things"])
-                    self._many = max(100, len(content["things"]))
+                    self._prune_threshold = max(100, len(content["things"]))
         for run in dead:
-            self.end(run)
+            self.release_all(run)
 
-    def others(self, kind: str, where: str) -> list[str]:
+    def other_claimants(self, kind: str, where: str) -> list[str]:
         """Return the other runs that claim this value."""
         entry = self.record.read()["things"].get(f"{kind} {where}", {"by": ()})
         return sorted(set(entry["by"]) - {self.run})
@@ -196,17 +198,17 @@ class Claims:
         """Return the value that the claimants set last, or None if nobody claims it."""
         return (self.record.read()["things"].get(f"{kind} {where}", {"ours": ()})["ours"] or [None])[-1]
 
-    def mine(self, *kinds: str) -> list[tuple[str, str, Any]]:
+    def own_claims(self, *kinds: str) -> list[tuple[str, str, Any]]:
         """Return (kind, key, request) for each of this run's claims of these kinds whose value still exists."""
-        found = [(*key.partition(" ")[::2], entry["by"][self.run]) for key, entry in self._things() if self.run in entry["by"]]
+        found = [(*key.partition(" ")[::2], entry["by"][self.run]) for key, entry in self._entries() if self.run in entry["by"]]
         return [each for each in found if each[0] in kinds and _there(KINDS[each[0]], each[1])]
 
-    def of_others(self) -> list[tuple[str, str, list[str]]]:
+    def foreign_claims(self) -> list[tuple[str, str, list[str]]]:
         """Return (kind, key, run ids) for each value that other runs claim."""
-        found = [(*key.partition(" ")[::2], sorted(set(entry["by"]) - {self.run})) for key, entry in self._things()]
+        found = [(*key.partition(" ")[::2], sorted(set(entry["by"]) - {self.run})) for key, entry in self._entries()]
         return [(kind, where, runs) for kind, where, runs in found if runs]
 
-    def _things(self) -> list[tuple[str, Entry]]:
+    def _entries(self) -> list[tuple[str, Entry]]:
         return list(self.record.read()["things"].items())
 
     def announce(self, what: str, value: Any, unless: Callable[[dict[str, Any]], str] = lambda others: "") -> str:
@@ -217,14 +219,14 @@ class Claims:
         """
         if self.record.read()["runs"].get(self.run, {}).get(what) == (value or None):
             return ""
-        with self.record.changing() as content:
+        with self.record.transaction() as content:
             if objection := unless(self._announced(content, what)):
                 return objection
-            self._renew(content)
+            self._extend_lease(content)
             content["runs"][self.run][what] = value
             if not value:
                 del content["runs"][self.run][what]
-            self._forget(content)
+            self._drop_unused_lease(content)
         return ""
 
     def announced(self, what: str) -> dict[str, Any]:
@@ -233,23 +235,23 @@ class Claims:
 
     def _announced(self, content: Content, what: str) -> dict[str, Any]:
         now = time.monotonic()
-        found = {run: about for run, about in content["runs"].items() if what in about and run != self.run}
-        return {run: about[what] for run, about in found.items() if about["until"] + GRACE_S > now}
+        found = {run: run_info for run, run_info in content["runs"].items() if what in run_info and run != self.run}
+        return {run: run_info[what] for run, run_info in found.items() if run_info["until"] + GRACE_S > now}
 
-    def _renew(self, content: Content) -> None:
-        self._holds = True
+    def _extend_lease(self, content: Content) -> None:
+        self._has_lease = True
         content["runs"].setdefault(self.run, {})["until"] = time.monotonic() + self.lease_s
 
-    def _forget(self, content: Content) -> None:
+    def _drop_unused_lease(self, content: Content) -> None:
         """Remove this run's lease if it has no claims and no announcements left."""
-        about = content["runs"].get(self.run, {})
-        if not set(about) - {"until"} and not any(self.run in entry["by"] for entry in content["things"].values()):
+        run_info = content["runs"].get(self.run, {})
+        if not set(run_info) - {"until"} and not any(self.run in entry["by"] for entry in content["things"].values()):
             content["runs"].pop(self.run, None)
-            self._holds = False
+            self._has_lease = False
 
-    def _drop(self, content: Content, run: str, kind: str, places: Iterable[str]) -> dict[str, Dropped]:
+    def _release(self, content: Content, run: str, kind: str, places: Iterable[str]) -> dict[str, Dropped]:
         """Release a run's claims on these keys, and write the values that result. The caller holds the record's lock."""
-        rule, entries = KINDS[kind], content["things"]
+        value_kind, entries = KINDS[kind], content["things"]
         values: dict[str, Any] = {}
         wanted: dict[str, Any] = {}
         ended: dict[str, Entry] = {}
@@ -258,33 +260,33 @@ class Claims:
             known = entries[f"{kind} {where}"]
             wanted[where] = known["by"].pop(run, None)
             try:
-                entry, _ = _look(rule, where, entries)
+                entry, _ = _look(value_kind, where, entries)
             except Exception:  # the value is unreadable; the attempt to write it reports why
                 entry = known
             if entry is None:
                 ended[where] = known  # the process is gone, but its children may have inherited the value
             else:
-                values[where] = _plan(rule, entry, True)
+                values[where] = _plan(value_kind, entry, True)
         # Write-ahead, as for a new claim. If we are killed from here on, an entry without claims tells others to finish
         # restoring.
         self.record.save(content)
-        done = {}
+        results = {}
         for where, value in values.items():
             entry = entries[f"{kind} {where}"]
-            others, had = tuple(sorted(entry["by"])), list(entry["ours"])
-            why = _put(rule, where, entries, value)
+            others, previous_values = tuple(sorted(entry["by"])), list(entry["ours"])
+            why = _put(value_kind, where, entries, value)
             if why:
                 if wanted[where] is not None:  # otherwise the entry has no claims, which also causes a retry
                     entry["by"][run] = wanted[where]  # put the claim back, so that the next cleanup retries
             elif not others:
                 # The last claim has ended. Keep the values that we had set: they identify the children that inherited them.
-                ended[where] = {**entry, "ours": had}
+                ended[where] = {**entry, "ours": previous_values}
                 entries.pop(f"{kind} {where}", None)
             if why is not None:
-                done[where] = Dropped(value, others, bool(entry.get("owners")), why)
-        for where, why in rule.restore_children(ended, entries).items() if ended else ():
-            done[where] = Dropped(None, (), False, why)
-        return done
+                results[where] = Dropped(value, others, bool(entry.get("owners")), why)
+        for where, why in value_kind.restore_children(ended, entries).items() if ended else ():
+            results[where] = Dropped(None, (), False, why)
+        return results
 
 
 def _concerns(content: Content, run: str) -> bool:
@@ -292,22 +294,22 @@ def _concerns(content: Content, run: str) -> bool:
     return run in content["runs"] or any(run in entry["by"] or not entry["by"] for entry in content["things"].values())
 
 
-def _look(rule: Kind, where: str, entries: dict[str, Entry]) -> tuple[Entry | None, bool]:
+def _look(value_kind: Kind, where: str, entries: dict[str, Entry]) -> tuple[Entry | None, bool]:
     """Create or update the entry for a value. Return (the entry, whether the value must be recomputed).
 
     The entry is None if the value no longer exists.
     """
-    key = f"{rule.name} {where}"
+    key = f"{value_kind.name} {where}"
     entry = entries.get(key)
     try:
-        now = rule.read(where)
+        now = value_kind.read(where)
         if entry is None:
-            entry = entries[key] = {"was": rule.original(where, now, entries), "ours": [], "by": {}}
-        elif rule.watched and entry["ours"] and now not in (entry["was"], *entry["ours"]):
+            entry = entries[key] = {"was": value_kind.original(where, now, entries), "ours": [], "by": {}}
+        elif value_kind.watched and entry["ours"] and now not in (entry["was"], *entry["ours"]):
             # No harness set this value, so its owner did. Wait in case the owner is about to write a second file of the same
             # control group, then adopt the result as the new original.
             time.sleep(HALF_DONE_S)
-            entry["was"], entry["owners"] = rule.read(where), True
+            entry["was"], entry["owners"] = value_kind.read(where), True
             return entry, True
     except GONE:
         entries.pop(key, None)
@@ -315,22 +317,22 @@ def _look(rule: Kind, where: str, entries: dict[str, Entry]) -> tuple[Entry | No
     return entry, not entry["ours"]
 
 
-def _plan(rule: Kind, entry: Entry, changed: bool) -> Any:
+def _plan(value_kind: Kind, entry: Entry, changed: bool) -> Any:
     """Return the value to set, and add it to the entry's "ours". Without claims, that is the original."""
     value = entry["was"]
     if entry["by"]:
-        value = rule.combine(value, list(entry["by"].values())) if changed else entry["ours"][-1]
+        value = value_kind.combine(value, list(entry["by"].values())) if changed else entry["ours"][-1]
     # Keep the previous value too: until the write has happened, either may be in force.
     entry["ours"] = [*entry["ours"][-1:], value]
     return value
 
 
-def _put(rule: Kind, where: str, entries: dict[str, Entry], value: Any) -> str | None:
+def _put(value_kind: Kind, where: str, entries: dict[str, Entry], value: Any) -> str | None:
     """Write a value unless it is already set. Return "" on success, the reason on failure, or None if it no longer exists."""
-    key = f"{rule.name} {where}"
+    key = f"{value_kind.name} {where}"
     try:
-        if value is not None and rule.read(where) != value:
-            rule.write(where, value)
+        if value is not None and value_kind.read(where) != value:
+            value_kind.write(where, value)
         entries[key]["ours"] = [value]
     except GONE:
         entries.pop(key, None)
@@ -340,9 +342,9 @@ def _put(rule: Kind, where: str, entries: dict[str, Entry], value: Any) -> str |
     return ""
 
 
-def _there(rule: Kind, where: str) -> bool:
+def _there(value_kind: Kind, where: str) -> bool:
     try:
-        rule.read(where)
+        value_kind.read(where)
     except GONE:
         return False
     except OSError:
@@ -367,10 +369,10 @@ class Released(NamedTuple):
 
 def released(node: str, *ended: Mapping[str, Dropped], still: str = "limits it") -> Released:
     """Summarize the results of releasing a node's claims. `still` completes the note "another harness still ..."."""
-    every = [dropped for each in ended for dropped in each.values()]
-    left = [f"{node}: {dropped.why}" for dropped in every if dropped.why]
-    others = sorted({run for dropped in every for run in dropped.others})
+    all_results = [dropped for each in ended for dropped in each.values()]
+    failures = [f"{node}: {dropped.why}" for dropped in all_results if dropped.why]
+    others = sorted({run for dropped in all_results for run in dropped.others})
     notes = [f"another harness (run {', '.join(others)}) still {still}"] if others else []
-    if any(dropped.owners for dropped in every):
+    if any(dropped.owners for dropped in all_results):
         notes.append("its owner set another limit meanwhile" + ("" if others else ", which is in force now"))
-    return Released(left, notes)
+    return Released(failures, notes)

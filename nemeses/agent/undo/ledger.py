@@ -35,20 +35,20 @@ class Ledger:
         self.group_users: dict[str, set[tuple[str, str]]] = {}  # control group that we made -> its users (controller, node)
         self._pipe = pipe
 
-    def note(self, what: str, *details: Any) -> None:
+    def record(self, what: str, *details: Any) -> None:
         """Apply a record to this ledger and send it to the watchdog."""
-        self.learn({"note": what, "details": list(details)})
+        self.apply_record({"note": what, "details": list(details)})
         self.send({"note": what, "details": list(details)})
 
-    def changing(self, kind: str, key: str, how: Any) -> None:
+    def record_change(self, kind: str, key: str, how: Any) -> None:
         """Record a change that is about to be made. The undo function of `kind` gets `key` and `how`, which must be JSON data."""
-        self.note("did", kind, key, how)
+        self.record("did", kind, key, how)
 
-    def restored(self, kind: str, key: str) -> None:
+    def record_undone(self, kind: str, key: str) -> None:
         """Record that a change has been undone."""
-        self.note("undid", kind, key)
+        self.record("undid", kind, key)
 
-    def alive(self) -> None:
+    def send_heartbeat(self) -> None:
         """Send a heartbeat to the watchdog."""
         self.send({"beat": 1})
 
@@ -60,12 +60,12 @@ class Ledger:
             except OSError:
                 pass
 
-    def learn(self, line: dict[str, Any]) -> None:
+    def apply_record(self, line: dict[str, Any]) -> None:
         """Apply one record to this ledger."""
         what, details = line["note"], line["details"]
         if what == "run":
             self.run, self.lease_s, *place = details
-            self.claims.begin(self.run, self.lease_s, *place)
+            self.claims.configure(self.run, self.lease_s, *place)
         elif what == "did":
             self.changes[details[0], details[1]] = details[2]
         elif what == "undid":
@@ -73,21 +73,21 @@ class Ledger:
 
     def undo(self) -> list[str]:
         """Release all claims and undo all changes. Return a description of each failure."""
-        return self._claim_nothing() + self._undo_changes()
+        return self._release_claims() + self._undo_changes()
 
-    def _claim_nothing(self) -> list[str]:
+    def _release_claims(self) -> list[str]:
         try:
-            return self.claims.end()[1]
+            return self.claims.release_all()[1]
         except Exception as error:
             return [describe(error)]
 
     def _undo_changes(self) -> list[str]:
-        left = []
+        failures = []
         # Newest first, because a later change may depend on an earlier one.
         for (kind, key), how in reversed(list(self.changes.items())):
             try:
                 UNDO[kind](key, how)
                 self.changes.pop((kind, key), None)
             except Exception as error:  # one failure must not keep the older changes in effect
-                left.append(f"{kind} of {key} was not undone: {describe(error)}")
-        return left
+                failures.append(f"{kind} of {key} was not undone: {describe(error)}")
+        return failures

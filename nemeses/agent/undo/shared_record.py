@@ -41,9 +41,9 @@ def shared_place(by_network: bool = False) -> str:
     Without shared memory, only the agents in one container share it. With `by_network`, each network namespace gets its own folder: a run
     has an agent on each ssh host, and several such hosts may be namespaces of one machine.
     """
-    spaces = "-".join(str(os.stat(f"/proc/self/ns/{space}").st_ino) for space in (("pid", "net") if by_network else ("pid",)))
-    above = SHARED if os.access(SHARED, os.W_OK) else tempfile.gettempdir()
-    return f"{above}/splitbrain-{os.geteuid()}-{spaces}"
+    namespace_ids = "-".join(str(os.stat(f"/proc/self/ns/{space}").st_ino) for space in (("pid", "net") if by_network else ("pid",)))
+    parent = SHARED if os.access(SHARED, os.W_OK) else tempfile.gettempdir()
+    return f"{parent}/splitbrain-{os.geteuid()}-{namespace_ids}"
 
 
 class Record:
@@ -52,23 +52,23 @@ class Record:
     def __init__(self, place: str = "") -> None:
         self.place = shared_place(place == HOST) if place in ("", HOST) else place
         self._file = f"{self.place}/record"
-        self._seen: tuple[int, int] = (0, 0)
+        self._cached_version: tuple[int, int] = (0, 0)
         self._content: Content = empty()
 
     def read(self) -> Content:
         """Return the current content, without locking. The result is cached, so the caller must not modify it."""
         try:
             with open(self._file, "rb") as file:
-                about = os.fstat(file.fileno())
-                if (about.st_ino, about.st_mtime_ns) != self._seen:  # every save creates a new file
+                status = os.fstat(file.fileno())
+                if (status.st_ino, status.st_mtime_ns) != self._cached_version:  # every save creates a new file
                     self._content = json.loads(file.read())
-                    self._seen = (about.st_ino, about.st_mtime_ns)
+                    self._cached_version = (status.st_ino, status.st_mtime_ns)
         except FileNotFoundError:
-            self._content, self._seen = empty(), (0, 0)
+            self._content, self._cached_version = empty(), (0, 0)
         return self._content
 
     @contextlib.contextmanager
-    def changing(self) -> Iterator[Content]:
+    def transaction(self) -> Iterator[Content]:
         """Lock the record and yield its content for modification. Raise OSError on failure.
 
         Changes are saved when the block ends without an exception. Call `save` to write them earlier.
@@ -113,9 +113,9 @@ class Record:
             except FileNotFoundError:
                 continue  # another run has just removed the empty record
             try:
-                about = os.fstat(folder)
+                status = os.fstat(folder)
                 # Anyone can create this folder in shared memory, and we write the values found in it, possibly as root.
-                if about.st_uid != os.geteuid() or stat.S_IMODE(about.st_mode) & 0o022:
+                if status.st_uid != os.geteuid() or stat.S_IMODE(status.st_mode) & 0o022:
                     raise PermissionError(1, f"{self.place} belongs to another user, who could change the values that we restore")
                 while not _taken(folder):
                     if time.monotonic() > deadline:
@@ -148,8 +148,8 @@ def _taken(folder: int) -> bool:
 def _same(folder: int, place: str) -> bool:
     """Return True if the path `place` still refers to the open folder."""
     try:
-        there = os.stat(place)
+        at_path = os.stat(place)
     except FileNotFoundError:
         return False
-    here = os.fstat(folder)
-    return (there.st_dev, there.st_ino) == (here.st_dev, here.st_ino)
+    opened = os.fstat(folder)
+    return (at_path.st_dev, at_path.st_ino) == (opened.st_dev, opened.st_ino)

@@ -47,7 +47,7 @@ def watch(pipe: int, agent: int) -> int:
     for number in (signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, lambda *_: os.kill(agent, signal.SIGTERM))
-    ledger, rest, status = Ledger(), b"", None
+    ledger, partial_line, status = Ledger(), b"", None
     while True:
         # `status` is set once we have killed the agent. From then on, only read what is already in the pipe.
         silent = not select.select([pipe], [], [], ledger.lease_s if status is None else 0.0)[0]
@@ -60,11 +60,11 @@ def watch(pipe: int, agent: int) -> int:
         data = os.read(pipe, 65536)
         if not data:
             break
-        *lines, rest = (rest + data).split(b"\n")
+        *lines, partial_line = (partial_line + data).split(b"\n")
         for line in lines:
             record = json.loads(line)
             if "note" in record:  # otherwise a heartbeat
-                ledger.learn(record)
+                ledger.apply_record(record)
     if status is None:
         status = os.waitpid(agent, 0)[1]
     # This also runs after a clean exit, which is harmless because undoing is idempotent.

@@ -30,18 +30,18 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     async def sell(offer: str, order: str, found: Offer, deadline: float) -> int:
         """Claim a free unit for this order and return it."""
         for unit in sorted(found.free, key=lambda unit: wish(order, unit)):
-            if await owner(f"{offer}/{unit}", order, deadline) == order:
+            if await claim(f"{offer}/{unit}", order, deadline) == order:
                 return unit
         raise Failure(f"{offer} is sold out", definite=True)
 
-    async def opened(offer: str, terms: str, deadline: float) -> str:
+    async def claim_terms(offer: str, terms: str, deadline: float) -> str:
         """Return the offer's permanent terms, which are these if it had none. A Failure is indefinite: they may have been stored."""
         try:
-            return await owner(f"{offer}/terms", terms, deadline)
+            return await claim(f"{offer}/terms", terms, deadline)
         except Failure as failure:
             raise Failure(f"these terms of {offer} may have been stored: {failure}", definite=False) from None
 
-    async def owner(unit: str, order: str, deadline: float) -> str:
+    async def claim(unit: str, order: str, deadline: float) -> str:
         """Claim the unit and return its permanent owner, which is this order if it had none."""
         for claim_round in count():
             place = f"claim/{unit}/{claim_round}"
@@ -49,16 +49,16 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             asking = node.replicas.ask(databases, {"op": "commands", "commands": commands}, deadline)
             for answers in range(majority(len(databases)), len(databases) + 1):
                 try:
-                    holds = [answer["replies"][1] for answer in (await asking.enough(answers)).values()]
+                    claimants = [answer["replies"][1] for answer in (await asking.enough(answers)).values()]
                 except NoQuorum as error:
                     raise Failure(f"the owner of {unit} is unknown: {error}", definite=True) from None
-                first, votes = Counter(holds).most_common(1)[0]
+                first, votes = Counter(claimants).most_common(1)[0]
                 if votes >= majority(len(databases)):
                     return str(first)
             node.count("claims withdrawn")
         raise AssertionError("rounds never end")
 
-    node.shared.update(selling=sell, opening=opened)
+    node.shared.update(selling=sell, opening=claim_terms)
 
 
 def wish(order: str, unit: int) -> bytes:

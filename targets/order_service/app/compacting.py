@@ -43,7 +43,7 @@ def in_the_background(node: Node, interval_s: float, old: Callable[[list[State]]
     touched: set[str] = set()
     databases = list(node.replicas.peers)
 
-    def sent(message: dict[str, Any], _took_s: float) -> None:
+    def on_stored(message: dict[str, Any], _took_s: float) -> None:
         """Mark an offer whenever a database stores entries of it, since a hint or repair may bring old versions back."""
         if message["op"] == "join" and message["kind"] == "gset":
             touched.add(message["key"])
@@ -55,23 +55,23 @@ def in_the_background(node: Node, interval_s: float, old: Callable[[list[State]]
         copies = [answer["state"] for answer in answers.values()]
         if superseded([together(copies)]) or len(copies) < len(databases):
             touched.add(offer)  # the removal may not arrive, the new version is not everywhere yet, or a database is down
-        if gone := old(copies):
-            await node.replicas.ask(databases, {"op": "commands", "commands": [["SREM", f"gset/{offer}", *gone]]}, end).all()
-            node.count("entries compacted", len(gone))
+        if obsolete := old(copies):
+            await node.replicas.ask(databases, {"op": "commands", "commands": [["SREM", f"gset/{offer}", *obsolete]]}, end).all()
+            node.count("entries compacted", len(obsolete))
 
-    async def remember() -> None:
+    async def mark_all() -> None:
         """Mark all offers at the start, since the instance that sent an offer's last entries may have been killed."""
         while not (found := await sums(node)):
             pass  # no database answered within REPORT_S
         touched.update(offer for held in found.values() for offer in held)
 
-    async def for_ever() -> None:
-        node.replicas.start(remember())
+    async def run_forever() -> None:
+        node.replicas.start(mark_all())
         while True:
             await asyncio.sleep(interval_s)
             for offer in list(touched):
                 await compact(offer)
 
     for database in node.replicas.peers.values():
-        database.answered.append(sent)
-    node.background.append(for_ever)
+        database.answered.append(on_stored)
+    node.background.append(run_forever)

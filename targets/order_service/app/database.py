@@ -32,8 +32,8 @@ class Peer(peer.Peer):
     async def ask(self, message: dict[str, Any], timeout_s: float) -> dict[str, Any]:
         """Translate a request to a replica into Redis commands, and their replies into the replica's answer."""
         replies = (await super().ask({**message, "commands": commands_for(message)}, timeout_s))["replies"]
-        if wrong := [str(reply) for reply in replies if isinstance(reply, RedisError)]:
-            return {"error": wrong[0]}
+        if errors := [str(reply) for reply in replies if isinstance(reply, RedisError)]:
+            return {"error": errors[0]}
         if message["op"] == "commands":
             return {"replies": replies}
         return {"state": state_of(message["kind"], replies[0])} if message["op"] == "get" else {}
@@ -57,12 +57,12 @@ def commands_for(message: dict[str, Any]) -> list[Command]:
         return list(message["commands"])
     if message["op"] == "ping":
         return []
-    kind, place = message["kind"], f"{message['kind']}/{message['key']}"
+    kind, redis_key = message["kind"], f"{message['kind']}/{message['key']}"
     if message["op"] == "get":
-        return [["SMEMBERS" if kind == "gset" else "GET", place]]
+        return [["SMEMBERS" if kind == "gset" else "GET", redis_key]]
     if kind == "gset":
-        return [["SADD", place, *message["state"]]] if message["state"] else []  # Redis refuses an empty SADD
-    return [["SET", place, json.dumps(message["state"])]]
+        return [["SADD", redis_key, *message["state"]]] if message["state"] else []  # Redis refuses an empty SADD
+    return [["SET", redis_key, json.dumps(message["state"])]]
 
 
 def state_of(kind: str, reply: Any) -> Any:

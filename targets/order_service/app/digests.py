@@ -23,7 +23,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     databases = list(node.replicas.peers)
     fetch = node.coordinator.fetch
 
-    async def compared(plan: Plan, kind: str, key: str, deadline: float) -> Any:
+    async def fetch_with_digests(plan: Plan, kind: str, key: str, deadline: float) -> Any:
         if kind != "gset":
             return await fetch(plan, kind, key, deadline)
         commands = [["EVAL", f"{SUM} return sum(KEYS[1])", 1, f"gset/{key}"]]
@@ -38,7 +38,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         node.count("reads that found databases apart")
         return await fetch(Plan(databases, [], majority(len(databases)), plan.w), kind, key, deadline)
 
-    node.coordinator.fetch = compared  # type: ignore[method-assign]
+    node.coordinator.fetch = fetch_with_digests  # type: ignore[method-assign]
 
 
 def digest(state: dict[str, Any]) -> str:

@@ -27,14 +27,14 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         """Give each of these databases all entries that the others have for an offer."""
         end = time.monotonic() + REPAIR_S
         answers = await node.replicas.ask(databases, {"op": "get", "kind": "gset", "key": offer}, end).all()
-        whole = node.coordinator.joined("gset", answers)
+        union = node.coordinator.joined("gset", answers)
         for name, answer in answers.items():
-            lacking = {text: entry for text, entry in whole.items() if text not in answer["state"]}
+            lacking = {text: entry for text, entry in union.items() if text not in answer["state"]}
             if lacking:
                 await node.replicas.ask([name], {"op": "join", "kind": "gset", "key": offer, "state": lacking}, end).all()
                 node.count("entries repaired", len(lacking))
 
-    async def for_ever() -> None:
+    async def run_forever() -> None:
         while True:
             await asyncio.sleep(float(settings["interval"]) * random.uniform(0.7, 1.3))  # so that instances do not all start at once
             found = await sums(node)
@@ -42,4 +42,4 @@ def install(node: Node, settings: dict[str, Any]) -> None:
                 await repair(offer, list(found))  # without unreachable ones: each offer would wait for them
             node.count("full repairs")
 
-    node.background.append(for_ever)
+    node.background.append(run_forever)

@@ -60,7 +60,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     """Add the operations offer {offer, units, closes}, order {offer, order}, change {offer, order, text} and orders {offers}."""
     shop = node.shared["shop"] = Shop(node)
 
-    def wanted(message: Message, **kinds: type) -> list[Any]:
+    def require_fields(message: Message, **kinds: type) -> list[Any]:
         """Return the request's fields if they have these types; otherwise refuse the request and log it."""
         for name, kind in kinds.items():
             if not isinstance(message.get(name), kind) or isinstance(message[name], bool):
@@ -68,23 +68,23 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         return [message[name] for name in kinds]
 
     async def offer(message: Message, deadline: float) -> None:
-        name, units, closes = wanted(message, offer=str, units=int, closes=float)
+        name, units, closes = require_fields(message, offer=str, units=int, closes=float)
         if not 0 <= units <= MOST_UNITS:
             raise node.refusal(f"an offer has up to {MOST_UNITS} units, not {units!r:.20}")
         if closes != closes:
             raise node.refusal("an offer's end must be a time, not NaN")
         found = await shop.read(name, deadline)
         if found is not None:
-            first = [found.units, found.closes]
+            terms = [found.units, found.closes]
         else:
-            first = json.loads(await node.shared["opening"](name, json.dumps([units, closes]), deadline))
-        if first != [units, closes]:
-            raise Failure(f"{name} already has other terms: {first[0]} units until {first[1]}", definite=True)
+            terms = json.loads(await node.shared["opening"](name, json.dumps([units, closes]), deadline))
+        if terms != [units, closes]:
+            raise Failure(f"{name} already has other terms: {terms[0]} units until {terms[1]}", definite=True)
         await shop.write(name, [["offered", units, closes]], deadline)
 
     async def order(message: Message, deadline: float) -> int:
         """Place the order and return its unit."""
-        name, buyer = wanted(message, offer=str, order=str)
+        name, buyer = require_fields(message, offer=str, order=str)
         found = await shop.there(name, deadline)
         if buyer not in found.placed:  # else it is a retry
             if why := node.shared["closed"](found.closes):
@@ -94,7 +94,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         return found.placed[buyer]
 
     async def change(message: Message, deadline: float) -> None:
-        name, buyer = wanted(message, offer=str, order=str)
+        name, buyer = require_fields(message, offer=str, order=str)
         found = await shop.there(name, deadline)
         if buyer not in found.placed:
             raise Failure(f"{name} has no order {buyer}", definite=True)
@@ -102,10 +102,10 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def orders(message: Message, deadline: float) -> dict[str, Any]:
         """Return offer -> order -> {"unit", "text"}, with null for an offer that does not exist."""
-        names = [str(name) for name in wanted(message, offers=list)[0]]
-        return dict(zip(names, await asyncio.gather(*(shown(name, deadline) for name in names))))
+        names = [str(name) for name in require_fields(message, offers=list)[0]]
+        return dict(zip(names, await asyncio.gather(*(orders_of(name, deadline) for name in names))))
 
-    async def shown(name: str, deadline: float) -> dict[str, Any] | None:
+    async def orders_of(name: str, deadline: float) -> dict[str, Any] | None:
         found = await shop.read(name, deadline)
         if found is None:
             return None

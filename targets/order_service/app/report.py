@@ -38,14 +38,14 @@ async def sums(node: Node) -> dict[str, dict[str, str]]:
     found = {}
     for name, answer in answers.items():
         flat = answer["replies"][0]
-        found[name] = {place.partition("/")[2]: value for place, value in zip(flat[::2], flat[1::2])}
+        found[name] = {redis_key.partition("/")[2]: value for redis_key, value in zip(flat[::2], flat[1::2])}
     return found
 
 
 def apart(found: dict[str, dict[str, str]]) -> list[str]:
     """Return the offers whose checksums differ between these databases."""
-    offers = sorted({offer for held in found.values() for offer in held})
-    return [offer for offer in offers if len({held.get(offer) for held in found.values()}) > 1]
+    offers = sorted({offer for checksums in found.values() for offer in checksums})
+    return [offer for offer in offers if len({checksums.get(offer) for checksums in found.values()}) > 1]
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:

@@ -22,10 +22,10 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     def skew() -> float | None:
         """Return the certain part of the clock's error, negative if it is behind, or None if true time is unknown."""
-        true, shown = node.shared["time"](), unchecked()
-        return None if true is None else min(shown - true.low, 0.0) + max(shown - true.high, 0.0)
+        true, reading = node.shared["time"](), unchecked()
+        return None if true is None else min(reading - true.low, 0.0) + max(reading - true.high, 0.0)
 
-    def checked() -> float:
+    def checked_wall() -> float:
         """Return the wall clock. Raise Failure if it is beyond the bound, or cannot be checked."""
         nonlocal alarmed
         wrong = skew()
@@ -34,10 +34,10 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         if (abs(wrong) > bound) != alarmed:
             alarmed = not alarmed
             node.count("skew alarms", int(alarmed))
-            node.says(f"ALARM: this clock is wrong by {wrong:+.3f} s" if alarmed else "the clock is right again")
+            node.log(f"ALARM: this clock is wrong by {wrong:+.3f} s" if alarmed else "the clock is right again")
         if alarmed:
             raise Failure(f"this clock is wrong by {wrong:+.3f} s; the limit is {bound:g} s", definite=True)
         return unchecked()
 
-    node.wall = checked
+    node.wall = checked_wall
     node.status["skew"] = skew

@@ -22,7 +22,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             raise Failure(f"{offer} is sold out", definite=True)
         return found.free[0]
 
-    async def opened(offer: str, terms: str, deadline: float) -> str:
+    async def accept_terms(offer: str, terms: str, deadline: float) -> str:
         return terms
 
-    node.shared.update(selling=sell, opening=opened)
+    node.shared.update(selling=sell, opening=accept_terms)

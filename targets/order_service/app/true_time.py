@@ -47,7 +47,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     jumped: set[str] = set()
     need = majority(len(node.replicas.peers) + 1)
 
-    def keep(name: str, new: Sample) -> None:
+    def record_sample(name: str, new: Sample) -> None:
         old = samples.setdefault(name, new)
         if not agree(old, new):
             jumped.add(name)
@@ -59,16 +59,16 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     def now() -> Interval | None:
         before, own = time.monotonic(), time.time()
         at = time.monotonic()
-        keep(node.name, Sample(own, before, at))
+        record_sample(node.name, Sample(own, before, at))
         return meeting([sample.at(at) for sample in samples.values()], need) if len(jumped) < need else None
 
     async def ask(name: str) -> None:
         sent = time.monotonic()
         answer = await node.replicas.peers[name].ask({"op": "commands", "commands": [["TIME"]]}, ASK_S)
         seconds, micros = answer["replies"][0]
-        keep(name, Sample(int(seconds) + int(micros) / 1e6, sent, time.monotonic()))
+        record_sample(name, Sample(int(seconds) + int(micros) / 1e6, sent, time.monotonic()))
 
-    async def for_ever(name: str) -> None:
+    async def poll_forever(name: str) -> None:
         while True:
             try:
                 await ask(name)
@@ -77,7 +77,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             await asyncio.sleep(ASK_EVERY_S)
 
     node.shared["time"] = now
-    node.background += [partial(for_ever, name) for name in node.replicas.peers]
+    node.background += [partial(poll_forever, name) for name in node.replicas.peers]
 
 
 def agree(old: Sample, new: Sample) -> bool:

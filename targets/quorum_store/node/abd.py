@@ -33,7 +33,7 @@ from . import kind_lww
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Add read, write and delete for registers, and add and elements for sets, each by majorities of the key's N replicas."""
 
-    by = Majorities(node)
+    majorities = Majorities(node)
 
     def replicas_of(key: str, message: Message) -> list[str]:
         if any(name in message for name in ("n", "r", "w", "level")):
@@ -49,31 +49,31 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     async def put(message: Message, value: Any, deleted: bool, deadline: float) -> None:
         key = message["key"]
         names = replicas_of(key, message)
-        greatest, _ = await by.newest(names, "lww", key, deadline)
+        greatest, _ = await majorities.query(names, "lww", key, deadline)
         tag = node.cells.new_tag(greatest[0][0] + 1)
-        await by.store(names, 0, "lww", key, kind_lww.write(tag, value, deleted), deadline, len(names))
+        await majorities.store(names, 0, "lww", key, kind_lww.write(tag, value, deleted), deadline, len(names))
 
     async def add(message: Message, deadline: float) -> None:
         name = message["name"]
         names = replicas_of(name, message)
-        await by.store(names, 0, "gset", name, kind_gset.write(message["element"]), deadline, len(names))
+        await majorities.store(names, 0, "gset", name, kind_gset.write(message["element"]), deadline, len(names))
 
     async def read(message: Message, deadline: float) -> Any:
         key = message["key"]
         names = replicas_of(key, message)
-        state, holders = await by.newest(names, "lww", key, deadline)
-        await by.written_back(names, holders, "lww", key, state, deadline)
+        state, holders = await majorities.query(names, "lww", key, deadline)
+        await majorities.write_back(names, holders, "lww", key, state, deadline)
         return kind_lww.show(state)
 
     async def elements(message: Message, deadline: float) -> Any:
         name = message["name"]
         names = replicas_of(name, message)
-        state, holders = await by.newest(names, "gset", name, deadline)
+        state, holders = await majorities.query(names, "gset", name, deadline)
         while len(holders) < majority(len(names)):
             if time.monotonic() > deadline:
                 raise Failure("the set kept changing: no majority held the same state", definite=True)
-            await by.written_back(names, holders, "gset", name, state, deadline)
-            state, holders = await by.newest(names, "gset", name, deadline)
+            await majorities.write_back(names, holders, "gset", name, state, deadline)
+            state, holders = await majorities.query(names, "gset", name, deadline)
         return kind_gset.show(state)
 
     node.client_ops.update(read=read, write=write, delete=delete, add=add, elements=elements)
@@ -85,7 +85,7 @@ class Majorities:
     def __init__(self, node: Node) -> None:
         self.node = node
 
-    async def written_back(self, names: list[str], holders: set[str], kind: str, key: str, state: Any, deadline: float) -> None:
+    async def write_back(self, names: list[str], holders: set[str], kind: str, key: str, state: Any, deadline: float) -> None:
         """Write the state that a read has found back, until a majority holds it."""
         others = [name for name in names if name not in holders]
         try:
@@ -93,7 +93,7 @@ class Majorities:
         except Failure as failure:
             raise Failure(str(failure), definite=True) from None  # a read has no visible effect
 
-    async def newest(self, names: list[str], kind: str, key: str, deadline: float) -> tuple[Any, set[str]]:
+    async def query(self, names: list[str], kind: str, key: str, deadline: float) -> tuple[Any, set[str]]:
         """Return the merged state of a majority, and the replicas that hold all of it. A failure is definite."""
         asking = self.node.replicas.ask(names, {"op": "get", "kind": kind, "key": key}, deadline)
         try:

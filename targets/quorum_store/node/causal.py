@@ -57,7 +57,7 @@ class Held:
             if not future.done():
                 future.set_result(None)
 
-    def since(self, count: int, known: dict[str, int]) -> dict[str, Any]:
+    def changed_since(self, count: int, known: dict[str, int]) -> dict[str, Any]:
         """Return the cells that changed after change number `count` and contain something that `known` does not cover."""
         states = {}
         for key in reversed(self.changes):
@@ -68,7 +68,7 @@ class Held:
                 states[key] = state
         return states
 
-    async def change(self, timeout_s: float) -> None:
+    async def wait_for_change(self, timeout_s: float) -> None:
         """Return after the next change, or at the timeout."""
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.waiting.append(future)
@@ -77,34 +77,34 @@ class Held:
 
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Add read {key, after} -> {"value", "clock"} and write {key, value, after} -> {"clock"}. They take no n, r, w or level."""
-    held = Held(node)
+    progress = Held(node)
     known: dict[str, dict[str, int]] = {name: {} for name in node.replicas.peers}  # the last reported progress of each other node
     issued = 0
 
-    async def arrived(message: Message, deadline: float) -> dict[str, int]:
+    async def wait_for_session(message: Message, deadline: float) -> dict[str, int]:
         """Wait until this node has everything the session has seen."""
         after = clock_of(message, "after", node)
-        if not covers(held.seen, after):
+        if not covers(progress.seen, after):
             node.count("requests that waited for their session")
-        while not covers(held.seen, after):
+        while not covers(progress.seen, after):
             if (left := deadline - time.monotonic()) <= 0:
                 raise Failure("this node does not yet have everything that the session has seen", definite=True)
-            await held.change(left)
+            await progress.wait_for_change(left)
         return after
 
     async def read(message: Message, deadline: float) -> Any:
         key = text_of(message, "key", node)
-        await arrived(message, deadline)
+        await wait_for_session(message, deadline)
         _, value, clock = node.cells.get("causal", key)
         return {"value": value, "clock": clock}
 
     async def write(message: Message, deadline: float) -> Any:
         nonlocal issued
         key, value = text_of(message, "key", node), message["value"]
-        after = await arrived(message, deadline)
-        issued = max(issued, held.seen.get(node.name, 0)) + 1  # the log keeps the order of these numbers
+        after = await wait_for_session(message, deadline)
+        issued = max(issued, progress.seen.get(node.name, 0)) + 1  # the log keeps the order of these numbers
         clock = {**after, node.name: issued}
-        tag = node.cells.new_tag(max(node.stamps.next(), held.newest + 1))
+        tag = node.cells.new_tag(max(node.stamps.next(), progress.newest + 1))
         await node.cells.join("causal", key, [tag, value, clock])
         return {"clock": clock}
 
@@ -114,28 +114,28 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             node.cells.check("causal", key, state)
         await node.cells.join_all("causal", message["states"])
         known[message["from"]] = greatest(known[message["from"]], message["seen"])
-        return {"seen": held.seen}
+        return {"seen": progress.seen}
 
-    async def tell(name: str) -> None:
+    async def replicate_to(name: str) -> None:
         """Keep one peer up to date."""
-        told = -1  # the first message only asks for the peer's progress
+        sent_upto = -1  # the first message only asks for the peer's progress
         while True:
-            upto, states = held.count, {} if told < 0 else held.since(told, known[name])
-            if told < 0 or states:
-                message = {"op": "changes", "from": node.name, "seen": held.seen, "states": states}
+            upto, states = progress.count, {} if sent_upto < 0 else progress.changed_since(sent_upto, known[name])
+            if sent_upto < 0 or states:
+                message = {"op": "changes", "from": node.name, "seen": progress.seen, "states": states}
                 try:
                     answer = await node.replicas.peers[name].ask(message, SEND_S)
                     known[name] = greatest(known[name], answer["seen"])
                 except (Unreachable, KeyError):  # cut off, or the peer refused and logged the reason
                     await asyncio.sleep(AGAIN_S)
                     continue
-            told = 0 if told < 0 else upto
-            if told == held.count:
-                await held.change(IDLE_S)
+            sent_upto = 0 if sent_upto < 0 else upto
+            if sent_upto == progress.count:
+                await progress.wait_for_change(IDLE_S)
 
     node.client_ops.update(read=read, write=write)
     node.peer_ops["changes"] = changes
-    node.background += [partial(tell, name) for name in node.replicas.peers]
+    node.background += [partial(replicate_to, name) for name in node.replicas.peers]
 
 
 def covers(seen: dict[str, int], clock: dict[str, int]) -> bool:

@@ -37,14 +37,14 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 def run(node: Node, log: Compaction, every: float) -> None:
     """Use `log` as the node's log, and compact it regularly."""
 
-    async def for_ever() -> None:
+    async def compact_forever() -> None:
         while True:
             await asyncio.sleep(every or LOOK_EVERY_S)
             if (every or log.size >= FULL) and await log.compact():
                 node.count("compactions")
 
     node.cells.log = log
-    node.background.append(for_ever)
+    node.background.append(compact_forever)
     node.status["segments"] = lambda: len(log.segments)
 
 
@@ -57,7 +57,7 @@ class Compaction(Log):
         self.changed: dict[Id, None] = {}
         self.segments: dict[str, int] = {}  # name -> cells in it, oldest first
         self.number = self.size = 0  # the greatest number in a file's name; bytes of the log
-        self.turning: asyncio.Future[Table] | None = None
+        self.rotation: asyncio.Future[Table] | None = None
         self.next = ""
         self.foreign = False  # the log has cells of patterns that are now off
 
@@ -89,21 +89,21 @@ class Compaction(Log):
             self.cells.apply([*cell, state])
         self.disk.append(logs[-1], b"")
         found = [self.replay(name) for name in logs]
-        torn = [number for number, (_, cut) in enumerate(found) if cut]
+        torn = [number for number, (_, removed_bytes) in enumerate(found) if removed_bytes]
         if torn and any(entries for entries, _ in found[torn[0] + 1 :]) and self.fsync == "always":
             raise Damaged(f"{self.disk.folder}/{logs[torn[0]]} has an incomplete end, but a later log has entries")
         self.name, self.size = logs[-1], sum(len(self.disk.read(name)) for name in logs)
         for name in logs:  # sync everything that is served from now on, acknowledged before the crash or not
             self.disk.sync(name)
         self.disk.sync_names()
-        return len(table) + sum(entries for entries, _ in found), sum(cut for _, cut in found)
+        return len(table) + sum(entries for entries, _ in found), sum(removed_bytes for _, removed_bytes in found)
 
     def manifest(self) -> tuple[list[str], str]:
         """Return the live segments, oldest first, and the first live log."""
-        said = read_line(self.disk.read(MANIFEST).rstrip(b"\n"))
-        if said is None:
+        content = read_line(self.disk.read(MANIFEST).rstrip(b"\n"))
+        if content is None:
             raise Damaged(f"{self.disk.folder}/{MANIFEST} is not what was written")
-        return list(said[0]), str(said[1][0])
+        return list(content[0]), str(content[1][0])
 
     def load(self, name: str) -> Table:
         """Read a segment's table."""
@@ -121,38 +121,38 @@ class Compaction(Log):
         try:
             self.number += 1
             log = f"{LOG}.{self.number}"
-            await loop.run_in_executor(None, self._begin, log)
-            table = await self.turned(log)
-            await loop.run_in_executor(None, self._add, table, log)
+            await loop.run_in_executor(None, self._create_log, log)
+            table = await self.rotate(log)
+            await loop.run_in_executor(None, self._add_segment, table, log)
         except OSError as error:  # as for the log: the state on disk is unknown now
             print(f"{self.disk.folder} cannot be compacted: {error}", file=sys.stderr, flush=True)
             os._exit(1)
         return True
 
-    def _begin(self, log: str) -> None:
+    def _create_log(self, log: str) -> None:
         self.disk.append(log, b"")
         self.disk.sync_names()
 
-    async def turned(self, log: str) -> Table:
+    async def rotate(self, log: str) -> Table:
         """Switch to a new log between two writes, and return the cells that the old one changed."""
         if self.flusher is None or self.flusher.done():
-            return self._turn(log)
-        self.turning, self.next = asyncio.get_running_loop().create_future(), log
-        return await self.turning
+            return self._rotate_now(log)
+        self.rotation, self.next = asyncio.get_running_loop().create_future(), log
+        return await self.rotation
 
-    def settled(self) -> None:
-        if self.turning is not None:
-            self.turning.set_result(self._turn(self.next))
-            self.turning = None
+    def between_writes(self) -> None:
+        if self.rotation is not None:
+            self.rotation.set_result(self._rotate_now(self.next))
+            self.rotation = None
 
-    def _turn(self, log: str) -> Table:
+    def _rotate_now(self, log: str) -> Table:
         changed, self.changed, self.name, self.size = self.changed, {}, log, 0
         return {cell: self._state(cell) for cell in changed}
 
     def _state(self, cell: Id) -> Any:
         return self.cells.epoch if len(cell) == 1 else self.cells.states[cell[0]].get(cell[1])
 
-    def _add(self, table: Table, log: str) -> None:
+    def _add_segment(self, table: Table, log: str) -> None:
         """Turn the closed logs into a segment; then merge the newest segments if there are many of similar size."""
         closed = [name for name in self.disk.names() if name.startswith(LOG) and _number(name) < _number(log)]
         self.replace(closed, self.kept(table), log)
@@ -171,7 +171,7 @@ class Compaction(Log):
 
     def replace(self, old: list[str], table: Table, log: str) -> None:
         """Replace old logs or segments with a segment of this table, in a crash-safe order."""
-        name = self._named()
+        name = self._next_segment_name()
         self.disk.append(name, encode(table))
         self.disk.sync(name)
         self.segments = {**{other: size for other, size in self.segments.items() if other not in old}, name: len(table)}
@@ -183,7 +183,7 @@ class Compaction(Log):
         for other in old:
             self.disk.remove(other)
 
-    def _named(self) -> str:
+    def _next_segment_name(self) -> str:
         self.number += 1
         return f"segment.{self.number}"
 

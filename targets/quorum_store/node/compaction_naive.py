@@ -30,7 +30,7 @@ class Careless(Compaction):
     def replace(self, old: list[str], table: Table, log: str) -> None:
         for other in old:
             self.disk.remove(other)
-        name = self._named()
+        name = self._next_segment_name()
         self.disk.append(name, encode(table))
         self.segments = {**{other: size for other, size in self.segments.items() if other not in old}, name: len(table)}
         self.disk.append(f"{MANIFEST}.new", line_of([[*self.segments], [log]]))

@@ -16,9 +16,9 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     """Add the operations count {name, amount} and value {name}."""
 
     async def count(message: Message, deadline: float) -> None:
-        held = await value(message, deadline)
+        current = await value(message, deadline)
         name = message["name"]
-        state = kind_lww.write(node.cells.new_tag(node.stamps.next()), held + int(message["amount"]))
+        state = kind_lww.write(node.cells.new_tag(node.stamps.next()), current + int(message["amount"]))
         await node.coordinator.store(node.levels.plan(name, message), "lww", name, state, deadline)
 
     async def value(message: Message, deadline: float) -> Any:

@@ -49,37 +49,37 @@ class Post:
         self.held: list[Letter] = []
         self.ops: set[str] = set()
         self.away: set[str] = set()
-        self.travelling = 0
+        self.in_flight = 0
 
-    def carrying(self, send: Callable[[str, Message, float], Awaitable[Any]], lost: Callable[[str], Any]) -> Callable[..., Awaitable[Any]]:
+    def wrap(self, send: Callable[[str, Message, float], Awaitable[Any]], lost: Callable[[str], Any]) -> Callable[..., Awaitable[Any]]:
         """Wrap `send` so that messages can be held."""
 
-        async def carry(to: str, message: Message, limit: float) -> Any:
-            letter = Letter(to, message)
-            self.held.append(letter)
-            self.sort()
+        async def intercepted_send(to: str, message: Message, limit: float) -> Any:
+            held_message = Letter(to, message)
+            self.held.append(held_message)
+            self.apply_rules()
             try:
-                if not await letter.go:
+                if not await held_message.go:
                     return lost(to)
-                self.travelling += 1
+                self.in_flight += 1
                 try:
                     return await send(to, message, limit)
                 finally:
-                    self.travelling -= 1
+                    self.in_flight -= 1
             finally:
-                if letter in self.held:  # the caller no longer waits for the answer
-                    self.held.remove(letter)
-                letter.ended.set_result(None)
+                if held_message in self.held:  # the caller no longer waits for the answer
+                    self.held.remove(held_message)
+                held_message.ended.set_result(None)
 
-        return carry
+        return intercepted_send
 
-    def sort(self) -> None:
+    def apply_rules(self) -> None:
         """Drop the messages to nodes that are away, and release those that no rule holds."""
-        for letter in list(self.held):
-            if letter.to in self.away or not letter.request or letter.message["op"] not in self.ops:
-                self.let_go(letter, letter.to not in self.away)
+        for held_message in list(self.held):
+            if held_message.to in self.away or not held_message.request or held_message.message["op"] not in self.ops:
+                self.release(held_message, held_message.to not in self.away)
 
-    def let_go(self, letter: Letter, arrives: bool) -> None:
+    def release(self, letter: Letter, arrives: bool) -> None:
         """Deliver a held message, or drop it."""
         self.held.remove(letter)
         if not letter.go.done():
@@ -90,8 +90,8 @@ class Director:
     """The commands, and the client requests they refer to."""
 
     def __init__(self, node: Node) -> None:
-        self.node, self.post = node, Post()
-        self.came = 0
+        self.node, self.interceptor = node, Post()
+        self.request_count = 0
         self.unanswered: set[int] = set()
 
     def numbered(self, operation: Operation) -> Operation:
@@ -100,8 +100,8 @@ class Director:
         async def operate(message: Message, deadline: float) -> Any:
             if cause.get():  # an operation that another one calls
                 return await operation(message, deadline)
-            self.came += 1
-            number = self.came
+            self.request_count += 1
+            number = self.request_count
             self.unanswered.add(number)
             cause.set(number)
             try:
@@ -113,35 +113,38 @@ class Director:
 
     async def hold(self, message: Message, deadline: float) -> None:
         """Set which messages are held and which nodes are away."""
-        self.post.ops, self.post.away = set(message["ops"]), set(message["away"])
-        self.post.sort()
+        self.interceptor.ops, self.interceptor.away = set(message["ops"]), set(message["away"])
+        self.interceptor.apply_rules()
 
     async def deliver(self, message: Message, deadline: float) -> int:
         """Deliver held messages, one after the other."""
-        letters = [letter for letter in self.post.held if self._meant(letter, message)]
-        for letter in letters:
-            self.post.let_go(letter, arrives=True)
-            await letter.ended
-        return len(letters)
+        matching = [held_message for held_message in self.interceptor.held if self._matches(held_message, message)]
+        for held_message in matching:
+            self.interceptor.release(held_message, arrives=True)
+            await held_message.ended
+        return len(matching)
 
-    def _meant(self, letter: Letter, wanted: Message) -> bool:
-        if letter.request not in wanted["requests"] or (letter.to, letter.message["op"]) != (wanted.get("to", letter.to), wanted["kind"]):
+    def _matches(self, held_message: Letter, wanted: Message) -> bool:
+        if held_message.request not in wanted["requests"] or (held_message.to, held_message.message["op"]) != (
+            wanted.get("to", held_message.to),
+            wanted["kind"],
+        ):
             return False
         if "value" not in wanted:
             return True
-        carried = letter.message
-        return "state" in carried and self.node.cells.kinds[carried["kind"]].show(carried["state"]) == wanted["value"]
+        payload = held_message.message
+        return "state" in payload and self.node.cells.kinds[payload["kind"]].show(payload["state"]) == wanted["value"]
 
     async def round(self, message: Message, deadline: float) -> dict[str, int]:
         """Run one round of background work, as if all nodes except those in `reach` were away."""
         if message["what"] not in self.node.rounds:
             return {}
-        before, away = Counter(self.node.counts), self.post.away
-        self.post.away = away | (set(self.node.replicas.peers) - set(message["reach"]))
+        before, away = Counter(self.node.counts), self.interceptor.away
+        self.interceptor.away = away | (set(self.node.replicas.peers) - set(message["reach"]))
         try:
             await self.node.rounds[message["what"]][1]()
         finally:
-            self.post.away = away
+            self.interceptor.away = away
         return dict(self.node.counts - before)
 
     async def advance(self, message: Message, deadline: float) -> None:
@@ -153,8 +156,8 @@ class Director:
         turns = 0
         while turns < TURNS:
             await asyncio.sleep(0)
-            turns = 0 if self.post.travelling or self.node.cells.log.busy else turns + 1
-        return {"came": self.came, "unanswered": sorted(self.unanswered)}
+            turns = 0 if self.interceptor.in_flight or self.node.cells.log.busy else turns + 1
+        return {"came": self.request_count, "unanswered": sorted(self.unanswered)}
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
@@ -163,8 +166,8 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     node.timed = False
     wall = node.wall
     node.wall = lambda: wall() + node.ahead_s
-    node.replicas.reach = director.post.carrying(node.replicas.reach, lambda to: None)
-    node.replicas.once = director.post.carrying(node.replicas.once, _unreachable)
+    node.replicas.reach = director.interceptor.wrap(node.replicas.reach, lambda to: None)
+    node.replicas.once = director.interceptor.wrap(node.replicas.once, _unreachable)
     node.client_ops = {op: director.numbered(operation) for op, operation in node.client_ops.items()}
     for command in (director.hold, director.deliver, director.round, director.advance, director.settle):
         node.client_ops[command.__name__] = command

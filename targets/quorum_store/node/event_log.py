@@ -49,7 +49,7 @@ class EventLog:
     def checked(self, wrong: str) -> None:
         """Refuse the request, with a line in the log, if `wrong` names a problem."""
         if wrong:
-            self.node.says(f"refused: {wrong}")
+            self.node.log(f"refused: {wrong}")
             raise Failure(wrong, definite=True)
 
     async def append(self, message: Message, deadline: float) -> Message:

@@ -24,7 +24,7 @@ NEVER: Message = {"token": 0, "until": 0.0, "held": False}
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Add acquire {name} -> token or false, holds {name, token} and release {name, token}. Settings: {"length", "margin"} in seconds."""
     length, margin = float(settings["length"]), float(settings["margin"])
-    mine: dict[str, tuple[int, float]] = {}  # lock -> the last grant on this node: its token and end
+    grants: dict[str, tuple[int, float]] = {}  # lock -> the last grant on this node: its token and end
 
     async def lock(name: str, deadline: float) -> Any:
         return await node.client_ops["read"]({"op": "read", "key": f"lock {name}"}, deadline)
@@ -42,17 +42,17 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             return False
         token, until = int(last["token"]) + 1, now + length
         await change(name, found, {"token": token, "until": until, "held": True}, deadline)
-        mine[name] = token, until
+        grants[name] = token, until
         return token
 
     async def holds(message: Message, deadline: float) -> bool:
-        token, until = mine.get(text_of(message, "name", node), (0, 0.0))
+        token, until = grants.get(text_of(message, "name", node), (0, 0.0))
         return token == token_of(message, node) and node.wall() < until - margin
 
     async def release(message: Message, deadline: float) -> None:
         name, token = text_of(message, "name", node), token_of(message, node)
-        if mine.get(name, (0, 0.0))[0] == token:
-            del mine[name]
+        if grants.get(name, (0, 0.0))[0] == token:
+            del grants[name]
         found = await lock(name, deadline)
         if found is None or found["token"] != token or not found["held"]:
             raise Failure(f"not released: this client does not have the lock {name} any more", definite=True)

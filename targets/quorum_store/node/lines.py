@@ -53,12 +53,12 @@ class Line:
         after = time.monotonic()
         return wall, Interval(wall - self.start - after, wall - self.start - before)
 
-    def told(self, epoch: int) -> dict[str, Any]:
+    def reading(self, epoch: int) -> dict[str, Any]:
         """Return the reading that others use to measure this node. Each start has a new `epoch` and a new timeline."""
         _, jumped = self.jumped()
         return {"line": self.start + time.monotonic(), "jumped": jumped.high, "epoch": epoch}
 
-    def measured(self, told: dict[str, Any], sent: float, back: float, old: Seen | None) -> Seen:
+    def measure(self, told: dict[str, Any], sent: float, back: float, old: Seen | None) -> Seen:
         """Evaluate a reading taken between the monotonic times `sent` and `back`. For the same timeline, keep the more precise offset."""
         offset = Interval(told["line"] - self.start - back, told["line"] - self.start - sent)
         if old is not None and old.epoch == told["epoch"] and old.line.now().width() < offset.width():

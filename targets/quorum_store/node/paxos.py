@@ -119,14 +119,14 @@ class Proposer:
             number = self.node.cells.get("paxos", key)[0][0]
             while True:
                 ballot = self.node.cells.new_tag(number + 1)
-                greatest, value = await self.prepared(key, ballot, deadline)
+                greatest, value = await self.run_prepare(key, ballot, deadline)
                 if greatest > ballot:  # nothing was sent that could still take effect
                     number = greatest[0]
                     await asyncio.sleep(random.uniform(0, BACK_OFF_S))
                     continue
                 changed, answer = _changed(message, value)
                 try:
-                    await self.accepted(key, ballot, changed, deadline)
+                    await self.run_accept(key, ballot, changed, deadline)
                 except Failure:
                     if message["change"] != "read" and answer is not False:  # another ballot may still complete the change
                         raise
@@ -135,7 +135,7 @@ class Proposer:
                     continue
                 return answer
 
-    async def prepared(self, key: str, ballot: list[Any], deadline: float) -> tuple[list[Any], Any]:
+    async def run_prepare(self, key: str, ballot: list[Any], deadline: float) -> tuple[list[Any], Any]:
         """Run the prepare phase, and return the greatest promise and the current value. A failure here is definite."""
         names = self.node.levels.plan(key, {}).names
         asking = self.node.replicas.ask(names, {"op": "prepare", "key": key, "ballot": ballot}, deadline)
@@ -148,7 +148,7 @@ class Proposer:
         newest = max(answers.values(), key=lambda answer: list(answer.get("accepted", ZERO)))
         return max(list(answer["promised"]) for answer in answers.values()), newest.get("value")
 
-    async def accepted(self, key: str, ballot: list[Any], value: Any, deadline: float) -> None:
+    async def run_accept(self, key: str, ballot: list[Any], value: Any, deadline: float) -> None:
         """Run the accept phase. Raise an indefinite Failure if a greater ballot interferes or it times out."""
         names = self.node.levels.plan(key, {}).names
         asking = self.node.replicas.ask(names, {"op": "accept", "key": key, "ballot": ballot, "value": value}, deadline)

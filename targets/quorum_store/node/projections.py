@@ -77,14 +77,14 @@ class Projection:
         await asyncio.gather(*(self.follow_one(name) for name in self.node.replicas.peers))
 
     async def follow_one(self, name: str) -> None:
-        place = {"epoch": 0, "after": 0}
+        position = {"epoch": 0, "after": 0}
         while True:
             try:
-                answer = await self.node.replicas.once(name, {"op": "learned", **place}, ASK_S)
+                answer = await self.node.replicas.once(name, {"op": "learned", **position}, ASK_S)
             except Unreachable:
                 answer = {}
             if answer.get("events"):
                 await asyncio.gather(*(self.node.cells.join("event", key, event) for key, event in answer["events"].items()))
-                place = {"epoch": answer["epoch"], "after": answer["after"]}
+                position = {"epoch": answer["epoch"], "after": answer["after"]}
             else:
                 await asyncio.sleep(FOLLOW_EVERY_S)

@@ -34,9 +34,9 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         node.stamps.observe(state[0][0])
         return kind_lww.show(state)
 
-    def seen(kind: str, key: str) -> None:
+    def observe_stamp(kind: str, key: str) -> None:
         if kind == "lww":
             node.stamps.observe(node.cells.get(kind, key)[0][0])
 
-    node.cells.applied.append(seen)
+    node.cells.applied.append(observe_stamp)
     node.client_ops.update(read=read, write=write, delete=delete)

@@ -75,7 +75,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             raise Unreachable(str(answer["error"]))
         return answer
 
-    async def with_all() -> None:
+    async def repair_with_all() -> None:
         held = {f"{kind} {key}" for kind in kinds for key in node.cells.states[kind]}
         for name in seen.keys() - held:
             del seen[name]
@@ -88,7 +88,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             node.count("full repairs")
 
     node.peer_ops["tree"] = tree
-    node.rounds["repair"] = (lambda: float(settings["interval"]) * random.uniform(0.7, 1.3), with_all)
+    node.rounds["repair"] = (lambda: float(settings["interval"]) * random.uniform(0.7, 1.3), repair_with_all)
 
 
 def _below(parts: dict[str, Part], path: str) -> dict[str, str]:

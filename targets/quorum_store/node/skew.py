@@ -41,7 +41,7 @@ class Monitor:
         self.line = Line()
         self.seen: dict[str, Seen] = {}
         self.by_clients: deque[Offset] = deque(maxlen=REQUESTS)  # how far this node's timeline is ahead of theirs
-        self.wrong: set[str] = set()  # active alarms
+        self.alarms: set[str] = set()  # active alarms
 
     def agreed(self, lines: list[Interval], of: int) -> Interval | None:
         """Return the intersection of a majority of these timelines' intervals, each widened by the allowed error at a start."""
@@ -51,7 +51,7 @@ class Monitor:
         """Return the offset of true time from this node's timeline, or None if no majority agrees."""
         return self.agreed([Interval(0.0, 0.0), *(seen.line.now() for seen in self.seen.values())], len(self.node.config["peers"]))
 
-    def off(self, name: str) -> Interval | None:
+    def offset(self, name: str) -> Interval | None:
         """Return how far a node's wall clock is from true time, or None if that is unknown."""
         true = self.true_time()
         if true is None or (name != self.node.name and name not in self.seen):
@@ -59,13 +59,13 @@ class Monitor:
         clock = self.line.jumped()[1] if name == self.node.name else self.seen[name].clock()
         return Interval(clock.low - true.high, clock.high - true.low)
 
-    def off_for_clients(self) -> Interval | None:
+    def offset_for_clients(self) -> Interval | None:
         """Return how far this node's wall clock is from its clients' time, or None if most of them do not agree."""
         ahead = self.agreed([line.now() for line in self.by_clients], len(self.by_clients))
         _, jumped = self.line.jumped()
         return ahead and Interval(ahead.low + jumped.low, ahead.high + jumped.high)
 
-    def checked(self) -> float:
+    def checked_wall(self) -> float:
         """Return the wall clock. Raise a definite Failure if it may be beyond the bound."""
         wall, jumped = self.line.jumped()
         true = self.true_time()
@@ -75,8 +75,8 @@ class Monitor:
         off = Interval(jumped.low - true.high, jumped.high - true.low)
         if off.most() > self.bound:
             self.node.count("clock refused")
-            says = f"this node's clock is {off.text()} from the majority's time, the limit is {self.bound:g} s"
-            raise Failure(says, definite=True)
+            reason = f"this node's clock is {off.text()} from the majority's time, the limit is {self.bound:g} s"
+            raise Failure(reason, definite=True)
         return wall
 
     async def measure(self, name: str) -> None:
@@ -87,62 +87,62 @@ class Monitor:
         except Unreachable:
             return
         if "error" not in answer:
-            self.seen[name] = self.line.measured(answer, sent, time.monotonic(), self.seen.get(name))
+            self.seen[name] = self.line.measure(answer, sent, time.monotonic(), self.seen.get(name))
 
     def alarm(self) -> None:
         """Log clocks that have become wrong, and those that are right again."""
         for name in self.node.config["peers"]:
-            self._judge(name, self.off(name), "the majority's time")
-        self._judge(self.node.name, self.off_for_clients(), "its clients' time")
+            self._update_alarm(name, self.offset(name), "the majority's time")
+        self._update_alarm(self.node.name, self.offset_for_clients(), "its clients' time")
 
-    def _judge(self, name: str, off: Interval | None, time_of: str) -> None:
+    def _update_alarm(self, name: str, off: Interval | None, time_of: str) -> None:
         alarm = f"{name} from {time_of}"
         if off is None:
             return
-        if off.least() > self.bound and alarm not in self.wrong:
-            self.wrong.add(alarm)
+        if off.least() > self.bound and alarm not in self.alarms:
+            self.alarms.add(alarm)
             self.node.count("clock alarms")
-            self.node.says(f"alarm: the clock of {name} is {off.text()} from {time_of}, beyond the bound of {self.bound:g} s")
-        elif off.most() <= self.bound and alarm in self.wrong:
-            self.wrong.discard(alarm)
-            self.node.says(f"the clock of {name} is right again: {off.text()} from {time_of}")
+            self.node.log(f"alarm: the clock of {name} is {off.text()} from {time_of}, beyond the bound of {self.bound:g} s")
+        elif off.most() <= self.bound and alarm in self.alarms:
+            self.alarms.discard(alarm)
+            self.node.log(f"the clock of {name} is right again: {off.text()} from {time_of}")
 
-    async def for_ever(self) -> None:
+    async def run_forever(self) -> None:
         """Measure and report periodically."""
         while True:
             await asyncio.gather(*(self.measure(name) for name in self.node.replicas.peers))
             self.alarm()
             await asyncio.sleep(EVERY_S)
 
-    async def tell(self, message: Message, deadline: float) -> Message:
+    async def answer_peer(self, message: Message, deadline: float) -> Message:
         """Answer a peer with this node's timeline, and its wall clock's offset from that."""
-        return self.line.told(self.node.cells.epoch)
+        return self.line.reading(self.node.cells.epoch)
 
-    def beside(self, request: Message) -> Message:
+    def answer_fields(self, request: Message) -> Message:
         """Return the same reading for every answer to a client, and store the measurement that the client sent."""
         if "clock" in request:
             self.by_clients.append(Offset(interval_of(request, "clock", self.node), time.monotonic()))
-        return {"clock": self.line.told(self.node.cells.epoch)}
+        return {"clock": self.line.reading(self.node.cells.epoch)}
 
-    async def asked(self, message: Message, deadline: float) -> None:
+    async def answer_time(self, message: Message, deadline: float) -> None:
         """Do nothing: this operation is for clients that only want the clock reading, which comes with every answer."""
 
-    def shown(self) -> dict[str, list[float] | None]:
+    def offsets_ms(self) -> dict[str, list[float] | None]:
         """Return the offset of each node's wall clock from the majority's time."""
-        return {name: _ms(self.off(name)) for name in self.node.config["peers"]}
+        return {name: _ms(self.offset(name)) for name in self.node.config["peers"]}
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Monitor the clocks. Settings: {"bound": seconds, "refuse": bool}. `status` shows "clocks" and "clock_by_clients" in milliseconds."""
     monitor = Monitor(node, float(settings["bound"]))
-    node.peer_ops["clock"] = monitor.tell
-    node.client_ops["time"] = monitor.asked
-    node.beside = monitor.beside
-    node.background.append(monitor.for_ever)
-    node.status["clocks"] = monitor.shown
-    node.status["clock_by_clients"] = lambda: _ms(monitor.off_for_clients())
+    node.peer_ops["clock"] = monitor.answer_peer
+    node.client_ops["time"] = monitor.answer_time
+    node.beside = monitor.answer_fields
+    node.background.append(monitor.run_forever)
+    node.status["clocks"] = monitor.offsets_ms
+    node.status["clock_by_clients"] = lambda: _ms(monitor.offset_for_clients())
     if settings["refuse"]:
-        node.wall = monitor.checked
+        node.wall = monitor.checked_wall
 
 
 def _ms(off: Interval | None) -> list[float] | None:

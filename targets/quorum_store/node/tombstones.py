@@ -23,11 +23,11 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     forgotten: dict[str, tuple[Any, float]] = {}  # key -> (tag of its tombstone, when it was deleted), kept for two grace periods
     grace, join = float(settings["grace"]), node.cells.join
 
-    async def join_what_is_not_over(kind: str, key: str, state: Any) -> Any:
-        over = kind == "lww" and key in forgotten and state[0] == forgotten[key][0] and key not in node.cells.states[kind]
-        return node.cells.get(kind, key) if over else await join(kind, key, state)
+    async def join_unless_forgotten(kind: str, key: str, state: Any) -> Any:
+        is_forgotten = kind == "lww" and key in forgotten and state[0] == forgotten[key][0] and key not in node.cells.states[kind]
+        return node.cells.get(kind, key) if is_forgotten else await join(kind, key, state)
 
-    def noted(kind: str, key: str) -> None:
+    def track_tombstone(kind: str, key: str) -> None:
         if kind != "lww":
             return
         if node.cells.get(kind, key)[2]:
@@ -47,6 +47,6 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             if time.monotonic() + node.ahead_s - when > 2 * grace:
                 del forgotten[key]
 
-    node.cells.join = join_what_is_not_over  # type: ignore[method-assign]
-    node.cells.applied.append(noted)
+    node.cells.join = join_unless_forgotten  # type: ignore[method-assign]
+    node.cells.applied.append(track_tombstone)
     node.rounds["tombstones"] = (lambda: min(1.0, max(0.05, grace / 4)), forget)

@@ -20,25 +20,25 @@ KEPT = 4000  # the latest ones, all shown by `status`
 
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Record the times. `status` shows them under "trips" as [seconds ago, "peer" or "own", milliseconds]."""
-    taken: deque[tuple[float, str, float]] = deque(maxlen=KEPT)
+    samples: deque[tuple[float, str, float]] = deque(maxlen=KEPT)
     own_replica = node.replicas.local
 
     def answered(message: Message, seconds: float) -> None:
         if message["op"] == "join":
-            taken.append((time.monotonic(), "peer", seconds))
+            samples.append((time.monotonic(), "peer", seconds))
 
     async def timed(message: Message) -> Message:
         begun = time.monotonic()
         answer = await own_replica(message)
         if message["op"] == "join":
-            taken.append((time.monotonic(), "own", time.monotonic() - begun))
+            samples.append((time.monotonic(), "own", time.monotonic() - begun))
         return answer
 
-    def shown() -> list[list[Any]]:
+    def report_samples() -> list[list[Any]]:
         now = time.monotonic()
-        return [[round(now - when, 3), whose, round(seconds * 1e3, 3)] for when, whose, seconds in taken]
+        return [[round(now - when, 3), whose, round(seconds * 1e3, 3)] for when, whose, seconds in samples]
 
     for peer in node.replicas.peers.values():
         peer.answered.append(answered)
     node.replicas.local = timed
-    node.status["trips"] = shown
+    node.status["trips"] = report_samples
